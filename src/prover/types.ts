@@ -2,7 +2,7 @@
  * Public types of the prover. Callers use `Prover`, which owns the threads and cached keys. A backend (see
  * backends/backend.ts) does the arithmetic.
  */
-import type { Groth16Proof, VerificationKey, ZkraftError } from '../common/core/index.ts';
+import type { Groth16Proof, MerklePath, TreeShape, VerificationKey, ZkraftError } from '../common/core/index.ts';
 import type {
   BadProof,
   CircuitInput,
@@ -25,6 +25,7 @@ export type {
   UncheckedClaim,
   VerificationKeyLike,
 } from './claims.ts';
+export type { MerklePath, TreeShape };
 
 // These two defaults apply both to the library and to the services, so the settings table imports them from here.
 
@@ -201,17 +202,6 @@ export interface LeavesStatement extends MerkleLeaves, MerkleItem {}
 
 export type MerkleStatement = PathStatement | LeavesStatement;
 
-/**
- * The rule for hashing a tree that is not full.
- * - `fixed`: positions after the last leaf hold `zeroValue`, as in `@zk-kit/imt` and `fixed-merkle-tree`.
- * - `lean`: a node with one child equals that child, and the depth grows with the size, as in `@zk-kit/lean-imt`.
- * - `sparse`: a key's bits give the position of its entry, as in `@iden3/js-merkletree`. `depth` is the length of a path.
- */
-export type TreeShape =
-  | { readonly kind: 'fixed'; readonly depth: number; readonly zeroValue: bigint }
-  | { readonly kind: 'lean' }
-  | { readonly kind: 'sparse'; readonly depth: number };
-
 /** The members of a `MerkleTree` that the prover reads. */
 export interface ReadonlyMerkleTree {
   readonly shape: TreeShape;
@@ -282,14 +272,6 @@ export interface VerifyOptions extends KeyPolicy {
   readonly recheck?: boolean;
   /** If this signal is aborted, verification stops and the call rejects with `prover_aborted`. */
   readonly signal?: AbortSignal;
-}
-
-export interface MerklePath {
-  readonly root: bigint;
-  readonly leaf: bigint;
-  readonly leafIndex: number;
-  /** The `depth` sibling nodes, from the leaf level up. */
-  readonly siblings: readonly bigint[];
 }
 
 /** What a prover is doing at one moment. */

@@ -6,7 +6,7 @@
  * a page is missing or has the wrong length, and with the errors of `TreeHasher.run` if hashing fails.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { ELEMENT_BYTES, fromBytesBE, invariant, R, toBytesBE, ZkraftError } from '../../common/core/index.ts';
+import { ELEMENT_BYTES, fromBytesBE, invariant, pathOf, R, toBytesBE, ZkraftError } from '../../common/core/index.ts';
 import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
 import type { NodeRun } from './hash-calls.ts';
 import {
@@ -26,15 +26,7 @@ import {
   widthAt,
 } from './pages.ts';
 import type { TreePath } from './path.ts';
-import {
-  capacityOf,
-  checkLeaf,
-  checkLeafIndex,
-  depthOf,
-  type TreeShape,
-  type TreeState,
-  zeroValueOf,
-} from './shape.ts';
+import { capacityOf, checkLeaf, checkLeafIndex, type TreeShape, type TreeState } from './shape.ts';
 import type { TreeHasher } from './tree-hasher.ts';
 
 /**
@@ -193,18 +185,7 @@ export async function readPaths(
 
 /** Returns the path of an existing leaf from loaded pages. */
 export function pathIn(state: TreeState, pages: Pages, zeroRoots: readonly bigint[], leafIndex: number): TreePath {
-  const { shape, size, root } = state;
-  const siblings: bigint[] = [];
-  const pathIndices: number[] = [];
-  for (let height = 0, index = leafIndex; height < depthOf(state); height++, index >>= 1) {
-    const isStored = (index ^ 1) < widthAt(size, height);
-    if (!isStored && shape.kind === 'lean') continue;
-    siblings.push(isStored ? fromBytesBE(nodeAt(pages, height, index ^ 1)) : (zeroRoots[height] as bigint));
-    pathIndices.push(index & 1);
-  }
-  const path = { root, leaf: fromBytesBE(nodeAt(pages, 0, leafIndex)), leafIndex, siblings, pathIndices };
-  if (shape.kind === 'lean') return { ...path, index: pathIndices.reduceRight((index, bit) => 2 * index + bit, 0) };
-  return zeroValueOf(shape) === 0n ? path : { ...path, zeroValue: zeroValueOf(shape) };
+  return pathOf(state, (height, index) => fromBytesBE(nodeAt(pages, height, index)), zeroRoots, leafIndex);
 }
 
 /** Returns the leaves [from, to) as 32 big-endian bytes each. The range must lie within the tree. */

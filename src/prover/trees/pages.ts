@@ -7,18 +7,26 @@
  *
  * A block, the unit of bulk hashing, is a complete subtree of height 12. A block consists of 65 full pages and a root.
  */
-import { ELEMENT_BYTES, invariant, viewOf } from '../../common/core/index.ts';
-import { TREE_LEAVES_MAX, type TreeShape } from './shape.ts';
+import {
+  BLOCK_HEIGHT,
+  BLOCK_LEAVES,
+  ELEMENT_BYTES,
+  invariant,
+  PAGE_HEIGHT,
+  storedLevels,
+  type TreeShape,
+  viewOf,
+  widthAt,
+} from '../../common/core/index.ts';
+
+export { BLOCK_HEIGHT, BLOCK_LEAVES, storedLevels, widthAt };
 
 /** A non-negative 32-bit integer: the page's tier times 2^24, plus its position in the tier. */
 export type PageId = number;
 export type Pages = ReadonlyMap<PageId, Uint8Array>;
 
-const PAGE_HEIGHT = 6;
 export const PAGE_LEAVES = 2 ** PAGE_HEIGHT;
 const PAGE_BYTES = (2 * PAGE_LEAVES - 2) * ELEMENT_BYTES;
-export const BLOCK_HEIGHT = 2 * PAGE_HEIGHT;
-export const BLOCK_LEAVES = 2 ** BLOCK_HEIGHT;
 const BLOCK_ROOT_OFFSET = (PAGE_LEAVES + 1) * PAGE_BYTES;
 
 /** Byte offsets of the nodes of a page, by level within the page and position within the level. */
@@ -28,16 +36,6 @@ for (let leaf = 0, slot = 0; leaf < PAGE_LEAVES; leaf++) {
     if (leaf % 2 ** level === 0) OFFSETS[level]?.push(ELEMENT_BYTES * slot++);
   }
 }
-
-/**
- * Returns the number of stored levels. A lean tree is stored at its maximum depth, so that growth needs no special
- * case. The extra levels repeat the root and cost no hashing.
- */
-export const storedLevels = (shape: TreeShape): number =>
-  shape.kind === 'fixed' ? shape.depth : Math.log2(TREE_LEAVES_MAX);
-
-/** Returns the number of nodes at `height` that cover at least one of `size` leaves. */
-export const widthAt = (size: number, height: number): number => Math.ceil(size / 2 ** height);
 
 /** Returns the ID of the page that holds a node. */
 export const pageOf = (height: number, index: number): PageId =>

@@ -1,17 +1,9 @@
 /** Merkle paths and their JSON form, which the CLI and the gateway both write and read. */
-import { parseElement, ZkraftError } from '../../common/core/index.ts';
+import { parseElement, type TreePath, ZkraftError } from '../../common/core/index.ts';
 import type { MerklePath } from '../types.ts';
 import { checkProvableShape, MERKLE_DEPTH_MAX } from './shape.ts';
 
-/** A path read from a tree. The path of a lean tree omits the levels at which there is no sibling. */
-export interface TreePath extends MerklePath {
-  /** For each sibling, 1 if the sibling is on the left, otherwise 0. */
-  readonly pathIndices: readonly number[];
-  /** Only for lean trees: the number whose bits are `pathIndices`, least significant first, as in LeanIMT. */
-  readonly index?: number;
-  /** Value of the tree's unused positions and removed leaves. Omitted if that value is 0. */
-  readonly zeroValue?: bigint;
-}
+export type { TreePath };
 
 /** A `TreePath` with field elements as decimal strings. */
 export type PathJson = {

@@ -1,16 +1,13 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
 
-import { R, ZkraftError } from '../../common/core/index.ts';
+import { MERKLE_DEPTH_MAX, R, TREE_LEAVES_MAX, type TreeShape, ZkraftError } from '../../common/core/index.ts';
 import { checkTreeKind, SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX, SPARSE_ENTRIES_MAX } from '../../common/inputs/core.ts';
-import type { TreeShape } from '../types.ts';
 
-export type { TreeShape };
+export { depthOf, type TreeState, zeroValueOf } from '../../common/core/index.ts';
+export { MERKLE_DEPTH_MAX, TREE_LEAVES_MAX, type TreeShape };
 
-export const MERKLE_DEPTH_MAX = 32;
 /** Maximum number of leaves that a request to a gateway may list inline. */
 export const MERKLE_LEAVES_MAX = 1000;
-/** Maximum number of leaves in any tree. */
-export const TREE_LEAVES_MAX = 2 ** 24;
 /** The depths that circomlib's `SMTVerifier` supports. */
 export const SPARSE_DEPTHS = { min: 2, max: SPARSE_DEPTH_MAX, default: SPARSE_DEPTH_DEFAULT } as const;
 const FIXED_DEPTHS = { min: 1, max: MERKLE_DEPTH_MAX, default: 20 } as const;
@@ -22,15 +19,6 @@ export interface TreeShapeOptions {
   readonly depth?: number | undefined;
   /** Value of the unused positions and removed leaves of a fixed tree. Default: 0. */
   readonly zeroValue?: bigint | undefined;
-}
-
-/** One version of a tree, without its pages. */
-export interface TreeState {
-  readonly shape: TreeShape;
-  /** Number of leaves, including removed leaves, or the number of entries of a sparse tree. */
-  readonly size: number;
-  /** The root. An empty lean or sparse tree has the root 0. */
-  readonly root: bigint;
 }
 
 /** Validates the options and applies their defaults. Throws `invalid_depth` or `invalid_request`. */
@@ -53,18 +41,11 @@ export function treeShape({ kind = 'fixed', depth, zeroValue = 0n }: TreeShapeOp
   return kind === 'fixed' ? { kind, depth: chosen, zeroValue } : { kind, depth: chosen };
 }
 
-/** Returns the number of levels above the leaves. A lean tree with fewer than two leaves has depth 0. */
-export const depthOf = ({ shape, size }: Pick<TreeState, 'shape' | 'size'>): number =>
-  shape.kind === 'lean' ? 32 - Math.clz32(Math.max(0, size - 1)) : shape.depth;
-
 /** Returns the maximum number of leaves or entries. */
 export function capacityOf(shape: TreeShape): number {
   if (shape.kind === 'sparse') return SPARSE_ENTRIES_MAX;
   return shape.kind === 'fixed' ? Math.min(TREE_LEAVES_MAX, 2 ** shape.depth) : TREE_LEAVES_MAX;
 }
-
-/** Returns the value of a removed leaf. */
-export const zeroValueOf = (shape: TreeShape): bigint => (shape.kind === 'fixed' ? shape.zeroValue : 0n);
 
 /** Throws `invalid_request`, naming `field`, unless the built-in Merkle circuits accept trees of this shape. */
 export function checkProvableShape(shape: TreeShape, field: string): asserts shape is TreeShape & { kind: 'fixed' } {
