@@ -11,8 +11,9 @@ export const POSEIDON_FULL_ROUNDS = 8;
 const PARTIAL_ROUNDS = [56, 57, 56, 60, 60, 63, 64, 63, 60, 66, 60, 65, 70, 60, 64, 68];
 export const POSEIDON_INPUTS_MAX = PARTIAL_ROUNDS.length;
 const FIELD_BITS = 254;
+const GRAIN_TAPS = [0, 13, 23, 38, 51, 62];
 /** Time for which `hashRowsInBigInt` computes before it yields to the event loop. */
-const SLICE_MS = 100;
+const SLICE_MS = 10;
 
 export interface PoseidonParameters {
   /** One vector of constants per round. */
@@ -22,7 +23,9 @@ export interface PoseidonParameters {
 
 /** The Grain LFSR in self-shrinking mode: it outputs the second bit of each pair if the first bit is 1. */
 class Grain {
-  readonly #state: number[];
+  /** A ring of 128 bits, of which the 80 from `#at` on are the register. */
+  readonly #ring = new Uint8Array(128);
+  #at = 0;
 
   constructor(width: number, partialRounds: number) {
     const fields: readonly (readonly [value: number, bits: number])[] = [
@@ -34,16 +37,18 @@ class Grain {
       [partialRounds, 10],
       [2 ** 30 - 1, 30],
     ];
-    this.#state = fields.flatMap(([value, bits]) =>
+    const state = fields.flatMap(([value, bits]) =>
       Array.from({ length: bits }, (_, i) => Math.floor(value / 2 ** (bits - 1 - i)) % 2),
     );
+    this.#ring.set(state);
     for (let i = 0; i < 160; i++) this.#step();
   }
 
   #step(): number {
-    const bit = [0, 13, 23, 38, 51, 62].reduce((sum, tap) => sum ^ (this.#state[tap] as number), 0);
-    this.#state.shift();
-    this.#state.push(bit);
+    const at = this.#at++;
+    let bit = 0;
+    for (let i = 0; i < GRAIN_TAPS.length; i++) bit ^= this.#ring[(at + (GRAIN_TAPS[i] as number)) & 127] as number;
+    this.#ring[(at + 80) & 127] = bit;
     return bit;
   }
 
@@ -53,9 +58,9 @@ class Grain {
   }
 
   bits(count: number): bigint {
-    let value = 0n;
-    for (let i = 0; i < count; i++) value = (value << 1n) | BigInt(this.#bit());
-    return value;
+    let digits = '0b';
+    for (let i = 0; i < count; i++) digits += this.#bit();
+    return BigInt(digits);
   }
 
   elementByRejection(): bigint {
@@ -136,14 +141,26 @@ export function parseLeafValues(values: readonly (bigint | number | string)[]): 
 /** A function that returns the Poseidon hash of each consecutive group of `arity` field elements. */
 export type HashRows = (values: readonly bigint[], arity: number) => Promise<bigint[]>;
 
+/** When `hashRowsInBigInt` last resumed. All calls share it, so that a series of short calls also yields. */
+let resumedMs = 0;
+
 /** The `HashRows` for code that cannot load the WebAssembly kernels. */
 export const hashRowsInBigInt: HashRows = async (values, arity) => {
   const hashes: bigint[] = [];
-  for (let at = 0, sinceMs = Date.now(); at < values.length; at += arity) {
+  for (let at = 0; at < values.length; at += arity) {
+    if (Math.abs(Date.now() - resumedMs) >= SLICE_MS) {
+      await nextTask();
+      resumedMs = Date.now();
+    }
     hashes.push(poseidon(values.slice(at, at + arity)));
-    if (Date.now() - sinceMs < SLICE_MS) continue;
-    await new Promise((resolve) => setTimeout(resolve));
-    sinceMs = Date.now();
   }
   return hashes;
 };
+
+/** Yields to the event loop. A timer is the last resort, as in jsdom, because a hidden page delays it by a second. */
+function nextTask(): Promise<unknown> {
+  if (typeof MessageChannel !== 'function') return new Promise((resolve) => setTimeout(resolve));
+  const { port1, port2 } = new MessageChannel();
+  port2.postMessage(0);
+  return new Promise((resolve) => Object.assign(port1, { onmessage: resolve })).then(() => port1.close());
+}
