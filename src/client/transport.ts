@@ -14,6 +14,7 @@
 import {
   backoffMs,
   certificateFault,
+  concatBytes,
   type ErrorCode,
   isErrorCode,
   readErrorData,
@@ -515,8 +516,13 @@ const asLongPoll = (request: Request, waitMs: number): Request => ({
 
 /** Returns the body of a response, or undefined if it is larger than `bytesMax`. */
 export async function readText(response: Response, bytesMax: number): Promise<string | undefined> {
-  const decoder = new TextDecoder();
-  let text = '';
+  const bytes = await readBytes(response, bytesMax);
+  return bytes && new TextDecoder().decode(bytes);
+}
+
+/** Reads the body of a response. Returns undefined, and stops the download, if it has more than `bytesMax` bytes. */
+export async function readBytes(response: Response, bytesMax: number): Promise<Uint8Array | undefined> {
+  const chunks: Uint8Array[] = [];
   let bytes = 0;
   const reader = response.body?.getReader();
   while (reader !== undefined) {
@@ -524,9 +530,9 @@ export async function readText(response: Response, bytesMax: number): Promise<st
     if (done) break;
     bytes += value.length;
     if (bytes > bytesMax) return void (await reader.cancel());
-    text += decoder.decode(value, { stream: true });
+    chunks.push(value);
   }
-  return text + decoder.decode();
+  return concatBytes(chunks);
 }
 
 function encodeBody(body: unknown) {
@@ -559,7 +565,7 @@ const pauseShared = (ms: number, signal: AbortSignal | undefined): Promise<void>
   pause(ms, eitherSignal(signal, new AbortController().signal));
 
 /** Formats the system or TLS code of a connection failure as a message suffix, such as ` (CERT_HAS_EXPIRED)`. */
-function reasonOf(thrown: unknown): string {
+export function reasonOf(thrown: unknown): string {
   const code = systemCodeOf((thrown as Error | undefined)?.cause);
   return typeof code === 'string' ? ` (${code})` : '';
 }

@@ -94,6 +94,7 @@ export {
   createLeafHash,
   EntryFile,
   type EntryFileOptions,
+  hashRows,
   type Leaf,
   LeafFile,
   type LeafFileOptions,

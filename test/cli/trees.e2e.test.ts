@@ -1,19 +1,22 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Readable } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { type Client, createClient, followTree, proveItems } from '../../src/client/node.ts';
+import { type Client, createClient, followTree, pathFromBlocks, proveItems, type Tree } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { SparseMerkleTree } from '../../src/prover/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
+import { serveDirectory } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('trees');
@@ -112,6 +115,51 @@ describe('stored trees', () => {
     await assert.rejects(client.submitMerkleTask({ path: await client.treePath('crud', 0) }), /zero value/);
     await cli('trees rm crud');
     await assert.rejects(client.deleteTree('crud'), { code: 'tree_not_found' });
+  });
+
+  it('trees export --blocks needs confirmation, and a killed watcher leaves an export that the next one continues', async () => {
+    const [{ tree_id: id, root }] = await Promise.all([
+      client.importLeaves({ name: 'group', kind: 'lean' }, LEAVES).then(({ tree }) => tree),
+      client.createTree({ name: 'open', public_leaves: true }),
+      client.createTree({ name: 'keyed', kind: 'sparse' }),
+    ]);
+    const [unconfirmed, sparse, open] = await Promise.all(
+      ['group', 'keyed', 'open'].map((name) => cli(`trees export ${name} --blocks site/${name}`)),
+    );
+    assert.deepEqual([unconfirmed.error.field, sparse.error.code, open.size], ['yes', 'wrong_tree_kind', 0]);
+    assert.deepEqual(readdirSync(join(dir, 'site')), ['open']);
+
+    const host = await serveDirectory(join(dir, 'site'));
+    const indexOf = async (leaf: string, at: string | null) =>
+      (await pathFromBlocks(`${host.url}group`, { leaf, root: at as string })).leafIndex;
+    const command = 'trees export group --blocks site/group --watch --yes --json';
+    let downloads = 0;
+    let appended: Promise<Tree> | undefined;
+    const killed = throughProxy(command, (request, kill) => {
+      if (!request.includes('/leaves')) return;
+      if (++downloads === 1) appended = client.appendLeaves(id, ['77']);
+      else kill();
+    });
+    await assert.rejects(killed, { signal: 'SIGKILL' });
+    assert.ok(readdirSync(join(dir, 'site/group')).includes('.zkraft-export.lock'));
+    const watcher = start(command);
+    try {
+      assert.equal(await indexOf('1003', root), 3);
+      await once(watcher.child.stdout as Readable, 'data');
+      const latest = await (appended as Promise<Tree>);
+      assert.equal(await indexOf('77', latest.root), 10);
+      assert.equal((await cli('trees export group --blocks site/group --yes')).error.code, 'already_running');
+      watcher.child.kill('SIGTERM');
+      assert.deepEqual(JSON.parse((await watcher).stdout), {
+        event: 'exported',
+        version: 2,
+        size: 11,
+        root: latest.root,
+      });
+    } finally {
+      watcher.child.kill('SIGKILL');
+      host.close();
+    }
   });
 
   it('the same commands set, delete, look up and export the entries of a sparse tree', async () => {

@@ -65,6 +65,7 @@ const ENTRY_POINTS = new Set([
   'src/cli/test-network.js',
   'src/client/node.ts',
   'src/client/job-files.ts',
+  'src/client/block-export.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',
   'src/common/http/index.ts',

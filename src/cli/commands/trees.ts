@@ -1,6 +1,7 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
+import type { Exported } from '../../client/block-export.ts';
 import type {
   Batch,
   ImportOptions,
@@ -59,7 +60,7 @@ import {
   usageError,
 } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
-import { type Terminal, table } from '../terminal.ts';
+import { type Progress, type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
 
@@ -649,13 +650,27 @@ const exportTree = gatewayCommand(
     treeArgument(yargs)
       .option('tree-version', VERSION_OPTION)
       .option('out', stringOption('Output file; repeat the command to resume [default: standard output]'))
-      .check(({ json, out }) => {
-        if (!json || out !== undefined) return true;
-        throw usageError('--json requires --out, because the exported lines are not JSON');
+      .option('blocks', {
+        ...stringOption('Write static files to this directory, in which a device finds its path (experimental)'),
+        conflicts: 'out',
       })
-      .example('$0 trees export members --out leaves.txt', 'Save the current leaves'),
-  async (argv, { client, terminal, signal }) => {
+      .option('watch', {
+        type: 'boolean',
+        describe: 'Keep the blocks current until interrupted',
+        implies: 'blocks',
+        conflicts: 'tree-version',
+      })
+      .option('yes', { type: 'boolean', describe: 'Publish the leaves without confirmation', implies: 'blocks' })
+      .check(({ json, out, blocks }) => {
+        if (!json || (out ?? blocks) !== undefined) return true;
+        throw usageError('--json requires --out or --blocks, because the exported lines are not JSON');
+      })
+      .example('$0 trees export members --out leaves.txt', 'Save the current leaves')
+      .example('$0 trees export members --blocks public/members --watch', 'Publish the tree for private paths'),
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
     const number = integerFlag(argv, 'tree-version');
+    if (argv.blocks !== undefined) return await exportBlocks(argv, argv.blocks, number, context);
     await checkOut(argv);
     const tree = await client.getTree(argv.tree, { signal });
     const id = tree.tree_id;
@@ -690,6 +705,61 @@ const exportTree = gatewayCommand(
     ]);
   },
 );
+
+async function exportBlocks(
+  { tree: name, watch, yes }: { tree: string; watch: boolean | undefined; yes: boolean | undefined },
+  dir: string,
+  number: number | undefined,
+  context: GatewayContext,
+): Promise<void> {
+  const { client, terminal, signal } = context;
+  if (dir === '') throw usageError('--blocks needs the name of a directory', 'blocks');
+  const tree = await client.getTree(name, { signal });
+  if (tree.kind === 'sparse') {
+    throw new ZkraftError('wrong_tree_kind', `--blocks needs a fixed or lean tree, but ${name} is sparse`, {
+      field: 'blocks',
+      remedy: 'export its entries with --out, and build a SparseMerkleTree from them',
+    });
+  }
+  const chosen = number === undefined ? tree : await client.treeVersion(tree.tree_id, number, { signal });
+  if (!watch) checkSynced({ ...tree, version: chosen.version, sync_base: chosen.sync_base });
+  if (!tree.public_leaves && !yes) {
+    const text = `anyone who can read ${dir} will see every leaf of ${name}, which was not created with --public-leaves`;
+    if (!process.stdin.isTTY) throw usageError(text, 'yes', 'to confirm that, add --yes');
+    terminal.warn(`${text}.\nExport the leaves?`);
+    if (!/^y(es)?$/i.test(await readStdin('answer (yes or no)', context)))
+      throw new ZkraftError('cancelled', 'the export was not confirmed, so nothing was written');
+  }
+  const { BlockExport } = await import('../../client/block-export.ts');
+  const { hashRows } = await import('../../prover/internal.ts');
+  let progress: Progress | undefined;
+  const onProgress = (done: number, total: number): void => {
+    progress ??= terminal.progress('Exporting');
+    progress.count(done, total, 'blocks');
+    if (done < total) return;
+    progress.stop();
+    progress = undefined;
+  };
+  const lines = ({ version, size, root }: Exported) => [
+    `Exported version ${version} to ${dir}: ${plural(size, 'leaf', 'leaves')}, root ${root}`,
+  ];
+  const blocks = await BlockExport.open(client, tree, dir, { hashRows, signal, onProgress });
+  try {
+    if (!watch) {
+      const exported = await blocks.write(chosen);
+      return terminal.result({ success: true, ...exported, blocks: dir }, lines(exported));
+    }
+    await blocks.watch(
+      (exported) => terminal.event({ event: 'exported', ...exported }, lines(exported)),
+      ({ message }) => terminal.warn(`${message}. Retrying.`),
+    );
+  } catch (error) {
+    // A signal is the normal way to stop an exporter that runs as a service.
+    if (!watch || !signal.aborted) throw error;
+  } finally {
+    blocks.close();
+  }
+}
 
 const deleteTree = gatewayCommand(
   'rm <tree>',

@@ -781,7 +781,7 @@ export const ERROR_TABLE = {
     'The S3 bucket or local directory for circuit files is unreachable or misconfigured.',
   ),
   download_failed: unavailable(
-    'A worker could not download a circuit file from the leader or from S3. The message gives the reason.',
+    'A worker could not download a circuit file from the leader or from S3, or a library could not download a file from its URL. The message gives the reason.',
   ),
   artifact_too_large: row(
     413,
@@ -799,7 +799,7 @@ export const ERROR_TABLE = {
     'check the path and its permissions',
   ),
   file_corrupt: badInput(
-    'A compressed file, or a chunk of a proving key, is truncated or damaged.',
+    'A compressed file, a chunk of a proving key or an exported block of a tree is truncated or damaged.',
     'download it again',
   ),
   file_invalid: badInput(

@@ -47,15 +47,16 @@ export async function syncDirectory(path: string): Promise<void> {
 }
 
 /**
- * Replaces a file atomically: writes `PATH.tmp` with mode 0600, fsyncs it and renames it. Rejects with the system error.
+ * Replaces a file atomically: writes `PATH.tmp` with `mode`, fsyncs it and renames it. Rejects with the system error.
  * A power failure can undo the rename until the caller has synced the directory.
  */
 export async function replaceFile(
   path: string,
   content: string | Uint8Array | AsyncIterable<Uint8Array>,
+  mode = 0o600,
 ): Promise<void> {
   const temporaryPath = `${path}.tmp`;
-  const file = await open(temporaryPath, 'w', 0o600);
+  const file = await open(temporaryPath, 'w', mode);
   try {
     await writeFile(file, content);
     await file.sync();

@@ -57,7 +57,7 @@ let rowHasher: Promise<LaneHasher> | undefined;
 const loadRowHasher = () => (rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel)));
 
 /** Hashes on the calling thread, with the kernels. */
-const hashRows: HashRows = async (values, arity) => (await loadRowHasher()).hashElements(values, arity);
+export const hashRows: HashRows = async (values, arity) => (await loadRowHasher()).hashElements(values, arity);
 
 /** Returns a function with the results and errors of `hashLeaf`, which uses the WebAssembly kernels and is faster. */
 export async function createLeafHash(): Promise<(values: readonly (bigint | number | string)[]) => bigint> {
