@@ -157,10 +157,16 @@ export const hashRowsInBigInt: HashRows = async (values, arity) => {
   return hashes;
 };
 
-/** Yields to the event loop. A timer is the last resort, as in jsdom, because a hidden page delays it by a second. */
-function nextTask(): Promise<unknown> {
-  if (typeof MessageChannel !== 'function') return new Promise((resolve) => setTimeout(resolve));
-  const { port1, port2 } = new MessageChannel();
-  port2.postMessage(0);
-  return new Promise((resolve) => Object.assign(port1, { onmessage: resolve })).then(() => port1.close());
+/** Yields to the event loop. A timer is the last resort, because a hidden page delays it by a second. */
+function nextTask(): Promise<void> {
+  return new Promise((resolve) => {
+    try {
+      const { port1, port2 } = new globalThis.MessageChannel();
+      Object.assign(port1, { onmessage: () => resolve(port1.close()) });
+      port2.postMessage(0);
+    } catch {
+      // jsdom and edge runtimes have no MessageChannel.
+      setTimeout(resolve);
+    }
+  });
 }
