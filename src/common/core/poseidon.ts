@@ -23,9 +23,10 @@ export interface PoseidonParameters {
 
 /** The Grain LFSR in self-shrinking mode: it outputs the second bit of each pair if the first bit is 1. */
 class Grain {
-  /** A ring of 128 bits, of which the 80 from `#at` on are the register. */
-  readonly #ring = new Uint8Array(128);
-  #at = 0;
+  /** The 80 bits of the register, oldest first, in five words of 16 that start at their least significant bit. */
+  readonly #words: number[];
+  /** Output that has not been used yet, as binary digits. */
+  #digits = '';
 
   constructor(width: number, partialRounds: number) {
     const fields: readonly (readonly [value: number, bits: number])[] = [
@@ -40,27 +41,30 @@ class Grain {
     const state = fields.flatMap(([value, bits]) =>
       Array.from({ length: bits }, (_, i) => Math.floor(value / 2 ** (bits - 1 - i)) % 2),
     );
-    this.#ring.set(state);
-    for (let i = 0; i < 160; i++) this.#step();
+    const wordAt = (at: number) => state.slice(at, at + 16).reduceRight((word, bit) => 2 * word + bit);
+    this.#words = [0, 16, 32, 48, 64].map(wordAt);
+    for (let i = 0; i < 160; i += 16) this.#step();
   }
 
+  /** Returns the next 16 bits. They do not depend on each other, because the last tap is 18 bits from the end. */
   #step(): number {
-    const at = this.#at++;
-    let bit = 0;
-    for (let i = 0; i < GRAIN_TAPS.length; i++) bit ^= this.#ring[(at + (GRAIN_TAPS[i] as number)) & 127] as number;
-    this.#ring[(at + 80) & 127] = bit;
-    return bit;
-  }
-
-  #bit(): number {
-    while (this.#step() === 0) this.#step();
-    return this.#step();
+    const words = this.#words;
+    let next = 0;
+    for (const tap of GRAIN_TAPS) {
+      next ^= ((words[tap >> 4] as number) | ((words[(tap >> 4) + 1] as number) << 16)) >>> (tap & 15);
+    }
+    words.shift();
+    words.push(next & 0xffff);
+    return next & 0xffff;
   }
 
   bits(count: number): bigint {
-    let digits = '0b';
-    for (let i = 0; i < count; i++) digits += this.#bit();
-    return BigInt(digits);
+    let digits = this.#digits;
+    while (digits.length < count) {
+      for (let pairs = this.#step(); pairs !== 0; pairs >>= 2) if (pairs & 1) digits += pairs & 2 ? '1' : '0';
+    }
+    this.#digits = digits.slice(count);
+    return BigInt(`0b${digits.slice(0, count)}`);
   }
 
   elementByRejection(): bigint {
@@ -107,8 +111,12 @@ export function poseidon(inputs: readonly bigint[]): bigint {
   let state = [0n, ...inputs];
   for (const [round, constants] of roundConstants.entries()) {
     const isFull = isFullRound(round, roundConstants.length);
-    const added = state.map((x, i) => x + (constants[i] as bigint));
-    const boxed = added.map((x, i) => (isFull || i === 0 ? power(x, 5n) : x));
+    const boxed = state.map((element, i) => {
+      const x = element + (constants[i] as bigint);
+      if (!isFull && i > 0) return x;
+      const square = (x * x) % R;
+      return (square * square * x) % R;
+    });
     state = applyMatrix(matrix, boxed);
   }
   return state[0] as bigint;
