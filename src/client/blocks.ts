@@ -27,6 +27,7 @@ import {
   type Head,
   headFile,
   INDEX_FILE,
+  type Levels,
   leavesInBlock,
   parseHead,
   parseIndex,
@@ -112,8 +113,12 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
       throw new ZkraftError('file_corrupt', message, { field: 'tree', remedy: 'check the tree option and the URL' });
     }
     const hasher = await TierHasher.create(shape, hashRows);
-    const top = await hasher.top(head.blocks);
-    if (hasher.rootOf(top) !== root) throw host.damaged('the roots of the blocks do not lead to the root');
+
+    async function hashTop(): Promise<Levels> {
+      const levels = await hasher.top(head.blocks);
+      if (hasher.rootOf(levels) === root) return levels;
+      throw host.damaged('the roots of the blocks do not lead to the root');
+    }
 
     /** Checks the leaves [from, to) of a block, which fill whole pages, and returns the nodes below the block's root. */
     async function hashBlock(index: number, bytes: Uint8Array, from: number, to: number) {
@@ -148,7 +153,8 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
         options.onProgress?.(++done / head.blocks.length);
       }
     }
-    await Promise.all(Array.from({ length: DOWNLOADS_MAX }, downloadBlocks));
+    const downloads = Array.from({ length: DOWNLOADS_MAX }, downloadBlocks);
+    const [top] = await Promise.all([hashTop(), ...downloads]);
     if (found === undefined || leaf === zeroValueOf(shape)) {
       const remedy = 'check the leaf, and use a root from after it was added';
       throw new ZkraftError('leaf_not_found', 'the tree with this root does not have the leaf', {
