@@ -12,7 +12,6 @@ import {
   hashRowsInBigInt,
   parseElement,
   pathOf,
-  type TreePath,
   toBytesBE,
   unpackElements,
   viewOf,
@@ -47,7 +46,19 @@ const MISSING_STATUSES = [403, 404, 410];
  * The result of `pathFromBlocks`, which equals that of `MerkleTree.path`. For a lean tree, it is also a proof of
  * `@zk-kit/lean-imt` and Semaphore v4, which use `index` and not `leafIndex`.
  */
-export interface BlockPath extends TreePath {}
+export interface BlockPath {
+  readonly root: bigint;
+  readonly leaf: bigint;
+  readonly leafIndex: number;
+  /** From the leaf upwards. The path of a lean tree omits the levels at which there is no sibling. */
+  readonly siblings: readonly bigint[];
+  /** For each sibling, 1 if it is on the left, otherwise 0. */
+  readonly pathIndices: readonly number[];
+  /** Only for lean trees: the number whose bits are `pathIndices`, least significant first. */
+  readonly index?: number;
+  /** The zero value of a fixed tree, unless it is 0. */
+  readonly zeroValue?: bigint;
+}
 
 /** The options of `pathFromBlocks`. */
 export interface BlockPathOptions {
@@ -70,7 +81,7 @@ export interface BlockPathOptions {
     | undefined;
   /**
    * Check every block against the root, so that a forged block fails for all members and not only for its own. This takes
-   * one hash per leaf, about 8 s for 2^16 leaves on a desktop. Default: false, which checks only the path.
+   * as long as rebuilding the tree in JavaScript: seconds for 2^16 leaves. Default: false, which checks only the path.
    */
   readonly checkAll?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -91,9 +102,9 @@ export interface BlockPathOptions {
  * `leaf_not_found` (always for the zero value), `file_corrupt`, `download_failed`, `invalid_leaf`, `invalid_request` or
  * `cancelled`. It never repeats a request.
  *
+ * @experimental
  * @example
  * const { siblings, index } = await pathFromBlocks('https://example.org/members', { leaf: 22n, root });
- * @experimental
  */
 export async function pathFromBlocks(url: string | URL, options: BlockPathOptions): Promise<BlockPath> {
   const leaf = parseElement(options?.leaf, 'leaf', 'invalid_leaf');

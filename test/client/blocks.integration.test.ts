@@ -207,14 +207,14 @@ describe('a reader and its host', () => {
     return { outcome, made, seen: [...host.requests].sort(), activeMax };
   }
 
-  it('the host sees the same requests from every member and from a non-member', async () => {
+  it('the host sees the same requests from every member and from a non-member [mutant:blocks-early-stop]', async () => {
     const { outcome, ...first } = await observe(leafAt(7));
     assert.deepEqual([outcome, first.made.length, first.seen.length, first.activeMax], [7, 9, 9, 6]);
     assert.deepEqual(await observe(leafAt(SIZE - 2)), { ...first, outcome: SIZE - 2 });
     assert.deepEqual(await observe(leafAt(SIZE)), { ...first, outcome: 'leaf_not_found' });
   });
 
-  it('a forged block causes the same requests, and with checkAll it fails for every member', async () => {
+  it('a forged block causes the same requests, and with checkAll it fails for every member [mutant:blocks-unchecked-page]', async () => {
     const head = headOf(name, tree);
     forge(head, 0, blockOf(name, head, 0).fill(1, 32, 64));
     const { outcome, ...victim } = await observe(leafAt(0));
@@ -326,6 +326,12 @@ describe('a reader and its host', () => {
     host.intercept = (path, response) => path.includes('/roots/') && response.destroy();
     await assert.rejects(find(name, { root: '5' }, FIRST), unknownRoot);
     await assert.rejects(find(name, tree, FIRST), isCodedError('download_failed'));
+  });
+
+  it('a path is found without Web Crypto and MessageChannel, as on a plain HTTP page or in jsdom', async (t) => {
+    t.mock.getter(globalThis, 'crypto' as never, () => ({}));
+    t.mock.method(globalThis, 'MessageChannel', () => assert.fail());
+    assert.equal((await find(name, tree, leafAt(5000))).leafIndex, 5000);
   });
 
   it('an endless or stalled response ends the call, and so does the signal', async () => {

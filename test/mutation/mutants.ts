@@ -961,6 +961,22 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'blocks-early-stop',
+    description: 'A device stops downloading blocks once it has found its leaf.',
+    edits: [
+      {
+        file: 'src/client/blocks.ts',
+        find: 'index < head.blocks.length;',
+        replace: '!found && index < head.blocks.length;',
+      },
+    ],
+  },
+  {
+    id: 'blocks-unchecked-page',
+    description: "A device accepts leaves that do not lead to their block's inner nodes.",
+    edits: [{ file: 'src/client/blocks.ts', find: 'if (!isIntact ||', replace: 'if (isIntact === undefined ||' }],
+  },
+  {
     id: 'diagnosis-detail',
     description: 'The diagnosis names hosts and workers to a caller without the admin scope.',
     edits: [{ file: 'src/gateway/diagnosis.ts', find: 'if (isAdmin) return', replace: 'if (isAdmin || found) return' }],
