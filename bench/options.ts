@@ -35,7 +35,10 @@ export const CEREMONY_CIRCUITS = [
 ] as const;
 /** In the order of a run. The beacon precedes the contribution, so that both tools apply it to the same key. */
 export const CEREMONY_STEPS = ['init', 'beacon', 'contribute', 'verify'] as const;
-const CIRCUIT_MEASURES = ['task', 'first', 'repeat', 'witness', 'warm'] as const;
+export const CIRCUIT_MEASURES = ['task', 'first', 'repeat', 'witness', 'warm'] as const;
+export const BROWSER_MEASURES = ['later', 'first', 'warmed', 'memory'] as const;
+const BROWSER_NAMES = ['chromium', 'firefox', 'webkit'] as const;
+export type BrowserName = (typeof BROWSER_NAMES)[number];
 export const TREE_MEASURES = [
   'local',
   'library',
@@ -64,10 +67,11 @@ const ROWS_MAX = 10_000_000;
 export const smallCount = count(1_000);
 export const treeDepth = count(32, 'invalid_depth');
 
+export const allCores = (): number => Math.min(THREADS_MAX, availableParallelism());
+
 const threads: Option<number> = {
   describe: 'Threads for each prover [default: all cores]',
-  parse: (value, flag) =>
-    value === undefined ? Math.min(THREADS_MAX, availableParallelism()) : count(THREADS_MAX)(value, flag),
+  parse: (value, flag) => (value === undefined ? allCores() : count(THREADS_MAX)(value, flag)),
 };
 
 const sampling = (runs: number) => ({
@@ -111,15 +115,25 @@ export const OPTIONS = {
     seconds: option('Least duration of the backlog in each step', 5, count(600)),
   },
   circuits: {
-    ...circuitSelection('the first four'),
-    measures: option('Timings to take', CIRCUIT_MEASURES, names(CIRCUIT_MEASURES)),
+    ...circuitSelection('the first four, or semaphore-20,sha256 in browsers'),
+    browser: {
+      ...optional('Prove in these browsers instead of Node.js: chromium, firefox, webkit', names(BROWSER_NAMES)),
+      conflicts: ['rapidsnark', 'node'],
+    },
+    measures: optional(
+      `Measures to take [default: ${CIRCUIT_MEASURES}, or ${BROWSER_MEASURES} in browsers]`,
+      names([...new Set([...CIRCUIT_MEASURES, ...BROWSER_MEASURES])]),
+    ),
     contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
     rapidsnark: optional(
       'Also compare calls with a finished witness with the rapidsnark executable at this path',
       existingFile,
     ),
-    runs: optional('Samples per prover [default: 3, or 1 if a sample takes 20 s]', smallCount),
-    threads,
+    runs: optional('Samples per prover [default: 3, 5 in browsers, or 1 if a sample takes 20 s]', smallCount),
+    threads: optional(
+      "Threads for each prover [default: all cores, or a prover's choice in browsers]",
+      count(THREADS_MAX),
+    ),
     node: optional('Node.js executable to measure [default: the current one]', text),
   },
   ceremony: {
@@ -190,6 +204,17 @@ export const OPTIONS = {
 
 /** The parsed flags of one benchmark. */
 export type Options<Name extends keyof typeof OPTIONS> = ValuesOf<(typeof OPTIONS)[Name]>;
+
+/** Returns the measures that `--measures` selects from `available`. Throws `usage` if it names another. */
+export function selectMeasures<Measure extends string>(
+  { measures }: { readonly measures: readonly string[] | undefined },
+  available: readonly Measure[],
+  condition: string,
+): Measure[] {
+  const other = measures?.find((measure) => !available.includes(measure as Measure));
+  if (other) throw usage('measures', `accepts only ${available.join(', ')} ${condition}; received ${other}`);
+  return available.filter((measure) => measures?.includes(measure) ?? true);
+}
 
 export type OwnCircuit = Readonly<Record<'zkey' | 'wasm' | 'input', string>>;
 

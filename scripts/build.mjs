@@ -51,7 +51,7 @@ function listFiles(directory) {
 
 /** Returns the files that compiling or copying a source file writes. */
 function outputsOf(path) {
-  if (/^src\/console\/|\.d\.ts$/.test(path)) return [];
+  if (/^src\/console\/|^bench\/browser\/page\/|\.d\.ts$/.test(path)) return [];
   return path.endsWith('.ts') ? ['js', 'js.map'].map((end) => `dist/${path.slice(0, -2)}${end}`) : [`dist/${path}`];
 }
 

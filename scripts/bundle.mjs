@@ -145,6 +145,20 @@ async function bundleWeb(root) {
   return { inputs: [...inputs, 'src/console/tsconfig.json'], outputs };
 }
 
+/** Writes the timing page, without the libraries that it compares. */
+async function bundleTiming(root) {
+  const directory = 'bench/browser/page';
+  const { inputs, outputs } = await build(root, {
+    entryPoints: ['measure.ts'].map((name) => `${directory}/${name}`),
+    outdir: 'dist/bundles/timing',
+    format: 'esm',
+    target: 'es2023',
+    minify: true,
+    sourcemap: false,
+  });
+  return { inputs: [...inputs, `${directory}/tsconfig.json`], outputs };
+}
+
 /** Inlines @noble/hashes into the module that imports it, because browsers load `zkraft/verifier` from `dist/src`. */
 function inlineKeccak(root) {
   return build(root, {
@@ -213,6 +227,7 @@ async function bundleBrowserProver(root) {
  */
 export async function bundle(root, step) {
   await step('keccak', () => inlineKeccak(root));
+  await step('timing', () => bundleTiming(root));
   const outdir = join(root, 'dist/bundles');
   // TypeScript takes the module format of a declaration file from the nearest package.json. `prologue` needs it too.
   await step('types-manifest', () => {

@@ -5,7 +5,8 @@
 import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import type { Findings, Result } from '../harness/report.ts';
-import { CIRCUIT_NAMES, type Options } from '../options.ts';
+import { allCores, CIRCUIT_NAMES, type Options } from '../options.ts';
+import { circuitsInBrowsers } from './browsers.ts';
 import { measureCircuit, measuresOf } from './measure.ts';
 import { circuitFindings, circuitResult } from './report.ts';
 import { selectedCircuits } from './selection.ts';
@@ -14,7 +15,8 @@ const DEFAULT_CIRCUITS = CIRCUIT_NAMES.slice(0, 4);
 
 /** Measures each circuit, and saves the findings after each. */
 export async function circuits(options: Options<'circuits'>, context: BenchContext): Promise<Findings> {
-  const { threads, node: executable = process.execPath } = options;
+  if (options.browser) return await circuitsInBrowsers(options.browser, options, context);
+  const { threads = allCores(), node: executable = process.execPath } = options;
   const { signal } = context;
   const measures = measuresOf(options);
   const node = (await runMeasured(executable, ['--print', 'process.versions.node'], signal)).stdout.trim();

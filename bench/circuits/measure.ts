@@ -6,7 +6,7 @@ import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import { usage } from '../harness/flags.ts';
 import type { Sample } from '../harness/statistics.ts';
-import type { Options } from '../options.ts';
+import { allCores, CIRCUIT_MEASURES, type Options, selectMeasures } from '../options.ts';
 import { type RunningContender, startContender } from '../prover/compare.ts';
 import { loadSnarkjs, snarkjsArgs, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
@@ -41,10 +41,12 @@ const WARM_UP_MS = 3_000;
  * A sample this long needs no warm-up, because V8 optimizes the hot code in a small part of the time. It also averages
  * out brief changes in load, so it is repeated only if `--runs` is set.
  */
-const LONG_SAMPLE_MS = 20_000;
+export const LONG_SAMPLE_MS = 20_000;
 
 /** Returns the measures to take. Throws `usage` if there are none. */
-export function measuresOf({ measures, contenders, rapidsnark }: CircuitsOptions): Measure[] {
+export function measuresOf(options: CircuitsOptions): Measure[] {
+  const { contenders, rapidsnark } = options;
+  const measures = selectMeasures(options, CIRCUIT_MEASURES, 'without --browser');
   const selected: Measure[] = measures.filter((measure) => measure !== 'witness' || contenders.includes('zkraft'));
   // rapidsnark's command cannot compute a witness or keep a key loaded, so it has a measure of its own.
   if (rapidsnark !== undefined) return [...selected, 'wtns'];
@@ -90,7 +92,7 @@ export async function measureCircuit(
 
 /** Returns the steps that time a whole process. */
 function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
-  const { node = process.execPath, threads, rapidsnark = '' } = options;
+  const { node = process.execPath, threads = allCores(), rapidsnark = '' } = options;
   const { workDir, main, signal } = context;
   const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
@@ -121,7 +123,7 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
   }
 
   async function repeatCall(round: number) {
-    if (round === 0 && !options.measures.includes('first')) await firstCall();
+    if (round === 0 && !measuresOf(options).includes('first')) await firstCall();
     return await callZkraft();
   }
 
@@ -145,7 +147,7 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 function warmStep(
   [measure, prover, contender]: (typeof WARM_STEPS)[number],
   paths: CircuitPaths,
-  { node = process.execPath, threads }: CircuitsOptions,
+  { node = process.execPath, threads = allCores() }: CircuitsOptions,
   signal: AbortSignal,
 ): Step {
   const params = { ...paths, measure, prover };

@@ -4,8 +4,8 @@ import { formatBytes, plural } from '../../src/common/index.ts';
 export type Params = Readonly<Record<string, string | number>>;
 
 /**
- * Measured values. The end of a key gives the unit: `_ms`, `_mb` (MiB), `_bytes`, `_percent` or `_per_s`. Any other key
- * is a count or a ratio. A value that was not measured is undefined.
+ * Measured values. The end of a key gives the unit: `_ms`, `_mb` (MiB), `_kb` (kB), `_bytes`, `_percent` or `_per_s`.
+ * Any other key is a count or a ratio. A value that was not measured is undefined.
  */
 export type Figures = Readonly<Record<string, number | undefined>>;
 
@@ -99,8 +99,6 @@ const TITLES: Readonly<Record<string, string>> = {
   ratio_cpu: 'CPU ratio',
   wal_bytes: 'WAL',
   gpu_share_percent: 'GPU share',
-  warm_task_speedup: 'Speedup',
-  first_call_speedup: 'Speedup',
 };
 /** Figures that only the JSON report contains, so that a table fits on a terminal. */
 const DETAILS = /^(q[13]|(submit|assign|total)_max)_ms$/;
@@ -135,13 +133,13 @@ export function duration(ms: number): string {
 function formatFigure(key: string, value: number): string {
   if (key.endsWith('_ms')) return duration(value);
   if (key.endsWith('_bytes')) return formatBytes(value);
-  const unit = { mb: ' MiB', percent: '%' }[key.slice(key.lastIndexOf('_') + 1)] ?? '';
+  const unit = { mb: ' MiB', kb: ' kB', percent: '%' }[key.slice(key.lastIndexOf('_') + 1)] ?? '';
   return `${formatNumber(value)}${unit}`;
 }
 
 const wordsOf = (key: string): string =>
   key
-    .replace(/_(ms|mb|bytes|percent)$/, '')
+    .replace(/_(ms|mb|kb|bytes|percent)$/, '')
     .replace(/_per_s$/, '/s')
     .replaceAll('_', ' ');
 
@@ -152,7 +150,7 @@ export function columnsOf({ rows, axis }: Result): { key: string; title: string;
     .filter((key) => !DETAILS.test(key) && key !== axis && rows.some(({ figures }) => figures[key] !== undefined))
     .map((key) => ({
       key,
-      title: TITLES[key] ?? capitalized(wordsOf(key)),
+      title: TITLES[key] ?? (key.endsWith('_speedup') ? 'Speedup' : capitalized(wordsOf(key))),
       cells: rows.map(({ figures }) => (figures[key] === undefined ? '' : formatFigure(key, figures[key]))),
     }));
 }
@@ -167,7 +165,7 @@ export function sharesOf(result: Result): number[] {
 /** Formats the parameters, except those that the title of a result already gives. */
 export const paramsText = (params: Params): string =>
   Object.entries(params)
-    .filter(([key]) => key !== 'measure' && key !== 'circuit')
+    .filter(([key]) => !['measure', 'circuit', 'browser'].includes(key))
     .map(([key, value]) => `${wordsOf(key)} ${typeof value === 'number' ? formatFigure(key, value) : value}`)
     .join(', ');
 

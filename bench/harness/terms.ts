@@ -16,6 +16,13 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
   [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],
   [/^peak_rss_mb$/, 'Peak memory: the largest resident size of the process.'],
   [/^ratio_/, "Ratio: the row's median over that of the row without a ratio. Above 1, it is the slower of the two."],
+  [/^(later|first|warmed)_speedup$/, "Speedup: snarkjs's time divided by zkraft's."],
+  [/^code_kb$/, "Code: the gzipped size of the library's files that the page downloaded."],
+  [
+    /^longest_stall_ms$/,
+    "Longest stall: the longest delay of a timer on the page's main thread, as a median of the runs.",
+  ],
+  [/^long_tasks$/, 'Long tasks: the main-thread tasks of 50 ms or more, in all timed runs together.'],
   [/^key_load_ms$/, 'Key load: the part of a call until the proving key is read and checked.'],
   [/^ready_ms$/, 'Ready: the time to start a prover, load the key and build its tables.'],
   [/_p\d\d_ms$/, 'p50, p99: the time within which 50% and 99% of the samples ended.'],

@@ -281,6 +281,7 @@ describe('imports', () => {
         'src/prover/backends/command/backend.ts',
         'src/prover/backends/webgpu/device/adapter.ts',
         'src/testing/index.ts',
+        'bench/browser/launch.ts',
       ],
     );
   });
