@@ -165,8 +165,8 @@ export const OPTIONS = {
       count(SPARSE_DEPTH_MAX, 'invalid_depth'),
     ),
     measures: optional(
-      'List of local, path, update, rollback, task, queue, references and follow (fixed), and library (sparse) [default: all]',
-      names(TREE_MEASURES),
+      'List of local, path, update, rollback, task, queue, references and follow (fixed), and library (sparse) [default: all]. Or blocks alone, for private paths in Chromium',
+      names([...TREE_MEASURES, 'blocks']),
     ),
     batch: option('Proofs in the queue and references measures', 200, smallCount),
     events: option("Events in the follow measure, at most the tree's capacity", 100_000, count(2 ** 20)),

@@ -32,12 +32,13 @@ import { duration, type Findings, formatNumber, type Result, type Row } from '..
 import { interleave, type Sample, significant, timingOf } from '../harness/statistics.ts';
 import { type Options, TREE_MEASURES } from '../options.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
+import { measureBlocks } from './blocks.ts';
 import { measureFollowing } from './follow.ts';
 
 /** The flags with their defaults, and with `sizes` as numbers of leaves or entries. */
 type TreesOptions = Options<'trees'> & {
   readonly depth: number;
-  readonly measures: readonly (typeof TREE_MEASURES)[number][];
+  readonly measures: NonNullable<Options<'trees'>['measures']>;
 };
 
 /** Number of latency samples per tree and per run (`--runs`). */
@@ -60,6 +61,12 @@ const LINES_PER_WRITE = 4_096;
 export async function trees(options: Options<'trees'>, context: BenchContext): Promise<Findings> {
   const { kind, threads } = options;
   const isSparse = kind === 'sparse';
+  const sizes = options.sizes.map((log) => 2 ** log);
+  if (options.measures?.includes('blocks')) {
+    if (options.measures.length === 1 && !isSparse && options.depth === undefined)
+      return await measureBlocks({ ...options, sizes }, context);
+    throw usage('measures', 'blocks uses a lean tree', 'omit the other measures, --kind and --depth');
+  }
   const largest = Math.max(...options.sizes);
   if (isSparse) countFlag(Math.log2(SPARSE_ENTRIES_MAX))(String(largest), 'sizes');
   // At the least depth of a sparse tree, the probability that two random keys collide is 2^-20.
@@ -71,7 +78,7 @@ export async function trees(options: Options<'trees'>, context: BenchContext): P
   const { measures = TREE_MEASURES.filter((measure) => !lacks.includes(measure)) } = options;
   const unfit = measures.find((measure) => lacks.includes(measure));
   if (unfit) throw usage('measures', `cannot include ${unfit} with --kind ${kind}`);
-  const resolved = { ...options, depth, measures, sizes: options.sizes.map((log) => 2 ** log) };
+  const resolved = { ...options, depth, measures, sizes };
   const findings = await withCluster({ workerThreads: threads, depths: isSparse ? [] : [depth] }, context, (cluster) =>
     new TreesBench(cluster, resolved, context).run(),
   );

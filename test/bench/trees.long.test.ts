@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { skipWithoutBrowser } from '../support/chromium.ts';
 import { assertAbove, benchReport, rowsOf, valuesOf } from './reports.ts';
 
 it('bench trees compares each timing with its reference and gives disk and memory usage', async () => {
@@ -62,4 +63,15 @@ it('bench trees --kind sparse compares the time per entry with js-merkletree, an
   ]) {
     assertAbove(rowsOf(report, title).slice(1), 'ratio_wall', 0);
   }
+});
+
+it("bench trees --measures blocks finds the gateway's path in Chromium with both libraries", {
+  skip: skipWithoutBrowser,
+}, async () => {
+  const report = await benchReport('trees', '--measures', 'blocks', '--sizes', '13', '--runs', '1');
+  const rows = rowsOf(report, /path among 8,192 leaves in Chromium/);
+  assert.match(rows.map(({ name }) => name).join(), /^zkraft .*,@zk-kit\/lean-imt [\d.]+$/);
+  const [own = 0, baseline = 0] = valuesOf(rows, 'wall_ms');
+  assert.equal(rows[1]?.figures.ratio_wall, Number((baseline / own).toPrecision(4)));
+  assertAbove(rowsOf(report, /exporting/), 'wall_ms', 0);
 });
