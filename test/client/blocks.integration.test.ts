@@ -110,7 +110,7 @@ describe('paths from exported blocks', () => {
     assert.ok(LeanIMT.verifyProof(proof as never, (a: bigint, b) => poseidon2([a, b])));
   });
 
-  for (const shape of [LEAN, fixed(16, 9n)]) {
+  for (const shape of scaled<TreeShape[]>([LEAN], [LEAN, fixed(16, 9n)])) {
     it(`follow the changes of a ${shape.kind} tree, whose exporter hashes only the changed blocks`, async () => {
       const whole = scaled(2, 6) * 4096;
       const size = whole + 5;
