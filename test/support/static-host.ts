@@ -22,6 +22,8 @@ export async function serveDirectory(dir: string): Promise<StaticHost> {
     const bytes = await readFile(join(dir, url)).catch(() => undefined);
     response.writeHead(bytes ? 200 : 404, url.endsWith('.js') ? { 'content-type': 'text/javascript' } : {}).end(bytes);
   });
+  // A test that blocks this process would otherwise reuse a connection just as it expires.
+  server.keepAliveTimeout = 0;
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const host: StaticHost = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
