@@ -10,6 +10,8 @@ export type { Report } from './harness/report.ts';
 export { reportHtml } from './harness/report-html.ts';
 export { reportLines } from './harness/report-text.ts';
 
+export const timingPage = () => import('./browser/site.ts');
+
 const prover = () => import('./prover/index.ts');
 
 export const BENCHMARKS: readonly Benchmark[] = [

@@ -148,9 +148,13 @@ async function bundleWeb(root) {
 /** Writes the timing page, without the libraries that it compares. */
 async function bundleTiming(root) {
   const directory = 'bench/browser/page';
+  const names = ['index.html', 'page.css', 'page.ts', 'frame.html', 'frame.ts', 'measure.ts'];
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const { inputs, outputs } = await build(root, {
-    entryPoints: ['measure.ts'].map((name) => `${directory}/${name}`),
+    entryPoints: names.map((name) => `${directory}/${name}`),
     outdir: 'dist/bundles/timing',
+    loader: { '.html': 'copy' },
+    define: { ZKRAFT_VERSION: JSON.stringify(version) },
     format: 'esm',
     target: 'es2023',
     minify: true,

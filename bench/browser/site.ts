@@ -1,8 +1,10 @@
 /** The files of the timing page, which `zkraft bench circuits --browser` also uses. */
+import { cp, mkdir, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
+import { count, usage } from '../harness/flags.ts';
 import { snarkjsFile } from '../prover/snarkjs-curve.ts';
-import type { Site } from './server.ts';
+import { type Site, serveSite } from './server.ts';
 
 export function timingSite(): Site {
   const snarkjs = dirname(dirname(snarkjsFile()));
@@ -13,4 +15,26 @@ export function timingSite(): Site {
     'snarkjs.json': join(snarkjs, 'package.json'),
     'snarkjs-licence.txt': join(snarkjs, 'COPYING'),
   };
+}
+
+/** Serves the page on the port in `--port`. Rejects with `usage` or `port_in_use`. */
+export async function serveTimingPage(flag: string | undefined): ReturnType<typeof serveSite> {
+  const port = flag === undefined ? undefined : count(65_535)(flag, 'port');
+  return await serveSite(timingSite(), { port }).catch(({ code }) => {
+    const remedy = 'choose another, or omit --port';
+    if (code !== 'EADDRINUSE') throw usage('port', `${port} cannot be used (${code})`, remedy);
+    throw new ZkraftError('port_in_use', `port ${port} is in use`, { field: 'port', remedy });
+  });
+}
+
+/** Copies the page to a directory. Rejects with `file_exists` if the directory is not empty. */
+export async function writeTimingPage(directory: string): Promise<void> {
+  await mkdir(directory, { recursive: true });
+  if ((await readdir(directory)).length > 0) {
+    const remedy = 'choose an empty or new directory';
+    throw new ZkraftError('file_exists', `--out ${directory} is not empty`, { field: 'out', remedy });
+  }
+  for (const [name, source] of Object.entries(timingSite())) {
+    await cp(source, join(directory, name), { recursive: true, dereference: true });
+  }
 }

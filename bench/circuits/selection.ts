@@ -1,12 +1,12 @@
 /** Prepares the circuits that `--circuits`, `--zkey`, `--wasm` and `--input` select. */
 
 import { basename, join } from 'node:path';
-import { viewOf } from '../../src/common/index.ts';
-import { COEFFICIENT_BYTES, openZkey, readRange, type ZkeyFile } from '../../src/prover/formats/index.ts';
+import { openZkey } from '../../src/prover/formats/index.ts';
 import { openFile } from '../../src/prover/node/index.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, ownCircuitOf } from '../options.ts';
+import { countConstraints } from './constraints.ts';
 import { pathsIn } from './files.ts';
 import { builtInCircuit, type CircuitName, deriveFiles, unpackCircuit } from './fixtures.ts';
 
@@ -35,14 +35,4 @@ export async function* selectedCircuits(
     await readIntoPageCache(paths.zkey, signal);
     yield { paths, facts, part: { ...context, onProgress } };
   }
-}
-
-/**
- * Returns the number of constraints, which the zkey header does not contain. The setup appends a row for the constant
- * wire and for each public signal, so the last coefficient is in row `constraints + publics`.
- */
-function countConstraints({ file, header, ranges: { coefficients } }: ZkeyFile): number {
-  const offset = coefficients.offset + coefficients.length - COEFFICIENT_BYTES;
-  const lastRow = viewOf(readRange(file, { offset, length: COEFFICIENT_BYTES })).getUint32(4, true);
-  return lastRow - header.publics;
 }

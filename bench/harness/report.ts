@@ -1,5 +1,5 @@
 /** The report of every benchmark, which is also the JSON output, and the formatting that its two renderers share. */
-import { formatBytes, plural } from '../../src/common/index.ts';
+import { formatBytes, plural } from '../../src/common/core/index.ts';
 
 export type Params = Readonly<Record<string, string | number>>;
 

@@ -2,7 +2,7 @@
  * Takes and summarises samples. Reports use the median because background load produces slow outliers. The quartiles
  * show the variation.
  */
-import { invariant } from '../../src/common/index.ts';
+import { invariant } from '../../src/common/core/index.ts';
 import { duration, formatNumber, type Row } from './report.ts';
 
 export interface Sample {

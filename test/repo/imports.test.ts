@@ -79,6 +79,7 @@ const ENTRY_POINTS = new Set([
   'src/common/proxy.ts',
   'src/common/worker-facts.ts',
   'src/prover/types.ts',
+  'src/prover/browser/types.ts',
   'src/prover/backends/registry.ts',
   'src/prover/backends/snarkjs/locate.ts',
   'src/prover/verifier/index.ts',
@@ -245,7 +246,7 @@ describe('imports', () => {
       .flatMap(({ imports }) =>
         imports.filter(({ target, dynamic, typeOnly }) => isShipped(target) && !dynamic && !typeOnly),
       )
-      .filter(({ target }) => !isShared(target) && target !== 'src/common/index.ts');
+      .filter(({ target }) => !isShared(target) && !/^src\/common\/(core\/)?index\.ts$/.test(target ?? ''));
     assert.deepEqual(loaded, []);
   });
 

@@ -1,5 +1,6 @@
 /** The provers that a page can time. Each loads its library only when it starts, because a first proof includes that. */
 import { ZkraftError } from '../../../src/common/core/index.ts';
+import type { BrowserProver } from '../../../src/prover/browser/types.ts';
 import type { TimedProof, TimingRequest, Timings } from '../timings.ts';
 
 type Claim = Omit<TimedProof, 'wallMs'>;
@@ -59,14 +60,14 @@ export const PROVERS: Readonly<Record<string, PageProver>> = {
       const { createProver } = await import(urlOf('zkraft/prover.js')).catch(() => {
         throw notLoaded('zkraft/prover.js');
       });
-      const prover = await createProver(threads === undefined ? {} : { threads });
+      const prover: BrowserProver = await createProver({ threads });
       // The proofs are discarded, so a development key is harmless.
       const circuit = { zkey, wasm, allowInsecureKey: true };
       return {
         threads: prover.threads,
         tier: prover.tier,
         warm: () => prover.warm(circuit),
-        prove: () => prover.prove(circuit, input),
+        prove: () => prover.prove(circuit, input as Parameters<BrowserProver['prove']>[1]),
       };
     },
   },

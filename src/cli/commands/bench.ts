@@ -1,14 +1,14 @@
-/** `zkraft bench`: one subcommand for each entry of the benchmark registry. */
+/** `zkraft bench`: one subcommand for each entry of the benchmark registry, and the timing page. */
 import { access, constants, mkdir, writeFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
-import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines } from '../../../bench/index.ts';
+import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timingPage } from '../../../bench/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { connect } from '../gateway-calls.ts';
 import { checkOut, writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
-import { type CommandContext, run } from '../run.ts';
+import { type CommandContext, run, stopped } from '../run.ts';
 
 interface Args {
   readonly [flag: string]: unknown;
@@ -23,6 +23,7 @@ export const bench: CommandModule = {
   builder: (yargs) => {
     for (const benchmark of BENCHMARKS) yargs.command(commandOf(benchmark));
     return yargs
+      .command(page)
       .option('json', JSON_OPTION)
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
       .example('$0 bench worker --circuits rsa', "Choose a worker's threads and backend")
@@ -31,6 +32,30 @@ export const bench: CommandModule = {
       .example('$0 bench batch --html report.html', 'Also write a report with charts');
   },
   handler: () => {},
+};
+
+const page: CommandModule<object, Args & { readonly port?: string }> = {
+  command: 'page',
+  describe: "Serve a web page that times a visitor's own circuit, beside snarkjs",
+  builder: (yargs) =>
+    yargs
+      .option('port', stringOption('Port on 127.0.0.1 [default: a free port]'))
+      .option('out', stringOption('Write the page to this empty directory for a static host, and exit'))
+      .conflicts('port', 'out')
+      .option('json', JSON_OPTION),
+  handler: ({ json, port, out }) =>
+    run(json, async ({ terminal, signal }) => {
+      const { serveTimingPage, writeTimingPage } = await timingPage();
+      if (out !== undefined) {
+        const path = await writeOut(out, writeTimingPage);
+        terminal.result({ path }, [`Wrote the timing page to ${path}`]);
+        return 0;
+      }
+      using server = await serveTimingPage(port);
+      terminal.event({ event: 'ready', url: server.url }, [`Open ${server.url} in a browser. Press Ctrl-C to stop.`]);
+      await stopped(signal);
+      return 0;
+    }),
 };
 
 /** Returns the subcommand that runs a benchmark and writes its reports. */

@@ -1,0 +1,49 @@
+/**
+ * Times a prover in a new frame. The prover then finds nothing that an earlier run has loaded, and removing the frame
+ * stops its workers, even if its library cannot cancel a proof.
+ */
+import { type ErrorJson, ZkraftError } from '../../../src/common/core/index.ts';
+import { duration } from '../../harness/report.ts';
+import { type TimingRequest, type Timings, timeLimitMs } from '../timings.ts';
+
+export type FrameProgress = { readonly proofs: number } | { readonly isVerifying: true };
+export type FrameMessage = FrameProgress | { readonly timings: Timings } | { readonly error: ErrorJson };
+
+const START_MS_MAX = 30_000;
+
+/** Rejects with the prover's error, with `prover_timeout` if it hangs, and with the reason of an aborted signal. */
+export function timeInFrame(
+  request: TimingRequest & { readonly zkey: Blob },
+  signal: AbortSignal,
+  onProgress: (progress: FrameProgress) => void,
+): Promise<Timings> {
+  const frame = Object.assign(document.createElement('iframe'), { src: 'frame.html', hidden: true });
+  const { port1, port2 } = new MessageChannel();
+  const finished = new AbortController();
+  let timer: ReturnType<typeof setTimeout>;
+  return new Promise<Timings>((resolve, reject) => {
+    signal.throwIfAborted();
+    signal.addEventListener('abort', () => reject(signal.reason), { signal: finished.signal });
+    const remedy = 'serve frame.html and frame.js beside the page, and allow frames from the same origin';
+    const notStarted = new ZkraftError('backend_unavailable', "the prover's frame did not start", { remedy });
+    timer = setTimeout(reject, START_MS_MAX, notStarted);
+    port1.onmessage = ({ data }: MessageEvent<FrameMessage>) => {
+      if ('timings' in data) return resolve(data.timings);
+      if ('error' in data) return reject(ZkraftError.fromJSON(data.error));
+      const limitMs = timeLimitMs(request.zkey.size);
+      const hung = new ZkraftError('prover_timeout', `the prover made no progress for ${duration(limitMs)}`, {
+        remedy: 'keep this tab visible, or try a smaller circuit',
+      });
+      clearTimeout(timer);
+      timer = setTimeout(reject, limitMs, hung);
+      onProgress(data);
+    };
+    frame.onload = () => frame.contentWindow?.postMessage(request, location.origin, [port2]);
+    document.body.append(frame);
+  }).finally(() => {
+    clearTimeout(timer);
+    finished.abort();
+    port1.close();
+    frame.remove();
+  });
+}
