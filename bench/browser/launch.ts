@@ -175,7 +175,7 @@ export async function runInBrowser<Value>(browser: Browser, page: PageRequest): 
 
   async function start(response: ServerResponse): Promise<void> {
     isOpen = true;
-    response.on('close', () => fail('lost the page', 'check that the machine has enough free memory'));
+    response.on('close', () => fail('crashed, or closed the page', 'check that the machine has enough free memory'));
     for (let i = 0, before = -Infinity; i < IDLE.intervalsMax; i++) {
       const ticks = sumOverSession(pid, cpuTicksOf);
       if (ticks - before <= IDLE.ticks) break;

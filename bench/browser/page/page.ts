@@ -57,7 +57,7 @@ function showTable(outcomes: Outcomes): void {
       const cell = element('td', {}, element('strong', {}, duration(ms)), bar);
       if (id === BASELINE || baselineMs === undefined) return cell;
       const [ratio, words] = ms <= baselineMs ? [baselineMs / ms, 'as fast'] : [ms / baselineMs, 'as long'];
-      cell.append(element('small', {}, `${ratio.toFixed(1)} times ${words}`));
+      cell.append(element('small', {}, ratio < 1.05 ? 'About the same' : `${ratio.toFixed(1)} times ${words}`));
       return cell;
     });
     const details = outcome && !(outcome instanceof ZkraftError) ? detailsOf(outcome) : '';

@@ -83,7 +83,7 @@ export const PROVERS: Readonly<Record<string, PageProver>> = {
         warm: () => snarkjs.curves.getCurveFromName('bn128'),
         prove: () =>
           snarkjs.groth16.fullProve(input, wasm, zkey).catch((error) => {
-            const problem = `snarkjs failed (${error?.name}). Its message is omitted, because it can quote the input`;
+            const problem = `the proof failed (${error?.name}), and snarkjs's message is hidden because it can quote the input`;
             const remedy = 'check that the files belong together, and that the device has enough memory';
             throw new ZkraftError('bench_failed', problem, { remedy });
           }),
