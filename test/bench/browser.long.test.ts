@@ -1,0 +1,165 @@
+/** Runs the launcher and `bench circuits --browser` in each installed browser. */
+import assert from 'node:assert/strict';
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { before, describe, it } from 'node:test';
+import { findBrowser, type PageRequest, runInBrowser } from '../../bench/browser/launch.ts';
+import { serveSite } from '../../bench/browser/server.ts';
+import { writeTimingPage } from '../../bench/browser/site.ts';
+import type { Report } from '../../bench/index.ts';
+import { processStatFields, tryReadFile } from '../../src/common/index.ts';
+import { MAIN, start, zkraft } from '../support/cli.ts';
+import { send, TestProcess } from '../support/network/process.ts';
+import { until } from '../support/polling.ts';
+import { CIRCUIT_FLAGS, directory, writeCircuit } from './browser-circuit.ts';
+import { assertAbove, rowsOf } from './reports.ts';
+
+const { signal } = new AbortController();
+const temporary = join(directory, 't');
+mkdirSync(temporary);
+process.env.TMPDIR = temporary;
+
+const commandOf = (pid: number): string => tryReadFile(`/proc/${pid}/cmdline`) ?? '';
+
+/** Returns the processes that name a profile of this test in their arguments or their environment. */
+const browserPids = (): number[] =>
+  readdirSync('/proc')
+    .map(Number)
+    .filter((pid) => pid > 0 && processStatFields(pid)?.[0] !== 'Z')
+    .filter((pid) =>
+      `${commandOf(pid)}${tryReadFile(`/proc/${pid}/environ`)}`.includes(`${temporary}/zkraft-browser-`),
+    );
+
+const assertNothingLeft = () => assert.deepEqual([browserPids(), readdirSync(temporary)], [[], []]);
+
+const chromium = await findBrowser('chromium', signal).catch(() => undefined);
+const firefox = await findBrowser('firefox', signal).catch(() => undefined);
+// Without a display, WebKit is installed if the error is not `file_not_found`.
+const hasWebKit = await findBrowser('webkit', signal).then(Boolean, ({ code }) => code === 'usage');
+const hasXvfb = existsSync('/usr/bin/xvfb-run');
+
+/** Fills in the form of the timing page with the files in `params`, and returns the report. */
+const USE_TIMING_PAGE = `const frame = document.documentElement.appendChild(document.createElement('iframe'));
+  await new Promise((onload) => Object.assign(frame, { onload, src: 'timing/index.html' }));
+  const page = frame.contentDocument;
+  for (const [name, url] of Object.entries(params)) {
+    const transfer = new DataTransfer();
+    transfer.items.add(new File([await (await fetch(url)).blob()], url));
+    page.forms[0][name].files = transfer.files;
+  }
+  page.forms[0].requestSubmit();
+  while (page.getElementById('start').disabled) await new Promise((resolve) => setTimeout(resolve, 100));
+  return page.getElementById('report').value + page.getElementById('errors').textContent;`;
+
+before(writeCircuit);
+
+for (const [name, isInstalled] of Object.entries({ chromium, firefox, webkit: hasWebKit && hasXvfb })) {
+  const skip = !isInstalled && `${name} is not installed`;
+  it(`bench circuits takes every measure in ${name}, and leaves no process or file`, { skip }, async () => {
+    const args = [MAIN, 'bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', name, '--runs', '1', '--json'];
+    const run =
+      name === 'webkit'
+        ? new TestProcess(name, ['-a', process.execPath, ...args], { command: 'xvfb-run' })
+        : new TestProcess(name, args);
+    assert.equal(await run.closed, 0, run.tail());
+    const report: Report = JSON.parse(run.stdout);
+    for (const key of ['later_speedup', 'first_speedup', 'warmed_speedup'])
+      assertAbove(rowsOf(report, /summary/), key, 0);
+    assertAbove(rowsOf(report, /costs/), 'code_kb', 100);
+    if (name === 'chromium') assertAbove(rowsOf(report, /costs/), 'added_memory_mb', 5);
+    assertNothingLeft();
+  });
+}
+
+for (const [name, browser] of Object.entries({ chromium, firefox })) {
+  describe(`the launcher with ${name}`, { skip: !browser && `${name} is not installed` }, () => {
+    /** Runs the body of an async function, which can call `ping` to run `onPing` in this process. */
+    async function run(body: string, options: Partial<PageRequest> = {}, onPing = () => {}) {
+      using listener = await serveSite({}, { intercept: (_, __, response) => Boolean(response.end(onPing)) });
+      const ping = `const ping = () => fetch('${listener.url}', { mode: 'no-cors' });`;
+      writeFileSync(join(directory, 'main.js'), `${ping} export default async (params) => { ${body} }`);
+      const request = { site: { '.': directory }, module: 'main.js', timeoutMs: 120_000, signal, ...options };
+      return await runInBrowser(browser as NonNullable<typeof browser>, request).finally(assertNothingLeft);
+    }
+    const FOREVER = 'await ping(); await new Promise(() => {});';
+
+    it('a page is not isolated, and its memory is measured', async () => {
+      const body = `globalThis.kept = new Uint8Array(params * 2 ** 20).fill(1);
+        await new Promise((resolve) => setTimeout(resolve, 2000));
+        return crossOriginIsolated;`;
+      const { value, addedMb = 0 } = await run(body, { params: 400, measuresMemory: true });
+      assert.equal(value, false);
+      assert.ok(addedMb > 350 && addedMb < 600, `${addedMb}`);
+    });
+
+    it("a request for another host ends at the benchmark's own server", async () => {
+      // This name never resolves, so only the proxy can answer.
+      const { value } = await run(`return (await fetch('http://zkraft.invalid/', { mode: 'no-cors' })).type;`);
+      assert.equal(value, 'opaque');
+    });
+
+    it('the written timing page works below any path of a static host', async () => {
+      const timing = join(directory, name);
+      await writeTimingPage(timing);
+      const files = { zkey: 'circuit.zkey', wasm: 'circuit.wasm', input: 'input.json' };
+      const { value } = await run(USE_TIMING_PAGE, { site: { '.': directory, timing }, params: files });
+      assert.match(`${value}`, /^zkraft \(.*first proof.*\nsnarkjs \(.*first proof/m);
+    });
+
+    it('an error in the page, a hang and an abort each end the browser', async () => {
+      const thrown = `throw Object.assign(new Error('no key'), { code: 'zkey_invalid' });`;
+      await assert.rejects(run(thrown), { code: 'bench_failed', message: /reported: no key \[zkey_invalid\]/ });
+      await assert.rejects(run('for (;;);', { timeoutMs: 500 }), { code: 'bench_failed', message: /within 500 ms/ });
+      const abort = new AbortController();
+      await assert.rejects(
+        run(FOREVER, { signal: abort.signal }, () => abort.abort(new Error('stop'))),
+        /stop/,
+      );
+    });
+
+    it('a crash of the page or of the browser is an error, without waiting for the time limit', async () => {
+      const kill = (pattern: RegExp) => () => {
+        for (const pid of browserPids()) if (pattern.test(commandOf(pid))) send(pid, 'SIGKILL');
+      };
+      await assert.rejects(run(FOREVER, {}, kill(/--type=renderer|-isForBrowser/)), { message: /crashed/ });
+      await assert.rejects(run(FOREVER, {}, kill(/--headless/)), { message: /exited with SIGKILL|crashed/ });
+    });
+  });
+}
+
+for (const [name, code] of [
+  ['SIGINT', 130],
+  ['SIGKILL', null],
+] as const) {
+  it(`no browser outlives a benchmark that gets ${name}`, {
+    skip: !chromium && 'chromium is not installed',
+  }, async () => {
+    const run = start(['bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', 'chromium'], { TMPDIR: temporary });
+    await until(() => browserPids().length > 3, 'the browser to start');
+    assert.equal(await run.stop(name), code);
+    if (name === 'SIGINT') assertNothingLeft();
+    await until(() => browserPids().length === 0, 'the browser to end');
+  });
+}
+
+it('a missing browser is named with its Debian package, before a circuit is prepared', {
+  skip: process.platform !== 'linux',
+}, async () => {
+  const { code, stderr } = await zkraft(['bench', 'circuits', '--browser', 'firefox'], { PATH: directory });
+  assert.notEqual(code, 0);
+  assert.equal(
+    stderr,
+    'zkraft: Firefox is not installed; on Debian, run apt-get install firefox-esr [file_not_found]\n',
+  );
+});
+
+it('bench page writes a complete static site, and refuses a directory with files or a port in use', async () => {
+  const out = join(directory, 'site');
+  assert.equal((await zkraft(['bench', 'page', '--out', out])).code, 0);
+  for (const file of ['index.html', 'frame.js', 'snarkjs.min.js', 'snarkjs-licence.txt', 'zkraft/prover-worker.js']) {
+    assert.ok(existsSync(join(out, file)), file);
+  }
+  assert.match((await zkraft(['bench', 'page', '--out', out])).stderr, /file_exists/);
+  using server = await serveSite({});
+  assert.match((await zkraft(['bench', 'page', '--port', server.url.port])).stderr, /port_in_use/);
+});
