@@ -51,6 +51,7 @@ const START_MS_MAX = 90_000;
 const EXIT_MS_MAX = 10_000;
 /** A browser is idle once it uses at most 20 ms of CPU time in 400 ms. One that stays busy for 10 s is used anyway. */
 const IDLE = { ticks: 2, intervalMs: 400, intervalsMax: 25 };
+const HEARTBEAT_MS = 3_000;
 const MEMORY_INTERVAL_MS = 50;
 const STDERR_CHARS_MAX = 600;
 const RESULT_BYTES_MAX = 2 ** 26;
@@ -124,11 +125,10 @@ export async function findBrowser(name: BrowserName, signal: AbortSignal): Promi
     const remedy = "put xvfb-run -a before the command; it is in Debian's package xvfb";
     throw refusal('usage', `${title} needs a display`, remedy);
   }
-  const { stdout } = await runMeasured(
-    executable,
-    ['--version'],
-    AbortSignal.any([signal, AbortSignal.timeout(START_MS_MAX)]),
-  ).catch(() => {
+  // The variable keeps WebKit from writing a cache to the user's home directory.
+  const args = ['GST_REGISTRY_DISABLE=yes', executable, '--version'];
+  const limit = AbortSignal.any([signal, AbortSignal.timeout(START_MS_MAX)]);
+  const { stdout } = await runMeasured('/usr/bin/env', args, limit).catch(() => {
     signal.throwIfAborted();
     throw new ZkraftError('bench_failed', `${executable} --version failed`, { remedy: `check that ${title} starts` });
   });
@@ -185,6 +185,9 @@ export async function runInBrowser<Value>(browser: Browser, page: PageRequest): 
     const idleMb = page.measuresMemory ? sumOverSession(pid, memoryMbOf) : undefined;
     // Browsers wait for the first bytes of a body before they report a response.
     response.writeHead(200, { 'content-type': 'application/octet-stream' }).write(Buffer.alloc(2048));
+    // Firefox closes the connection of a crashed page only when data arrives.
+    const heartbeat = setInterval(() => response.write(' '), HEARTBEAT_MS);
+    finished.signal.addEventListener('abort', () => clearInterval(heartbeat));
     pause(timeoutMs).then(
       () => fail(`did not finish within ${duration(timeoutMs)}`),
       () => {},

@@ -17,9 +17,10 @@ async function verify({ zkey }: TimingRequest, { proofs }: Timings): Promise<voi
   }
 }
 
-addEventListener('message', async ({ source, origin, data: request, ports: [port] }: MessageEvent<TimingRequest>) => {
-  if (source !== parent || origin !== location.origin) return;
-  const send = (message: FrameMessage) => port?.postMessage(message);
+const { port1: port, port2 } = new MessageChannel();
+const send = (message: FrameMessage) => port.postMessage(message);
+
+port.onmessage = async ({ data: request }: MessageEvent<TimingRequest>) => {
   // snarkjs would wait forever for a worker that was blocked.
   addEventListener('securitypolicyviolation', ({ effectiveDirective, disposition }) => {
     if (disposition !== 'enforce' || effectiveDirective !== 'worker-src') return;
@@ -36,4 +37,7 @@ addEventListener('message', async ({ source, origin, data: request, ports: [port
   } catch (thrown) {
     send({ error: ZkraftError.from(thrown).toJSON() });
   }
-});
+};
+
+// The frame speaks first, because its `load` event does not prove that this module has run.
+parent.postMessage('ready', location.origin, [port2]);

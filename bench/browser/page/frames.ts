@@ -18,7 +18,7 @@ export function timeInFrame(
   onProgress: (progress: FrameProgress) => void,
 ): Promise<Timings> {
   const frame = Object.assign(document.createElement('iframe'), { src: 'frame.html', hidden: true });
-  const { port1, port2 } = new MessageChannel();
+  let port: MessagePort | undefined;
   const finished = new AbortController();
   let timer: ReturnType<typeof setTimeout>;
   return new Promise<Timings>((resolve, reject) => {
@@ -27,7 +27,7 @@ export function timeInFrame(
     const remedy = 'serve frame.html and frame.js beside the page, and allow frames from the same origin';
     const notStarted = new ZkraftError('backend_unavailable', "the prover's frame did not start", { remedy });
     timer = setTimeout(reject, START_MS_MAX, notStarted);
-    port1.onmessage = ({ data }: MessageEvent<FrameMessage>) => {
+    const onMessage = ({ data }: MessageEvent<FrameMessage>) => {
       if ('timings' in data) return resolve(data.timings);
       if ('error' in data) return reject(ZkraftError.fromJSON(data.error));
       const limitMs = timeLimitMs(request.zkey.size);
@@ -38,12 +38,17 @@ export function timeInFrame(
       timer = setTimeout(reject, limitMs, hung);
       onProgress(data);
     };
-    frame.onload = () => frame.contentWindow?.postMessage(request, location.origin, [port2]);
+    const onReady = ({ source, ports }: MessageEvent) => {
+      if (source !== frame.contentWindow || ports[0] === undefined) return;
+      port = Object.assign(ports[0], { onmessage: onMessage });
+      port.postMessage(request);
+    };
+    addEventListener('message', onReady, { signal: finished.signal });
     document.body.append(frame);
   }).finally(() => {
     clearTimeout(timer);
     finished.abort();
-    port1.close();
+    port?.close();
     frame.remove();
   });
 }
