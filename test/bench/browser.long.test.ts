@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { before, describe, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { findBrowser, type PageRequest, runInBrowser } from '../../bench/browser/launch.ts';
 import { serveSite } from '../../bench/browser/server.ts';
 import { writeTimingPage } from '../../bench/browser/site.ts';
 import type { Report } from '../../bench/index.ts';
 import { processStatFields, tryReadFile } from '../../src/common/index.ts';
-import { MAIN, start, zkraft } from '../support/cli.ts';
+import { start, zkraft } from '../support/cli.ts';
 import { send, TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
 import { CIRCUIT_FLAGS, directory, writeCircuit } from './browser-circuit.ts';
@@ -21,22 +21,34 @@ process.env.TMPDIR = temporary;
 
 const commandOf = (pid: number): string => tryReadFile(`/proc/${pid}/cmdline`) ?? '';
 
-/** Returns the processes that name a profile of this test in their arguments or their environment. */
-const browserPids = (): number[] =>
-  readdirSync('/proc')
+/** The sessions of the browsers seen so far. Some of their processes overwrite their arguments and environment. */
+const sessions = new Set<string | undefined>();
+
+/** Returns the processes of the browsers that have a profile of this test. */
+function browserPids(): number[] {
+  const pids = readdirSync('/proc')
     .map(Number)
-    .filter((pid) => pid > 0 && processStatFields(pid)?.[0] !== 'Z')
-    .filter((pid) =>
-      `${commandOf(pid)}${tryReadFile(`/proc/${pid}/environ`)}`.includes(`${temporary}/zkraft-browser-`),
-    );
+    .filter((pid) => pid > 0);
+  const sessionOf = (pid: number) => processStatFields(pid)?.[3];
+  for (const pid of pids) {
+    const text = `${commandOf(pid)}${tryReadFile(`/proc/${pid}/environ`)}`;
+    if (text.includes(`${temporary}/zkraft-browser-`)) sessions.add(sessionOf(pid));
+  }
+  sessions.delete(undefined);
+  return pids.filter((pid) => sessions.has(sessionOf(pid)) && !'ZX'.includes(processStatFields(pid)?.[0] ?? 'X'));
+}
 
 const assertNothingLeft = () => assert.deepEqual([browserPids(), readdirSync(temporary)], [[], []]);
 
-const chromium = await findBrowser('chromium', signal).catch(() => undefined);
-const firefox = await findBrowser('firefox', signal).catch(() => undefined);
-// Without a display, WebKit is installed if the error is not `file_not_found`.
-const hasWebKit = await findBrowser('webkit', signal).then(Boolean, ({ code }) => code === 'usage');
-const hasXvfb = existsSync('/usr/bin/xvfb-run');
+if (existsSync('/usr/bin/Xvfb')) {
+  const display = new TestProcess('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], { command: 'Xvfb' });
+  after(() => display.stop());
+  await until(() => display.stdout.endsWith('\n'));
+  process.env.DISPLAY = `:${display.stdout.trim()}`;
+}
+const NAMES = ['chromium', 'firefox', 'webkit'] as const;
+const browsers = await Promise.all(NAMES.map((name) => findBrowser(name, signal).catch(() => undefined)));
+const [chromium] = browsers;
 
 /** Fills in the form of the timing page with the files in `params`, and returns the report. */
 const USE_TIMING_PAGE = `const frame = document.documentElement.appendChild(document.createElement('iframe'));
@@ -53,26 +65,23 @@ const USE_TIMING_PAGE = `const frame = document.documentElement.appendChild(docu
 
 before(writeCircuit);
 
-for (const [name, isInstalled] of Object.entries({ chromium, firefox, webkit: hasWebKit && hasXvfb })) {
-  const skip = !isInstalled && `${name} is not installed`;
+for (const [i, name] of NAMES.entries()) {
+  const browser = browsers[i];
+  const skip = !browser && `${name} is not installed, or has no display`;
+
   it(`bench circuits takes every measure in ${name}, and leaves no process or file`, { skip }, async () => {
-    const args = [MAIN, 'bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', name, '--runs', '1', '--json'];
-    const run =
-      name === 'webkit'
-        ? new TestProcess(name, ['-a', process.execPath, ...args], { command: 'xvfb-run' })
-        : new TestProcess(name, args);
-    assert.equal(await run.closed, 0, run.tail());
-    const report: Report = JSON.parse(run.stdout);
+    const args = ['bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', name, '--runs', '1', '--json'];
+    const { code, stdout } = await zkraft(args, { TMPDIR: temporary, DISPLAY: process.env.DISPLAY });
+    assert.equal(code, 0, stdout);
+    const report: Report = JSON.parse(stdout);
     for (const key of ['later_speedup', 'first_speedup', 'warmed_speedup'])
       assertAbove(rowsOf(report, /summary/), key, 0);
     assertAbove(rowsOf(report, /costs/), 'code_kb', 100);
     if (name === 'chromium') assertAbove(rowsOf(report, /costs/), 'added_memory_mb', 5);
     assertNothingLeft();
   });
-}
 
-for (const [name, browser] of Object.entries({ chromium, firefox })) {
-  describe(`the launcher with ${name}`, { skip: !browser && `${name} is not installed` }, () => {
+  describe(`the launcher with ${name}`, { skip }, () => {
     /** Runs the body of an async function, which can call `ping` to run `onPing` in this process. */
     async function run(body: string, options: Partial<PageRequest> = {}, onPing = () => {}) {
       using listener = await serveSite({}, { intercept: (_, __, response) => Boolean(response.end(onPing)) });
@@ -119,10 +128,16 @@ for (const [name, browser] of Object.entries({ chromium, firefox })) {
 
     it('a crash of the page or of the browser is an error, without waiting for the time limit', async () => {
       const kill = (pattern: RegExp) => () => {
-        for (const pid of browserPids()) if (pattern.test(commandOf(pid))) send(pid, 'SIGKILL');
+        const pids = browserPids().filter((pid) => pattern.test(commandOf(pid)));
+        assert.ok(pids.length > 0, `no process matches ${pattern}`);
+        for (const pid of pids) send(pid, 'SIGKILL');
       };
-      await assert.rejects(run(FOREVER, {}, kill(/--type=renderer|-isForBrowser/)), { message: /crashed/ });
-      await assert.rejects(run(FOREVER, {}, kill(/--headless/)), { message: /exited with SIGKILL|crashed/ });
+      await assert.rejects(run(FOREVER, {}, kill(/--type=renderer|-isForBrowser|WebKitWebProcess/)), {
+        message: /crashed/,
+      });
+      await assert.rejects(run(FOREVER, {}, kill(/--headless|MiniBrowser/)), {
+        message: /exited with SIGKILL|crashed/,
+      });
     });
   });
 }

@@ -49,7 +49,7 @@ export const GROUPS: readonly Group[] = [
   },
   { name: 'faults', paths: /^scenarios\//, needs: [] },
   { name: 'coordinator', paths: /^(coordinator|hostile|soak|worker)\//, needs: [] },
-  { name: 'commands', paths: /^/, needs: ['browser', 'openssl'] },
+  { name: 'commands', paths: /^/, needs: ['browser', 'Firefox and WebKit', 'openssl'] },
 ];
 
 /** Returns the files of the long tier: the long tests, and the other tests that have a full size. */
