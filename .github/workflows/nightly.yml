@@ -29,6 +29,8 @@ jobs:
       - uses: ./.github/actions/setup
       - if: matrix.group == 'package'
         run: apt-get install -y -qq --no-install-recommends iproute2 nftables systemd
+      - if: matrix.group == 'commands'
+        run: apt-get install -y -qq --no-install-recommends firefox-esr webkit2gtk-driver xvfb
       - if: matrix.group == 'gpu'
         run: npm run gpu:adapters
       - if: matrix.group == 'raft'
