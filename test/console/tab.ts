@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { scaled } from '../support/scale.ts';
 
-const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+export const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 /** Returns the serious and critical findings of axe-core, and the number of pixels by which the page is too wide. */
-const INSPECT = `axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => ({
+export const INSPECT = `axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => ({
   findings: violations
     .filter(({ impact }) => impact === 'serious' || impact === 'critical')
     .flatMap(({ id, nodes }) => nodes.map(({ html }) => id + ': ' + html)),
@@ -27,7 +27,7 @@ const CUT_TEXTS = `[...document.querySelectorAll('input[placeholder], .figures d
   return context.measureText(text).width > element.clientWidth - reserved + 1 ? [text] : [];
 })`;
 
-const VIEWPORTS = { desktop: { width: 1360, height: 800 }, phone: { width: 375, height: 740 } };
+export const VIEWPORTS = { desktop: { width: 1360, height: 800 }, phone: { width: 375, height: 740 } };
 type Display = readonly [keyof typeof VIEWPORTS, 'light' | 'dark'];
 const ALL_DISPLAYS: readonly Display[] = [
   ['phone', 'dark'],

@@ -11,9 +11,11 @@ import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
 import { Fr } from '../../src/prover/bn254/index.ts';
 import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
+import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { FREE_PORTS } from '../support/cli.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { blocksOf } from './blocks.ts';
+import { startPoll, vote } from './poll.ts';
 
 const read = (path: string): string => readFileSync(join(PACKAGE_ROOT, path), 'utf8');
 
@@ -92,10 +94,17 @@ describe('the tutorials', () => {
     });
   });
 
-  it("Semaphore's contract accepts the votes of a followed group, once each", async () => {
-    const blocks = codeBlocks('semaphore', 'sh');
-    const expected = codeBlocks('semaphore', 'text').join('');
-    assert.equal(`${await shell(blocks.join(''))}\n`.slice(-expected.length), expected);
+  it('the Semaphore page answers each key as the tutorial says', { skip: skipWithoutBrowser }, async (t) => {
+    const poll = await startPoll(app, chain);
+    t.after(poll.stop);
+    const browser = await launchBrowser();
+    t.after(() => browser.close());
+    const page = await browser.newPage();
+    await page.goto(poll.url);
+    const rows = [...read('examples/semaphore/README.md').matchAll(/^\| (Alice|Bob) \| (.*) \|$/gm)];
+    assert.equal(rows.length, 3);
+    for (const [, name = '', answer = ''] of rows)
+      assert.match(await vote(page, poll.keyOf(name)), new RegExp(`^${answer}`));
   });
 
   it('the deny list admits an absent address, and rejects a listed address and a stale root', async (t) => {

@@ -40,7 +40,7 @@ export const GROUPS: readonly Group[] = [
   {
     name: 'circuits',
     paths: /^(hostile|scenarios)\/.*(circuit|semaphore|mappings)/,
-    needs: ['S3 server', 'npm registry'],
+    needs: ['browser', 'S3 server', 'npm registry'],
   },
   {
     name: 'database',
