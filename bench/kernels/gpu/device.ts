@@ -1,7 +1,7 @@
 /** Opens the GPU directly in the contender process, so that the microbenchmarks exclude inter-process communication. */
 
 import { invariant } from '../../../src/common/index.ts';
-import { Gpu, type Tuning, tune } from '../../../src/prover/backends/webgpu/index.ts';
+import { type Gpu, openDawn, type Tuning, tune } from '../../../src/prover/backends/webgpu/index.ts';
 
 export interface BenchDevice extends Tuning {
   readonly gpu: Gpu;
@@ -13,7 +13,7 @@ export interface BenchDevice extends Tuning {
 const SAMPLE_S = 0.2;
 
 export async function openDevice(): Promise<BenchDevice> {
-  const gpu = await Gpu.open();
+  const gpu = await openDawn();
   const { description, device } = gpu.report;
   return { gpu, name: `webgpu: ${description || device}`, ...(await tune(gpu)) };
 }

@@ -1,5 +1,4 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
-export { hashParameterList } from './hash-parameters.ts';
 export * from './kernels.ts';
 export { findFailingKernel } from './known-answers.ts';
 export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';

@@ -2,15 +2,14 @@
  * The calls that a proving thread serves for the `webgpu` backend: generating witnesses before the GPU computes the
  * MSMs, and blinding and verifying the proofs afterwards.
  */
-import { viewOf, ZkraftError } from '../../../common/core/index.ts';
-import type { G1Point, G2Point } from '../../bn254/index.ts';
-import { G1_BYTES, G2_BYTES, readG1Montgomery, readG2Montgomery, type Witness } from '../../formats/index.ts';
-import type { PlainPoint } from '../../msm/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
+import { G1_BYTES, G2_BYTES, type Witness } from '../../formats/index.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { WitnessProvider } from '../../witness/provider.ts';
 import { type ProofInput, type TimedProof, witnessesOf } from '../proof-steps.ts';
 import type { WasmCalls } from '../wasm/calls.ts';
-import { type LoadedCircuit, type ProofFinisher, publicSignalsOf, type WitnessMsms } from '../wasm/index.ts';
+import { type LoadedCircuit, type ProofFinisher, publicSignalsOf } from '../wasm/index.ts';
+import { readMsmResult } from './groth16/msm-result.ts';
 
 /** Size of the MSM results for one witness: the points A, B2 and C + H, in zkey encoding. */
 export const MSM_RESULT_BYTES = 2 * G1_BYTES + G2_BYTES;
@@ -84,20 +83,3 @@ export const gpuAssistCalls = (thread: ProofFinisher, witnesses: WitnessProvider
 
 /** The calls that the `webgpu` backend sends to the proving threads. */
 export type AssistedCalls = WasmCalls & ReturnType<typeof gpuAssistCalls>;
-
-/**
- * Decodes the three MSM points of one witness, or returns undefined if a coordinate is not below the field modulus.
- * Points that are not on the curve are detected later, when the proof is verified.
- */
-function readMsmResult(bytes: Uint8Array): WitnessMsms | undefined {
-  const view = viewOf(bytes);
-  const g1 = (at: number): PlainPoint | null | undefined => plainG1(readG1Montgomery(view, at));
-  const [a, c] = [g1(0), g1(G1_BYTES + G2_BYTES)];
-  const b2 = plainG2(readG2Montgomery(view, G1_BYTES));
-  if (a === undefined || b2 === undefined || c === undefined) return undefined;
-  return { a, b2, c };
-}
-
-const plainG1 = (point: G1Point | undefined): PlainPoint | null | undefined => point && { x: [point.x], y: [point.y] };
-const plainG2 = (point: G2Point | undefined): PlainPoint | null | undefined =>
-  point && { x: [point.x.c0, point.x.c1], y: [point.y.c0, point.y.c1] };

@@ -1,6 +1,8 @@
 /** Runs in the child process of an `onEachGpuAdapter` test. Computes point additions and MSMs on the GPU. */
+
+import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
 import { wordsOf } from '../../../../src/prover/backends/webgpu/device/elements.ts';
-import { Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import type { Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
 import { GpuMsm, pointsOf } from '../../../../src/prover/backends/webgpu/msm/gpu-msm.ts';
 import { pointBytes } from '../../../../src/prover/backends/webgpu/msm/plan.ts';
 import { type GroupName, partsOf } from '../../../../src/prover/backends/webgpu/wgsl/curve.ts';
@@ -27,7 +29,7 @@ export interface Request {
 }
 
 export default async ({ group, limbBits, pairs, msms }: Request) => {
-  const gpu = await Gpu.open();
+  const gpu = await openDawn();
   const added = await addedInPairs(gpu, group, limbBits, pairs);
   const results: Uint8Array[][] = [];
   for (const item of msms) results.push(await computeMsms(gpu, group, limbBits, item));

@@ -3,7 +3,8 @@
  * and 32-bit limbs.
  */
 
-import { Gpu, runBounded } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
+import { type Gpu, runBounded } from '../../../../src/prover/backends/webgpu/device/index.ts';
 import { GpuQuotient, type GpuQuotientOptions } from '../../../../src/prover/backends/webgpu/quotient/gpu-quotient.ts';
 import { Transforms } from '../../../../src/prover/backends/webgpu/quotient/transforms.ts';
 import { LIMB_FORMS, type LimbBits } from '../../../../src/prover/backends/webgpu/wgsl/index.ts';
@@ -39,7 +40,7 @@ export interface Result {
 }
 
 export default async (request: Request): Promise<Result[]> => {
-  const gpu = await Gpu.open();
+  const gpu = await openDawn();
   const results: Result[] = [];
   for (const { bits: limbBits } of Object.values(LIMB_FORMS)) {
     const vectors: Uint8Array[] = [];

@@ -2,7 +2,7 @@
  * Runs in the child process of an `onEachGpuAdapter` test. Loads proving keys one after another into a GPU key cache
  * with room for one key, and computes the MSMs of the witnesses with each key.
  */
-import { Gpu } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
 import {
   type KeyMsms,
   type KeysReport,
@@ -23,7 +23,7 @@ export interface Result {
 }
 
 export default async ({ limbBits, zkeys, witnesses }: Request): Promise<Result> => {
-  const gpu = await Gpu.open();
+  const gpu = await openDawn();
   const resident = new ResidentKeys(gpu, { limbBits, productsPerSecond: 25e6 }, { keysMax: 1, bytesMax: 2 ** 27 });
   const keys = [];
   let rejection = '';

@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
+import { openDawn } from '../../../../src/prover/backends/webgpu/device/adapter.ts';
+import { type Gpu, productsShader } from '../../../../src/prover/backends/webgpu/device/index.ts';
 import { fq2ProductsShader, knownAnswerShader } from '../../../../src/prover/backends/webgpu/device/known-answers.ts';
 import { digitsShader, scanShader } from '../../../../src/prover/backends/webgpu/wgsl/digits.ts';
 import { productSource } from '../../../../src/prover/backends/webgpu/wgsl/field.ts';
@@ -56,7 +57,7 @@ const shadersOf = (bits: LimbBits): NamedShader[] => [
 describe('shaders', () => {
   let gpu: Gpu;
   before(async () => {
-    gpu = await Gpu.open({ dawn: ['backend=null'] });
+    gpu = await openDawn(['backend=null']);
   });
   after(() => gpu.close());
 

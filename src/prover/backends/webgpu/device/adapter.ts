@@ -1,44 +1,8 @@
-/** Loads Dawn, Google's WebGPU implementation, and finds and describes GPU adapters. */
+/** Loads Dawn, Google's WebGPU implementation, and finds and opens GPU adapters in Node. */
 import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
-
-/** The identity and capabilities of an adapter. */
-export interface AdapterReport {
-  readonly vendor: string;
-  readonly architecture: string;
-  readonly device: string;
-  readonly description: string;
-  /** True if the adapter is emulated on the CPU, which is slower than the WebAssembly backend. */
-  readonly software: boolean;
-  readonly limits: {
-    /** Maximum size in bytes of one storage buffer binding. */
-    readonly bindingBytesMax: number;
-    readonly bufferBytesMax: number;
-    /** Maximum number of storage buffers per shader. */
-    readonly buffersMax: number;
-  };
-  readonly features: readonly string[];
-}
-
-const SOFTWARE = /llvmpipe|lavapipe|swiftshader|softpipe|software|basic render/i;
-
-export function reportOf({ info, limits, features }: GPUAdapter): AdapterReport {
-  const { vendor, architecture, device, description } = info;
-  return {
-    vendor,
-    architecture,
-    device,
-    description,
-    software: info.isFallbackAdapter || SOFTWARE.test([vendor, architecture, device, description].join(' ')),
-    limits: {
-      bindingBytesMax: limits.maxStorageBufferBindingSize,
-      bufferBytesMax: limits.maxBufferSize,
-      buffersMax: limits.maxStorageBuffersPerShaderStage,
-    },
-    features: [...features].sort(),
-  };
-}
+import { Gpu } from './gpu.ts';
 
 /** Strong references to Dawn instances. Dawn aborts if an instance is garbage-collected while it has a live device. */
 const instances = new Set<GPU>();
@@ -47,7 +11,7 @@ const instances = new Set<GPU>();
  * Loads Dawn (the optional `webgpu` package) and creates an instance. Throws `backend_unavailable` if the package
  * cannot be loaded.
  */
-export function startDawn(options: readonly string[]): GPU {
+function startDawn(options: readonly string[]): GPU {
   const { create, globals } = load();
   Object.assign(globalThis, globals);
   const gpu = create([...options]);
@@ -77,6 +41,13 @@ const REMEDIES: Readonly<Partial<Record<NodeJS.Platform, string>>> = {
 
 export const driverAdvice = (platform: NodeJS.Platform = process.platform): string =>
   REMEDIES[platform] ?? `WebGPU is not supported on ${platform}; use the wasm backend`;
+
+/**
+ * Opens a device with Dawn's `options`, such as `backend=vulkan` or `adapter=<name>`. With `backend=null`, Dawn validates
+ * shaders without running them. Rejects with `backend_unavailable` if there is no adapter or no `webgpu` package.
+ */
+export const openDawn = async (options: readonly string[] = []): Promise<Gpu> =>
+  await Gpu.open(startDawn(options), driverAdvice());
 
 export interface FoundAdapter {
   /** Device name as reported by the driver. */

@@ -6,18 +6,46 @@
  */
 import { ZkraftError } from '../../../../common/core/index.ts';
 import type { Shader } from '../wgsl/index.ts';
-import { type AdapterReport, driverAdvice, reportOf, startDawn } from './adapter.ts';
 
 /** WebGPU's limit on workgroups per dimension. Larger dispatches use a second dimension. */
 const WORKGROUPS_MAX = 65_535;
 const NUMBERS_BYTES = 64;
 
-export interface OpenOptions {
-  /**
-   * Dawn options, such as `backend=vulkan` or `adapter=<name>`. With `backend=null`, Dawn validates shaders without
-   * running them.
-   */
-  readonly dawn?: readonly string[];
+/** The identity and capabilities of an adapter. */
+export interface AdapterReport {
+  readonly vendor: string;
+  readonly architecture: string;
+  readonly device: string;
+  readonly description: string;
+  /** True if the adapter is emulated on the CPU, which is slower than the WebAssembly backend. */
+  readonly software: boolean;
+  readonly limits: {
+    /** Maximum size in bytes of one storage buffer binding. */
+    readonly bindingBytesMax: number;
+    readonly bufferBytesMax: number;
+    /** Maximum number of storage buffers per shader. */
+    readonly buffersMax: number;
+  };
+  readonly features: readonly string[];
+}
+
+const SOFTWARE = /llvmpipe|lavapipe|swiftshader|softpipe|software|basic render/i;
+
+function reportOf({ info, limits, features }: GPUAdapter): AdapterReport {
+  const { vendor, architecture, device, description } = info;
+  return {
+    vendor,
+    architecture,
+    device,
+    description,
+    software: info.isFallbackAdapter || SOFTWARE.test([vendor, architecture, device, description].join(' ')),
+    limits: {
+      bindingBytesMax: limits.maxStorageBufferBindingSize,
+      bufferBytesMax: limits.maxBufferSize,
+      buffersMax: limits.maxStorageBuffersPerShaderStage,
+    },
+    features: [...features].sort(),
+  };
 }
 
 export interface Dispatch {
@@ -41,16 +69,13 @@ export class Gpu {
   #compiling = 0;
   #uncapturedError: string | undefined;
 
-  /** Opens a device. Rejects with `backend_unavailable` if there is no adapter or the `webgpu` package is missing. */
-  static async open({ dawn = [] }: OpenOptions = {}): Promise<Gpu> {
-    const gpu = startDawn(dawn);
+  /** Opens a device of Dawn or of `navigator.gpu`. Rejects with `backend_unavailable` and `advice` if there is no adapter. */
+  static async open(gpu: GPU, advice: string): Promise<Gpu> {
     const adapter =
       (await gpu.requestAdapter({ powerPreference: 'high-performance' })) ??
       (await gpu.requestAdapter({ featureLevel: 'compatibility' }));
     if (!adapter) {
-      throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, {
-        field: 'backend',
-      });
+      throw new ZkraftError('backend_unavailable', `no GPU was found: ${advice}`, { field: 'backend' });
     }
     const { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage } = adapter.limits;
     const device = await adapter.requestDevice({

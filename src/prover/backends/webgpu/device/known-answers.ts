@@ -2,7 +2,7 @@
  * Known-answer tests for `zkraft info --gpu-test`. They compare GPU arithmetic in Fr, Fq and Fq2, with both limb sizes,
  * with BigInt results, on boundary and random values.
  */
-import { randomBytes } from 'node:crypto';
+import { readInteger, secureRandomBytes, viewOf } from '../../../../common/core/index.ts';
 import { Fq, Fr, type PrimeField } from '../../../bn254/index.ts';
 import { coordinateSource } from '../wgsl/curve.ts';
 import { type FieldName, LIMB_FORMS, type LimbBits, type Shader, shader } from '../wgsl/index.ts';
@@ -90,7 +90,7 @@ export const fq2ProductsShader = (limbBits: LimbBits): Shader =>
 }`,
   });
 
-const randomBelow = (limit: bigint): bigint => BigInt(`0x${randomBytes(40).toString('hex')}`) % limit;
+const randomBelow = (limit: bigint): bigint => readInteger(viewOf(secureRandomBytes(32)), 0) % limit;
 
 /** Returns all pairs of boundary values, followed by `random` pairs of random field elements. */
 function pairs({ modulus: p }: PrimeField, random: number): [bigint, bigint][] {

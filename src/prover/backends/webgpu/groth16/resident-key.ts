@@ -7,7 +7,7 @@
  *
  * The blinding factors r and s never reach the GPU. CPU threads apply these factors and verify the resulting proofs.
  */
-import { ZkraftError } from '../../../../common/core/index.ts';
+import { concatBytes, ZkraftError } from '../../../../common/core/index.ts';
 import { foldedPointsOf, parseZkey, SCALAR_BYTES } from '../../../formats/index.ts';
 import type { Gpu, Tuning } from '../device/index.ts';
 import { GpuMsm, type Scalars } from '../msm/gpu-msm.ts';
@@ -31,7 +31,7 @@ export interface ResidentKeyOptions {
   readonly tableBytesMax?: number;
 }
 
-class ResidentKey {
+export class ResidentKey {
   /** Bytes of GPU memory that the key's MSM tables occupy. The buffers of `GpuQuotient` are not counted. */
   readonly bytes: number;
   readonly #gpu: Gpu;
@@ -107,7 +107,7 @@ class ResidentKey {
       const chunk = witnesses.subarray(first * witnessBytes, (first + chunkSize) * witnessBytes);
       results.push(await this.#computeChunk(chunk, chunk.length / witnessBytes, signal));
     }
-    const joined = (name: MsmName): Uint8Array => new Uint8Array(Buffer.concat(results.map((result) => result[name])));
+    const joined = (name: MsmName): Uint8Array => concatBytes(results.map((result) => result[name]));
     return { a: joined('a'), b2: joined('b2'), c: joined('c') };
   }
 

@@ -1,6 +1,6 @@
 /** Entry point of the GPU child process. It opens the requested adapter and serves calls from the parent. */
-import { findAdapters, selectAdapter } from '../device/adapter.ts';
-import { checkFields, Gpu, tune } from '../device/index.ts';
+import { findAdapters, openDawn, selectAdapter } from '../device/adapter.ts';
+import { checkFields, tune } from '../device/index.ts';
 import type { CallHandlers, GpuCalls, GpuProcessOptions } from './protocol.ts';
 import { serveGpuCalls } from './serve.ts';
 
@@ -34,5 +34,5 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => un
 
 await serveGpuCalls(GPU_CALLS, async () => {
   const selected = adapter === undefined ? [] : await selectAdapter(adapter);
-  return await Gpu.open({ dawn: [...dawn, ...selected] });
+  return await openDawn([...dawn, ...selected]);
 });

@@ -10,7 +10,7 @@
  */
 
 import { Fr, POSEIDON_FULL_ROUNDS, POSEIDON_PARTIAL_ROUNDS } from '../../../bn254/index.ts';
-import { hashParameterList } from '../../../kernels/index.ts';
+import { hashParameterList } from '../../../kernels/hash-parameters.ts';
 import { LIMB_FORMS, type LimbBits } from './limbs.ts';
 import { type Shader, shader } from './shader.ts';
 import { sumsOfProductsSource } from './sums-of-products.ts';
