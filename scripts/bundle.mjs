@@ -148,7 +148,7 @@ async function bundleWeb(root) {
 /** Writes the timing page, without the libraries that it compares. */
 async function bundleTiming(root) {
   const directory = 'bench/browser/page';
-  const names = ['index.html', 'page.css', 'page.ts', 'frame.html', 'frame.ts', 'measure.ts'];
+  const names = ['index.html', 'page.css', 'page.ts', 'frame.html', 'frame.ts', 'measure.ts', 'gpu-worker.ts'];
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const { inputs, outputs } = await build(root, {
     entryPoints: names.map((name) => `${directory}/${name}`),

@@ -26,7 +26,7 @@ export const GROUPS: readonly Group[] = [
     notHosted: 'needs root on a host with cgroup v1',
   },
   { name: 'package', paths: /^(package|readme)\//, needs: ['browser', 'network namespaces', 'npm registry'] },
-  { name: 'gpu', paths: /gpu/, needs: ['GPU', 'C compiler'] },
+  { name: 'gpu', paths: /gpu/, needs: ['browser', 'GPU', 'C compiler'] },
   { name: 'raft', paths: /^raft\//, needs: ['openssl', 'strace'] },
   {
     name: 'setup',

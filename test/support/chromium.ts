@@ -10,13 +10,13 @@ const isRequired = process.env.CI === 'true';
 export const skipWithoutBrowser =
   executablePath || isRequired ? false : 'Chromium was not found; install it or set CHROMIUM to its path';
 
-export async function launchBrowser(): Promise<Browser> {
+export async function launchBrowser(gpuFlags = ['--disable-gpu']): Promise<Browser> {
   if (!executablePath) throw new Error('Chromium is required in CI; run apt-get install chromium');
   return await chromium.launch({
     executablePath,
     args: [
       '--no-sandbox',
-      '--disable-gpu',
+      ...gpuFlags,
       '--disable-quic',
       '--no-first-run',
       '--disable-background-networking',

@@ -30,7 +30,11 @@ port.onmessage = async ({ data: request }: MessageEvent<TimingRequest>) => {
   });
   try {
     send({ proofs: 0 });
-    const timings = await measure(request, (proofs) => send({ proofs }));
+    const timings = await measure(
+      request,
+      (proofs) => send({ proofs }),
+      (adapter) => send({ proofs: 0, adapter }),
+    );
     send({ isVerifying: true });
     await verify(request, timings);
     send({ timings });

@@ -6,10 +6,12 @@ import { type ErrorJson, ZkraftError } from '../../../src/common/core/index.ts';
 import { duration } from '../../harness/report.ts';
 import { type TimingRequest, type Timings, timeLimitMs } from '../timings.ts';
 
-export type FrameProgress = { readonly proofs: number } | { readonly isVerifying: true };
+export type FrameProgress = { readonly proofs: number; readonly adapter?: string } | { readonly isVerifying: true };
 export type FrameMessage = FrameProgress | { readonly timings: Timings } | { readonly error: ErrorJson };
 
 const START_MS_MAX = 30_000;
+/** Added to the time limit once an adapter is open. A driver can take minutes to compile the shaders. */
+const COMPILE_MS_MAX = 600_000;
 
 /** Rejects with the prover's error, with `prover_timeout` if it hangs, and with the reason of an aborted signal. */
 export function timeInFrame(
@@ -30,7 +32,7 @@ export function timeInFrame(
     const onMessage = ({ data }: MessageEvent<FrameMessage>) => {
       if ('timings' in data) return resolve(data.timings);
       if ('error' in data) return reject(ZkraftError.fromJSON(data.error));
-      const limitMs = timeLimitMs(request.zkey.size);
+      const limitMs = timeLimitMs(request.zkey.size) + ('adapter' in data ? COMPILE_MS_MAX : 0);
       const hung = new ZkraftError('prover_timeout', `the prover made no progress for ${duration(limitMs)}`, {
         remedy: 'keep this tab visible, or try a smaller circuit',
       });

@@ -29,10 +29,14 @@ function watchMainThread(): () => Promise<Pick<Timings, 'stallMs' | 'longTasks'>
 }
 
 /** Makes and times the proofs. `onProof` receives the number of proofs so far. Passes on the prover's errors. */
-export default async function measure(request: TimingRequest, onProof?: (count: number) => void): Promise<Timings> {
+export default async function measure(
+  request: TimingRequest,
+  onProof?: (count: number) => void,
+  onAdapter?: (name: string) => void,
+): Promise<Timings> {
   const stopWatching = watchMainThread();
   let startedMs = performance.now();
-  const prover = await (PROVERS[request.prover] as PageProver).start(request);
+  const prover = await (PROVERS[request.prover] as PageProver).start(request, onAdapter);
   if (request.warms) {
     await prover.warm();
     startedMs = performance.now();

@@ -21,6 +21,11 @@ const byId = <Type = HTMLElement>(id: string) => document.getElementById(id) as 
 const form = byId<HTMLFormElement>('files');
 const progress = byId<HTMLProgressElement>('progress');
 const report = byId<HTMLTextAreaElement>('report');
+const gpuChoice = byId<HTMLInputElement>('gpu');
+/** The adapter of each prover of this run that has opened one. */
+const adapters = new Map<string, string>();
+
+const selectedProvers = () => Object.entries(PROVERS).filter(([, { usesGpu }]) => !usesGpu || gpuChoice.checked);
 
 function element(tag: string, properties: object, ...children: (Node | string)[]): HTMLElement {
   const created = Object.assign(document.createElement(tag), properties);
@@ -43,11 +48,14 @@ function timeOf(outcome: Timings | ZkraftError | undefined, column: (typeof COLU
   return column === 'first' ? times[0] : median(times.slice(1));
 }
 
-const detailsOf = ({ threads, tier }: Timings): string => `${plural(threads, 'thread')}${tier ? `, ${tier}` : ''}`;
+function detailsOf(id: string, outcome: Timings | ZkraftError | undefined): string {
+  const timings = outcome instanceof ZkraftError ? undefined : outcome;
+  return adapters.get(id) ?? [timings && plural(timings.threads, 'thread'), timings?.tier].filter(Boolean).join(', ');
+}
 
 function showTable(outcomes: Outcomes): void {
   const longestMs = Math.max(...[...outcomes.values()].flatMap((each) => COLUMNS.map((key) => timeOf(each, key) ?? 0)));
-  const rows = Object.entries(PROVERS).map(([id, { title }]) => {
+  const rows = selectedProvers().map(([id, { title }]) => {
     const outcome = outcomes.get(id);
     const cells = COLUMNS.map((column) => {
       const [ms, baselineMs] = [timeOf(outcome, column), timeOf(outcomes.get(BASELINE), column)];
@@ -60,7 +68,7 @@ function showTable(outcomes: Outcomes): void {
       cell.append(element('small', {}, ratio < 1.05 ? 'About the same' : `${ratio.toFixed(1)} times ${words}`));
       return cell;
     });
-    const details = outcome && !(outcome instanceof ZkraftError) ? detailsOf(outcome) : '';
+    const details = detailsOf(id, outcome);
     return element('tr', {}, element('th', { scope: 'row' }, title, element('small', {}, details)), ...cells);
   });
   byId('rows').replaceChildren(...rows);
@@ -68,11 +76,16 @@ function showTable(outcomes: Outcomes): void {
 
 /** Returns a prover's line of the report. An error appears only as its code, because its message can name a signal. */
 function reportLine([id, outcome]: [string, Timings | ZkraftError]): string {
-  const title = PROVERS[id]?.title;
-  if (outcome instanceof ZkraftError) return `${title}: failed with ${outcome.code}`;
+  const details = detailsOf(id, outcome);
+  const title = `${PROVERS[id]?.title}${details && ` (${details})`}`;
+  if (outcome instanceof ZkraftError) {
+    // These messages come from the driver, and are all that a reader of the report can learn about the fault.
+    const isOfDriver = adapters.has(id) && ['prover_crashed', 'backend_unavailable'].includes(outcome.code);
+    return `${title}: failed with ${outcome.code}${isOfDriver ? `: ${outcome.problem}` : ''}`;
+  }
   const [first, later] = COLUMNS.map((column) => duration(timeOf(outcome, column) ?? 0));
   const times = `first proof ${first}, later proofs ${later} (median of ${outcome.proofs.length - 1})`;
-  return `${title} (${detailsOf(outcome)}): ${times}`;
+  return `${title}: ${times}`;
 }
 
 /** Reads the form. Throws a coded error that quotes no file. */
@@ -112,13 +125,18 @@ async function run(signal: AbortSignal): Promise<void> {
     .then((response) => response.json())
     .catch(() => ({ version: '(unknown version)' }));
   const outcomes: Outcomes = new Map();
+  adapters.clear();
   byId('size').replaceChildren(size);
   showTable(outcomes);
   byId('results').hidden = false;
-  const provers = Object.entries(PROVERS);
+  const provers = selectedProvers();
   const steps = LATER_PROOFS + 2;
   for (const [i, [prover, { title }]] of provers.entries()) {
     const outcome = await timeInFrame({ ...files, prover, laterProofs: LATER_PROOFS }, signal, (state) => {
+      if ('adapter' in state && state.adapter) {
+        adapters.set(prover, state.adapter);
+        return setStatus(`${title}: compiling the shaders for proof 1, which can take minutes`);
+      }
       const done = 'proofs' in state ? state.proofs : steps - 1;
       progress.value = (i + done / steps) / provers.length;
       setStatus(done < steps - 1 ? `${title}: proof ${done + 1} of ${steps - 1}` : `${title}: verifying the proofs`);
@@ -179,5 +197,9 @@ byId('copy').onclick = async () => {
   }
 };
 
+if (!navigator.gpu) {
+  gpuChoice.disabled = true;
+  byId('gpu-note').replaceChildren('needs a browser with WebGPU, and HTTPS or localhost');
+}
 setStatus('');
 setRunning(false);

@@ -2,6 +2,7 @@
 import { ZkraftError } from '../../../src/common/core/index.ts';
 import type { BrowserProver } from '../../../src/prover/browser/types.ts';
 import type { TimedProof, TimingRequest, Timings } from '../timings.ts';
+import type { GpuCall, GpuReply, GpuResults } from './gpu-worker.ts';
 
 type Claim = Omit<TimedProof, 'wallMs'>;
 
@@ -14,8 +15,10 @@ export interface StartedProver extends Pick<Timings, 'threads' | 'tier'> {
 
 export interface PageProver {
   readonly title: string;
+  /** Whether the prover needs WebGPU. It then runs only if the visitor selects it, and names its adapter. */
+  readonly usesGpu?: boolean;
   /** A prover is never closed. It ends with its page or frame. */
-  start(request: TimingRequest): Promise<StartedProver>;
+  start(request: TimingRequest, onAdapter?: (name: string) => void): Promise<StartedProver>;
 }
 
 /** The part of snarkjs that the pages use. */
@@ -38,6 +41,9 @@ const notLoaded = (path: string): ZkraftError =>
 export async function bytesOf(file: string | Blob): Promise<Uint8Array> {
   return new Uint8Array(await (typeof file === 'string' ? await fetch(file) : file).arrayBuffer());
 }
+
+const blobOf = async (file: string | Blob): Promise<Blob> =>
+  typeof file === 'string' ? (await fetch(file)).blob() : file;
 
 /** Loads snarkjs's own build, which is under the GPL and therefore never part of these bundles. */
 export async function loadSnarkjs(): Promise<Snarkjs> {
@@ -88,6 +94,26 @@ export const PROVERS: Readonly<Record<string, PageProver>> = {
             throw new ZkraftError('bench_failed', problem, { remedy });
           }),
       };
+    },
+  },
+  // Last, because a fault of the driver can affect the whole browser.
+  webgpu: {
+    title: 'zkraft on WebGPU',
+    usesGpu: true,
+    async start({ input, ...files }, onAdapter) {
+      const worker = new Worker(urlOf('gpu-worker.js'), { type: 'module' });
+      const call = <Call extends GpuCall>(message: Call) =>
+        new Promise<GpuResults[Call['kind']]>((resolve, reject) => {
+          worker.onmessage = ({ data }: MessageEvent<GpuReply>) =>
+            'ok' in data ? resolve(data.ok as never) : reject(ZkraftError.fromJSON(data.error));
+          worker.onerror = () => reject(notLoaded('gpu-worker.js'));
+          worker.postMessage(message);
+        });
+      const adapter = await call({ kind: 'open' });
+      onAdapter?.(adapter);
+      const [zkey, wasm] = await Promise.all([blobOf(files.zkey), blobOf(files.wasm)]);
+      await call({ kind: 'load', zkey, wasm });
+      return { threads: 1, warm: async () => {}, prove: () => call({ kind: 'prove', input }) };
     },
   },
 };

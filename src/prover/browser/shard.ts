@@ -15,8 +15,14 @@ import {
   type SectionName,
 } from '../backends/wasm/groth16/core.ts';
 import type { DiskFile, ZkeyFile } from '../formats/index.ts';
-import type { Kernels } from '../kernels/core.ts';
-import { aligned, type MemoryRegions } from '../kernels/memory-regions.ts';
+import {
+  createUnsharedMemory,
+  instantiateKernelsSync,
+  type KernelModule,
+  type Kernels,
+  RESERVED_BYTES,
+} from '../kernels/core.ts';
+import { aligned, MemoryRegions } from '../kernels/memory-regions.ts';
 import {
   countFinitePoints,
   GROUPS,
@@ -26,7 +32,7 @@ import {
   sliceTable,
   tableBytes,
 } from '../msm/index.ts';
-import type { Verifier } from '../pairing/verifier.ts';
+import { Verifier } from '../pairing/verifier.ts';
 import { discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';
 import { stripesOf } from './stripes.ts';
@@ -37,6 +43,14 @@ export interface WorkerKernels {
   readonly regions: MemoryRegions;
   readonly verifier: Verifier;
 }
+
+export function workerKernels(module: KernelModule): WorkerKernels {
+  const kernels = instantiate(module);
+  const regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, Number.POSITIVE_INFINITY);
+  return { kernels, regions, verifier: new Verifier(instantiate(module)) };
+}
+
+export const instantiate = (module: KernelModule): Kernels => instantiateKernelsSync(module, createUnsharedMemory());
 
 interface LoadSection {
   readonly id: string;

@@ -1,19 +1,11 @@
 /** The script of every worker. The calls that a worker receives make it the lead or a shard. */
 import { ZkraftError } from '../../common/core/index.ts';
-import {
-  createUnsharedMemory,
-  instantiateKernelsSync,
-  type KernelModule,
-  RESERVED_BYTES,
-  requireKnownAnswers,
-} from '../kernels/core.ts';
-import { MemoryRegions } from '../kernels/memory-regions.ts';
-import { Verifier } from '../pairing/verifier.ts';
+import { type KernelModule, requireKnownAnswers } from '../kernels/core.ts';
 import { packError } from '../threads/stacks.ts';
 import { readBlobsAsFiles } from './blob-files.ts';
 import { leadCalls } from './lead.ts';
 import { type Greeting, type Reply, secretsOf, VERSION } from './protocol.ts';
-import { shardCalls } from './shard.ts';
+import { instantiate, shardCalls, workerKernels } from './shard.ts';
 
 interface WorkerScope {
   readonly navigator: { readonly locks?: { request(name: string, held: () => Promise<never>): Promise<void> } };
@@ -27,9 +19,7 @@ const startCalls = {
   test: ({ module }: { readonly module: KernelModule }): void => requireKnownAnswers(instantiate(module)),
 
   start({ module }: { readonly module: KernelModule }): void {
-    const kernels = instantiate(module);
-    const regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, Number.POSITIVE_INFINITY);
-    const arithmetic = { kernels, regions, verifier: new Verifier(instantiate(module)) };
+    const arithmetic = workerKernels(module);
     Object.assign(handlers, leadCalls(arithmetic), shardCalls(arithmetic));
   },
 };
@@ -38,7 +28,6 @@ export type WorkerCalls = typeof startCalls & ReturnType<typeof leadCalls> & Ret
 
 const scope = globalThis as unknown as WorkerScope;
 const handlers = { ...startCalls } as WorkerCalls;
-const instantiate = (module: KernelModule) => instantiateKernelsSync(module, createUnsharedMemory());
 
 /** Replaces the advice for servers in an error about memory. */
 function forBrowsers(error: ZkraftError): ZkraftError {

@@ -172,7 +172,7 @@ export class PortableCalculator {
       const sections = rewritten ?? (limits && readSections(wasm));
       if (sections && limits) capModule(sections, limits.memoryBytes);
       this.#pages = rewritten && importMemory(rewritten);
-      this.#module = new WebAssembly.Module(sections ? writeSections(sections) : wasm);
+      this.#module = new WebAssembly.Module((sections ? writeSections(sections) : wasm) as Uint8Array<ArrayBuffer>);
     } catch (error) {
       throw moduleError(error);
     }
