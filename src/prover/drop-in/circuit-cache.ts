@@ -1,4 +1,4 @@
-/** Resolves snarkjs's file arguments, and reuses a loaded circuit for as long as its files are unchanged. */
+/** Reuses a loaded circuit for as long as its files are unchanged. */
 
 import { LRUCache } from 'lru-cache';
 import { circuitFromFiles } from '../artifacts/index.ts';
@@ -6,18 +6,7 @@ import { type BinaryFile, type FileSource, isOnDisk, sharedCopy } from '../forma
 import { openFile } from '../node/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
-
-/** A path, a `file:` URL, the contents of a file, or one of snarkjs's file objects (`mem`, `bigMem` or `file`). */
-export type ZKArtifact =
-  | FileSource
-  | { readonly type: string; readonly data?: Uint8Array | Uint8Array[]; readonly fileName?: string };
-
-/** Unwraps a snarkjs file object. Any other value is returned unchanged, for `openFile` to validate. */
-export function toFileSource(artifact: ZKArtifact): FileSource {
-  const { type, data, fileName } = (artifact ?? {}) as Exclude<ZKArtifact, FileSource>;
-  if (type === 'bigMem' && Array.isArray(data)) return Buffer.concat(data);
-  return (type === 'mem' ? data : type === 'file' ? fileName : artifact) as FileSource;
-}
+import { toFileSource, type ZKArtifact } from './arguments.ts';
 
 interface CircuitFiles {
   readonly zkey: BinaryFile;

@@ -4,12 +4,12 @@
  * is first called.
  */
 import type { SignalValue } from '../types.ts';
+import type { Forwarded } from './forwarding.ts';
 import * as groth16 from './groth16.ts';
-import { type Forwarded, forward } from './original.ts';
+import { original } from './original.ts';
 import { beacon, contribute, newZKey, verifyFromInit, verifyFromR1cs } from './zkey.ts';
 
-export type { ZKArtifact } from './circuit-cache.ts';
-export type { Groth16Proof, Logger, PublicSignals } from './groth16.ts';
+export type { Groth16Proof, Logger, PublicSignals, ZKArtifact } from './arguments.ts';
 export { groth16 };
 
 // The declarations of libraries import these names of @types/snarkjs, which this package's declarations hide.
@@ -20,51 +20,23 @@ export type FflonkProof = Awaited<ReturnType<Forwarded>>;
 export type PlonkProof = Awaited<ReturnType<Forwarded>>;
 export type R1CSInfoType = Awaited<ReturnType<Forwarded>>;
 
-const PROOF_SYSTEM = ['setup', 'fullProve', 'prove', 'verify', 'exportSolidityCallData'] as const;
-
 /** The functions of the original snarkjs. */
-export const curves = forward('curves', ['getCurveFromName', 'getCurveFromQ', 'getCurveFromR']);
+export const curves = original.curves;
 /** The functions of the original snarkjs. */
-export const fflonk = forward('fflonk', [...PROOF_SYSTEM, 'exportSolidityVerifier']);
+export const fflonk = original.fflonk;
 /** The functions of the original snarkjs. */
-export const plonk = forward('plonk', [...PROOF_SYSTEM]);
+export const plonk = original.plonk;
 /** The functions of the original snarkjs. */
-export const powersOfTau = forward('powersOfTau', [
-  'beacon',
-  'challengeContribute',
-  'contribute',
-  'convert',
-  'exportChallenge',
-  'exportJson',
-  'importResponse',
-  'newAccumulator',
-  'preparePhase2',
-  'truncate',
-  'verify',
-]);
+export const powersOfTau = original.powersOfTau;
 /** The functions of the original snarkjs. */
-export const r1cs = forward('r1cs', ['exportJson', 'info', 'print']);
+export const r1cs = original.r1cs;
 /** The functions of the original snarkjs. */
-export const wtns = forward('wtns', ['calculate', 'check', 'debug', 'exportJson']);
+export const wtns = original.wtns;
 /**
  * zkraft implements `newZKey`, `contribute`, `beacon`, `verifyFromInit` and `verifyFromR1cs`, with the arguments and
- * results of snarkjs. The other functions are those of the original.
+ * results of snarkjs. The other functions are those of the original, as are all of them in a browser.
  */
-export const zKey = {
-  ...forward('zKey', [
-    'bellmanContribute',
-    'exportBellman',
-    'exportJson',
-    'exportSolidityVerifier',
-    'exportVerificationKey',
-    'importBellman',
-  ]),
-  beacon,
-  contribute,
-  newZKey,
-  verifyFromInit,
-  verifyFromR1cs,
-};
+export const zKey = { ...original.zKey, beacon, contribute, newZKey, verifyFromInit, verifyFromR1cs };
 
 /** @internal Compilers to CommonJS read a default import from `exports.default`. TypeScript infers its type. */
 export default { curves, fflonk, groth16, plonk, powersOfTau, r1cs, wtns, zKey };

@@ -3,7 +3,7 @@
  * error's code, field and details, so none can contain an input value.
  */
 import { BEACON_BYTES_MAX, type ErrorDetails, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
-import { toFileSource, type ZKArtifact } from './circuit-cache.ts';
+import { toFileSource, type ZKArtifact } from './arguments.ts';
 
 /** The file arguments of a call, by the `field` that their errors have. */
 type Files = Readonly<Record<string, ZKArtifact>>;

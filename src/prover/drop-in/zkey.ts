@@ -19,13 +19,11 @@ import {
   type VerificationRequest,
   verifyCeremony,
 } from '../setup/index.ts';
-import { toFileSource, type ZKArtifact } from './circuit-cache.ts';
-import type { Logger } from './groth16.ts';
-import { defineCurve, type Forwarded, forward } from './original.ts';
+import { type Logger, toFileSource, type ZKArtifact } from './arguments.ts';
+import type { Forwarded } from './forwarding.ts';
+import { defineCurve, original } from './original.ts';
 import { beaconPhrase, withPhrase } from './phrases.ts';
 import { threadSetting } from './thread-setting.ts';
-
-const original = forward('zKey', ['beacon', 'contribute', 'newZKey', 'verifyFromInit', 'verifyFromR1cs']);
 
 /** The result of an operation that only the original snarkjs supports. */
 const UNSUPPORTED = Symbol();
@@ -35,12 +33,12 @@ const UNSUPPORTED = Symbol();
  * `kinds` names the leading arguments that are input files.
  */
 function withFallback<Args extends unknown[]>(
-  name: keyof typeof original,
+  name: keyof typeof original.zKey,
   kinds: string[],
   operation: (...args: Args) => Promise<unknown>,
 ): Forwarded {
   return async (...args) => {
-    if (args.some((arg) => arg?.type === 'bigMem')) return await original[name](...args);
+    if (args.some((arg) => arg?.type === 'bigMem')) return await original.zKey[name](...args);
     const files = Object.fromEntries(kinds.map((kind, i) => [kind, args[i]]));
     const result = await operation(...(args as Args)).catch((error: ZkraftError) =>
       ['zkey_curve_unsupported', 'circuit_too_large'].includes(error.code)
@@ -48,7 +46,7 @@ function withFallback<Args extends unknown[]>(
         : Promise.reject(withPhrase(error, files)),
     );
     defineCurve();
-    return result === UNSUPPORTED ? await original[name](...args) : result;
+    return result === UNSUPPORTED ? await original.zKey[name](...args) : result;
   };
 }
 
