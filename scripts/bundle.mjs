@@ -190,7 +190,7 @@ async function bundleEdge(root) {
   return { inputs: [...inputs, converter, kernel], outputs: [...outputs, unshared] };
 }
 
-/** Writes `zkraft/prover/browser`: a module for pages, the script of its workers, and the kernels, in one directory. */
+/** Writes `zkraft/prover/browser` and the drop-in for browsers, with the script of their workers and the kernels. */
 async function bundleBrowserProver(root) {
   const outdir = 'dist/bundles/browser';
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -208,6 +208,13 @@ async function bundleBrowserProver(root) {
       entryPoints: ['src/prover/browser/index.ts'],
       outfile: `${outdir}/prover.js`,
       format: 'esm',
+    }),
+    await build(root, {
+      ...shared,
+      entryPoints: ['src/prover/drop-in/browser.ts'],
+      outfile: `${outdir}/snarkjs.js`,
+      format: 'esm',
+      external: ['snarkjs'],
     }),
     // A script without imports works as a classic worker, and as an asset that a bundler copies.
     await build(root, {

@@ -27,6 +27,11 @@ const PROVER_MODULES = [
   'dist/src/common/node/package.js',
 ];
 
+/** The files that the modules for browsers name by URL. */
+const BROWSER_ASSETS = Object.fromEntries(
+  ['prover-worker.js', 'fma2.wasm', 'int2.wasm'].map((name) => Array(2).fill(`dist/bundles/browser/${name}`)),
+);
+
 /**
  * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
  * - `modules` lists the modules that no export imports.
@@ -53,7 +58,7 @@ const PACKAGES = {
       '.': { types: './dist/bundles/types/prover/standalone.d.ts', default: './dist/bundles/prover-standalone.cjs' },
       './browser': './prover/browser',
     },
-    copies: { 'dist/bundles/browser': 'dist/bundles/browser' },
+    copies: BROWSER_ASSETS,
     modules: [
       ...PROVER_MODULES,
       'dist/src/prover/artifacts/check.js',
@@ -74,9 +79,12 @@ const PACKAGES = {
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
     modules: [...PROVER_MODULES, 'dist/bundles/snarkjs-command.cjs'],
-    copies: Object.fromEntries(
-      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
-    ),
+    copies: {
+      ...BROWSER_ASSETS,
+      ...Object.fromEntries(
+        ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
+      ),
+    },
     manifest: {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',

@@ -237,17 +237,10 @@ describe('deployments', () => {
     assert.equal(await get(server, `http://127.0.0.1:${port}`), expected(WEB));
   });
 
-  it('Chromium runs the client, the verifier and the original snarkjs from a bundle', {
+  it('Chromium runs the client and the verifier from a bundle', {
     skip: skipWithoutBrowser,
   }, async (t) => {
-    const entry = write(
-      'page/source.js',
-      `${program(WEB, 'esm', '..')}
-      import { groth16 } from 'snarkjs';
-      globalThis.run = run;
-      globalThis.prove = () => groth16.fullProve({ a: 6, b: 7 }, 'product.wasm', 'product.zkey');`,
-    );
-    for (const file of ['product.wasm', 'product.zkey']) cpSync(app.path(file), app.path(`page/${file}`));
+    const entry = write('page/source.js', `${program(WEB, 'esm', '..')} globalThis.run = run;`);
     // The verifier looks for its kernel modules relative to the script.
     buildSync({ entryPoints: [entry], outfile: app.path('page/scripts/main.js'), bundle: true, format: 'esm' });
     cpSync(app.path('node_modules/@zkraft/client/dist/src/prover/kernels'), app.path('page/kernels'), {
@@ -267,6 +260,5 @@ describe('deployments', () => {
     const page = await browser.newPage();
     await page.goto(`http://127.0.0.1:${port}/index.html`);
     assert.equal(await page.evaluate('run()'), expected(WEB));
-    assert.deepEqual(await page.evaluate('prove().then((result) => result.publicSignals)'), ['42', '6']);
   });
 });

@@ -125,9 +125,15 @@ it('the command and the files of snarkjs are where scripts and libraries look fo
   assert.equal(await app.node('-p', "require('snarkjs/package.json').license"), 'MIT AND GPL-3.0');
 });
 
-it('a browser bundle gets the browser build of the original snarkjs, from import and from require', () => {
+it('a browser bundle gets the browser prover and the browser build of the original snarkjs, from import and from require', () => {
   for (const program of ["export { default, groth16 } from 'snarkjs';", "export default require('snarkjs');"]) {
-    assert.match(bundledFiles(program, 'browser'), /snarkjs-original\/build\/browser\.esm\.js/);
+    const files = bundledFiles(program, 'browser');
+    assert.match(files, /snarkjs\/dist\/bundles\/browser\/snarkjs\.js/);
+    assert.match(files, /snarkjs-original\/build\/browser\.esm\.js/);
+  }
+  for (const file of ['prover-worker.js', 'fma2.wasm', 'int2.wasm']) {
+    const path = `dist/bundles/browser/${file}`;
+    assert.ok(readFileSync(app.path(`node_modules/snarkjs/${path}`)).equals(readFileSync(join(PACKAGE_ROOT, path))));
   }
 });
 

@@ -34,8 +34,7 @@ for (const [subpath, entry] of Object.entries<Conditions>(JSON.parse(read('packa
 
   it(`every build of ${entryPoint} exports exactly the values that the SDK reference documents`, async () => {
     const documented = [...documentedValues(entryPoint), ...(subpath === './snarkjs' ? ['default'] : [])].sort();
-    // In a browser, `zkraft/snarkjs` is the original snarkjs.
-    for (const path of new Set(targetsOf(entry).filter((path) => !/\.d\.ts$|drop-in\/browser/.test(path)))) {
+    for (const path of new Set(targetsOf(entry).filter((path) => !path.endsWith('.d.ts')))) {
       assert.deepEqual((await exportsOf(path)).sort(), documented, path);
     }
   });

@@ -18,7 +18,7 @@ const GPL = [
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
 const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^src\/prover\/backends\/snarkjs\//, ['snarkjs']],
-  [/^src\/prover\/drop-in\/(browser\.ts|require-original\.cjs)$/, ['snarkjs']],
+  [/^src\/prover\/drop-in\/(browser-original\.ts|require-original\.cjs)$/, ['snarkjs']],
   [/^src\/prover\/setup\/(compile|circom2\.d)\.ts$/, ['circom2', 'circomlib']],
   // The benchmarks compare zkraft's performance with that of the following packages.
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
@@ -46,8 +46,8 @@ describe('GPL packages', () => {
     );
   });
 
-  it('shipped code loads GPL packages only on first use, except where it stands for snarkjs in a browser', () => {
-    const eager = gplImports.filter((i) => !i.dynamic && !i.typeOnly && i.path !== 'src/prover/drop-in/browser.ts');
+  it('shipped code loads GPL packages only on first use', () => {
+    const eager = gplImports.filter((i) => !i.dynamic && !i.typeOnly);
     assert.deepEqual(
       eager.map((i) => `${i.path} imports ${i.specifier} at start`),
       [],
