@@ -19,7 +19,7 @@ jobs:
       matrix:
         # The group "containers" needs root on a host with cgroup v1, which hosted runners lack. See test/README.md.
         group:
-          [circuits, client, commands, coordinator, database, faults, gpu, mutants, package, prover, raft, setup, trees]
+          [bundlers, circuits, client, commands, coordinator, database, faults, gpu, mutants, package, prover, raft, setup, trees]
     container:
       image: node:20-bookworm
       # The default profiles forbid the namespaces that test/package/hosts.long.test.ts creates.
