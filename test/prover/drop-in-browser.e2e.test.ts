@@ -140,6 +140,8 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
         const calculated = wtns.calculate(input, 'area.wasm', witness, { memorySize: 1 });
         input.w = 1;
         await calculated;
+        // This is the original's only synchronous function.
+        await r1cs.print({ constraints: [] }, {});
         const old = await groth16.fullProve({ a: 1, b: 2 }, 'old.wasm', 'old.zkey', null, { memorySize: 2000 });
         const bls = await groth16.prove('bls.zkey', 'bls.wtns');
         const results = [(await groth16.prove('area.zkey', witness)).publicSignals, old.publicSignals, bls.proof.curve];

@@ -50,7 +50,7 @@ export async function openPage(t: TestContext, browser: Browser, url: string) {
     warnings,
     /** Says which provers have started workers, and whether the page has downloaded the original snarkjs. */
     usage: async () => ({
-      ownWorkers: workers.some((url) => url.includes('prover-worker')),
+      ownWorkers: workers.some((url) => url.startsWith('http')),
       originalWorkers: workers.some((url) => url.startsWith('blob:')),
       originalCode: (await Promise.all(scripts)).some((text) => text.includes(ORIGINAL_MARKER)),
     }),

@@ -27,7 +27,11 @@ const TAKES_INPUT = ['fullProve', 'calculate', 'debug'];
 const original = forwardAll(async (space, name, args) => {
   if (TAKES_INPUT.includes(name)) args[0] = cloneableInput(args[0] as CircuitInput);
   const snarkjs = await sharedOriginal();
-  return await snarkjs[space]?.[name]?.(...args).finally(defineCurve);
+  try {
+    return await snarkjs[space]?.[name]?.(...args);
+  } finally {
+    defineCurve();
+  }
 });
 
 let prover: BrowserProver | undefined;
