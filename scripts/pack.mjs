@@ -22,15 +22,11 @@ const KERNELS = 'dist/src/prover/kernels/binaries';
 
 // Deno resolves package.json from the location of package.js only if that directory exists.
 const PROVER_MODULES = [
+  'dist/bundles/browser/prover-worker.js',
   'dist/bundles/proving-thread.cjs',
   'dist/bundles/setup-thread.cjs',
   'dist/src/common/node/package.js',
 ];
-
-/** The files that the modules for browsers name by URL. */
-const BROWSER_ASSETS = Object.fromEntries(
-  ['prover-worker.js', 'fma2.wasm', 'int2.wasm'].map((name) => Array(2).fill(`dist/bundles/browser/${name}`)),
-);
 
 /**
  * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
@@ -58,7 +54,6 @@ const PACKAGES = {
       '.': { types: './dist/bundles/types/prover/standalone.d.ts', default: './dist/bundles/prover-standalone.cjs' },
       './browser': './prover/browser',
     },
-    copies: BROWSER_ASSETS,
     modules: [
       ...PROVER_MODULES,
       'dist/src/prover/artifacts/check.js',
@@ -79,12 +74,9 @@ const PACKAGES = {
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
     modules: [...PROVER_MODULES, 'dist/bundles/snarkjs-command.cjs'],
-    copies: {
-      ...BROWSER_ASSETS,
-      ...Object.fromEntries(
-        ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
-      ),
-    },
+    copies: Object.fromEntries(
+      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
+    ),
     manifest: {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',
