@@ -46,6 +46,9 @@ export interface WorkerKernels {
 
 export function workerKernels(module: KernelModule): WorkerKernels {
   const kernels = instantiate(module);
+  // V8 assumes that no typed array is ever detached, and discards its optimized code when the growth of a memory first
+  // detaches one. Let that happen before there is such code.
+  void [new Uint8Array(kernels.memory.buffer), new DataView(kernels.memory.buffer), kernels.memory.grow(0)];
   const regions = new MemoryRegions(kernels.memory, RESERVED_BYTES, Number.POSITIVE_INFINITY);
   return { kernels, regions, verifier: new Verifier(instantiate(module)) };
 }
