@@ -149,18 +149,20 @@ export function parseLeafValues(values: readonly (bigint | number | string)[]): 
 /** A function that returns the Poseidon hash of each consecutive group of `arity` field elements. */
 export type HashRows = (values: readonly bigint[], arity: number) => Promise<bigint[]>;
 
-/** When `hashRowsInBigInt` last resumed. All calls share it, so that a series of short calls also yields. */
-let resumedMs = 0;
+/** The time spent in `hashRowsInBigInt` since it last yielded. Calls share it, so that a series of short ones also yields. */
+let spentMs = 0;
 
 /** The `HashRows` for code that cannot load the WebAssembly kernels. */
 export const hashRowsInBigInt: HashRows = async (values, arity) => {
   const hashes: bigint[] = [];
   for (let at = 0; at < values.length; at += arity) {
-    if (Math.abs(Date.now() - resumedMs) >= SLICE_MS) {
+    if (spentMs >= SLICE_MS) {
       await nextTask();
-      resumedMs = Date.now();
+      spentMs = 0;
     }
+    const startedAtMs = Date.now();
     hashes.push(poseidon(values.slice(at, at + arity)));
+    spentMs += Math.abs(Date.now() - startedAtMs);
   }
   return hashes;
 };
