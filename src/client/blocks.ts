@@ -235,7 +235,7 @@ class Host {
   damaged(problem: string): ZkraftError {
     return new ZkraftError('file_corrupt', `the export at ${this.name} is damaged: ${problem}`, {
       field: 'url',
-      remedy: 'use another host, or have its operator export and upload the tree again',
+      remedy: "have the host's operator export and upload the tree again, and clear the browser's cache",
     });
   }
 

@@ -11,8 +11,6 @@ import type { BrowserFile } from './types.ts';
 export interface StoredFile {
   readonly id: string;
   readonly blob: Blob;
-  /** Where the file was downloaded. */
-  readonly url?: string;
 }
 
 export interface FileContext {
@@ -26,6 +24,7 @@ export interface FileContext {
 interface HttpRequest {
   readonly readyState: number;
   readonly status: number;
+  readonly responseURL: string;
   readonly response: Blob | null;
   responseType: 'blob';
   onreadystatechange: (() => void) | null;
@@ -94,8 +93,6 @@ function download(url: URL, field: string, { known, signal, onBytes }: FileConte
     const request = new XMLHttpRequest();
     let timer: ReturnType<typeof setTimeout> | undefined;
     let id = '';
-    // A device that cannot reach the server can still prove with the file that it has.
-    let earlier = known.find((file) => file.url === url.href);
     const end = (outcome: StoredFile | string): void => {
       clearTimeout(timer);
       signal.removeEventListener('abort', cancel);
@@ -111,7 +108,6 @@ function download(url: URL, field: string, { known, signal, onBytes }: FileConte
     };
     request.onreadystatechange = () => {
       if (request.readyState !== HEADERS_RECEIVED) return;
-      earlier = undefined;
       // The status is 0 for a file: URL.
       if (request.status !== 200 && request.status !== 0) return end(`HTTP status ${request.status}`);
       id = versionOf(url, request);
@@ -124,9 +120,8 @@ function download(url: URL, field: string, { known, signal, onBytes }: FileConte
       else onBytes(loaded, total);
     };
     // Chromium gives no Blob if its storage is full.
-    request.onload = () =>
-      end(request.response ? { id, url: url.href, blob: request.response } : 'there is no room for it');
-    request.onerror = () => end(earlier ?? 'the request failed or was blocked');
+    request.onload = () => end(request.response ? { id, blob: request.response } : 'there is no room for it');
+    request.onerror = () => end('the request failed or was blocked');
     request.open('GET', url.href);
     request.responseType = 'blob';
     request.send();
@@ -154,7 +149,9 @@ function versionOf(url: URL, request: HttpRequest): string {
   // A response that the browser's cache repeats keeps its date.
   const isCached = /\bmax-age=[1-9]/.test(header('cache-control') ?? '');
   const validator = header('etag') ?? header('last-modified') ?? (isCached && header('date'));
-  return validator ? `${url.href} ${validator} ${header('content-length')}` : '';
+  // The target of a redirect can have a new signature in its query each time.
+  const target = request.responseURL.split('?')[0];
+  return validator ? `${url.href} ${target} ${validator} ${header('content-length')}` : '';
 }
 
 /** Returns a SHA-256 over the SHA-256 of each slice, because browsers cannot hash a stream. */

@@ -130,7 +130,12 @@ export class PageProver implements BrowserProver {
   }
 
   /** Runs `work` after all earlier calls. */
-  async #enqueue<T>({ signal, onProgress }: BrowserProveOptions = {}, work: (job: Job) => Promise<T>): Promise<T> {
+  async #enqueue<T>(options: BrowserProveOptions | undefined, work: (job: Job) => Promise<T>): Promise<T> {
+    const { signal, onProgress } = options ?? {};
+    if (signal && typeof signal.addEventListener !== 'function') {
+      const remedy = 'pass the signal of an AbortController';
+      throw new ZkraftError('usage', 'signal is not an AbortSignal', { field: 'signal', remedy });
+    }
     if (this.#calls >= CALLS_MAX) throw queueFullError(this.#calls);
     const failure = new AbortController();
     const { signal: closing } = this.#closing;
@@ -161,7 +166,11 @@ export class PageProver implements BrowserProver {
       // Ends whatever a failed call has left running, such as its other download.
       setTimeout(() => failure.abort());
     };
-    this.#lastCall = result.then(finish, finish);
+    this.#lastCall = result.then(finish, () => {
+      // A damaged download can have the validator of the intact file.
+      if (!failure.signal.aborted) this.#lastFiles = [];
+      finish();
+    });
     return await untilAborted(result, failure.signal);
   }
 

@@ -50,25 +50,26 @@ function inTurn<T>(run: () => Promise<T>): Promise<T> {
   return result;
 }
 
-async function start(): Promise<BrowserProver | undefined> {
+function start(): Promise<BrowserProver> {
   // An element with this ID is also a global, and must not choose the script that receives the secrets.
   const { ZKRAFT_ASSETS_URL: url } = settings;
-  try {
-    return await createProver(typeof url === 'string' || url instanceof URL ? { assetsUrl: url } : {});
-  } catch (error) {
-    if (!(error instanceof ZkraftError && error.code === 'backend_unavailable')) throw error;
-    isUnavailable = true;
-    const hint = error.field === 'assetsUrl' ? ' For snarkjs, assetsUrl is globalThis.ZKRAFT_ASSETS_URL.' : '';
-    warn(`${error.message}.${hint} Meanwhile, the slower original snarkjs runs.`, 'ZKRAFT_FALLBACK');
-    return undefined;
-  }
+  return createProver(typeof url === 'string' || url instanceof URL ? { assetsUrl: url } : {});
 }
 
-/** Calls `use` with the shared prover. Resolves to undefined if the prover cannot start. */
+/** Calls `use` with the shared prover. Resolves to undefined if the prover cannot start, or cannot restart its workers. */
 const withProver = <T>(use: (prover: BrowserProver) => Promise<T>): Promise<T | undefined> =>
   inTurn(async () => {
-    if (!isUnavailable) prover ??= await start();
-    return prover && (await use(prover));
+    if (isUnavailable) return undefined;
+    try {
+      prover ??= await start();
+      return await use(prover);
+    } catch (error) {
+      if (!(error instanceof ZkraftError && error.code === 'backend_unavailable')) throw error;
+      isUnavailable = true;
+      const hint = error.field === 'assetsUrl' ? ' For snarkjs, assetsUrl is globalThis.ZKRAFT_ASSETS_URL.' : '';
+      warn(`${error.message}.${hint} Meanwhile, the slower original snarkjs runs.`, 'ZKRAFT_FALLBACK');
+      return undefined;
+    }
   });
 
 /** Ends the workers and frees their keys, after the calls so far. The next call starts a new prover. */

@@ -24,6 +24,7 @@ import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compil
 import { withoutFolded } from '../../support/folded-points.ts';
 import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../../support/hostile-calculators.ts';
 import { until } from '../../support/polling.ts';
+import { FULL_SIZE } from '../../support/scale.ts';
 import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 import { builtFile, type Failure, openSite, type Resource, serveSite } from './site.ts';
@@ -202,7 +203,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     assert.equal(phases, 'prove');
   });
 
-  it('notices that the key at a URL has changed, and proves with a loaded key without a connection', async (t) => {
+  it('notices that the key at a URL has changed, also behind a redirect, and forgets a damaged download', async (t) => {
     const other = await singlePartySetup(files.r1cs, { threads: 0 });
     const { site, page } = await open(t);
     for (const hasTag of [false, true]) {
@@ -212,11 +213,22 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
         await assertValid(await prove(page), verificationKey);
       }
     }
-    // The old key must not stand in for a new one whose download fails.
-    site.files['/circuit.zkey'] = (response) => response.writeHead(200).write(files.zkey, () => response.destroy());
-    assert.equal((await fail(page, {})).code, 'file_not_found');
-    site.close();
-    await assertValid(await prove(page), other.verificationKey);
+    const tagged =
+      (zkey: Uint8Array): Resource =>
+      (response) =>
+        response.setHeader('etag', '"same"').end(zkey);
+    Object.assign(site.files, { '/1.zkey': tagged(files.folded), '/2.zkey': tagged(other.zkey) });
+    for (const [location, verificationKey] of [
+      ['1.zkey', key],
+      ['2.zkey', other.verificationKey],
+    ] as const) {
+      site.files['/circuit.zkey'] = (response) => response.writeHead(302, { location }).end();
+      await assertValid(await prove(page), verificationKey);
+    }
+    site.files['/circuit.zkey'] = tagged(files.zkey.slice().fill(0, 0, 4));
+    assert.equal((await fail(page, {})).code, 'zkey_invalid');
+    site.files['/circuit.zkey'] = tagged(files.zkey);
+    await assertValid(await prove(page));
   });
 
   it('keeps eight keys loaded, and frees them for the ninth', async (t) => {
@@ -290,6 +302,8 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     const { site, page } = await open(t);
     await using inNode = await createProver({ threads: 0 });
     for (const [i, zkey] of keys.entries()) {
+      // Each case restarts the workers. These are B1, the subgroup, the folded rows and the policy.
+      if (!FULL_SIZE && ![1, 5, 7, 10].includes(i)) continue;
       const expected = await circuitFromFiles({ zkey, wasm: files.wasm })
         .then((circuit) => inNode.prove(circuit, INPUT))
         .then(
