@@ -216,6 +216,13 @@ async function bundleBrowserProver(root) {
       format: 'esm',
       external: ['snarkjs'],
     }),
+    // `pathFromBlocks`, for a page without a bundler.
+    await build(root, {
+      ...shared,
+      entryPoints: ['src/client/blocks.ts'],
+      outfile: `${outdir}/paths.js`,
+      format: 'esm',
+    }),
     // A script without imports works as a classic worker, and as an asset that a bundler copies.
     await build(root, {
       ...shared,

@@ -81,7 +81,7 @@ describe('browser verifier import graph', () => {
 });
 
 it('the files of the browser prover import nothing and use no Node global', () => {
-  for (const name of ['prover.js', 'prover-worker.js']) {
+  for (const name of ['prover.js', 'prover-worker.js', 'paths.js']) {
     const text = read(`dist/bundles/browser/${name}`);
     assert.doesNotMatch(
       text,

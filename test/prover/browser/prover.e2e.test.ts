@@ -4,7 +4,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { poseidon2 } from 'poseidon-lite';
+import { blockFile, formatHead, headFile } from '../../../src/client/block-format.ts';
+import type { BlockPath } from '../../../src/client/index.ts';
+import { PACKAGE_ROOT, packElements, sha256Hex } from '../../../src/common/index.ts';
 import { G1, G2 } from '../../../src/prover/bn254/index.ts';
 import type * as Library from '../../../src/prover/browser/index.ts';
 import type { BrowserProverOptions, ProofClaim } from '../../../src/prover/browser/index.ts';
@@ -129,6 +132,24 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     const script = /^```js\n(.*?)^```$/ms.exec(guide)?.[1] ?? assert.fail('the guide has no script');
     const { page } = await open(t, { '/guide.js': `${script}\nexport default { proof, publicSignals };` }, null);
     await assertValid(await page.evaluate("import('./guide.js').then((module) => module.default)"));
+  });
+
+  it('the module beside the prover finds a path in exported blocks', async (t) => {
+    const root = poseidon2([11n, 22n]);
+    const block = packElements([11n, 22n, root]);
+    const blocks = [{ sha256: sha256Hex(block), root }];
+    const { page } = await open(
+      t,
+      {
+        '/zkraft/paths.js': builtFile('paths.js'),
+        [`/group/${headFile(root)}`]: formatHead({ shape: { kind: 'lean' }, size: 2, root, blocks }),
+        [`/group/${blockFile(sha256Hex(block))}`]: block,
+      },
+      null,
+    );
+    const call = `import('./zkraft/paths.js').then((module) => module.pathFromBlocks('group', { leaf: 22n, root: ${root}n }))`;
+    const { siblings, index } = await page.evaluate<BlockPath>(call);
+    assert.deepEqual([siblings, index], [[11n], 1]);
   });
 
   it('proves with any number of shards, both kernels, and standard and folded keys, and blinds each proof anew', async (t) => {
