@@ -47,6 +47,10 @@ const prepared = await prepare(report).catch((error) => {
 
 form.onsubmit = async (event) => {
   event.preventDefault();
+  status.scrollIntoView({ block: 'center' });
+  // `Identity.import` would accept any text, and derive a stranger's identity from it.
+  if (!/^([\w+/]{4})+([\w+/]{2}==|[\w+/]{3}=)?$/.test(key.value.trim()))
+    return show('This is not a private key. Paste only the text after the comma in members.csv.', 'bad');
   const controller = new AbortController();
   const { signal } = controller;
   cancel.onclick = () => controller.abort();

@@ -196,7 +196,7 @@ describe("the Semaphore tutorial's page", { skip: skipWithoutBrowser }, () => {
 
   it('explains a malformed key, and a chain node that has stopped', async (t) => {
     const { page } = await visit(t);
-    for (const key of ['Dave,', ' ', '!']) assert.match(await vote(page, key), NOT_A_MEMBER);
+    for (const key of ['Dave,', ' ', '!']) assert.match(await vote(page, key), /^This is not a private key/);
     await chain.stop();
     assert.match(await vote(page, poll.keyOf('Dave')), /^The chain node does not answer/);
   });
