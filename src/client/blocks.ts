@@ -267,13 +267,13 @@ class Host {
 
   async block({ sha256 }: Block, leaves: number): Promise<Uint8Array> {
     const bytes = await this.#download(blockFile(sha256), blockBytes(leaves), 'default');
-    if (bytes === undefined) throw this.#incomplete();
+    if (bytes === undefined) throw this.#incomplete(blockFile(sha256));
     if (bytes.length === blockBytes(leaves) && (await sha256Of(bytes)) === sha256) return bytes;
     throw this.damaged(`${blockFile(sha256)} does not have the expected length and SHA-256`);
   }
 
-  #incomplete(): ZkraftError {
-    return new ZkraftError('download_failed', `a file of this root is missing at ${this.name}`, {
+  #incomplete(file = 'a file of this root'): ZkraftError {
+    return new ZkraftError('download_failed', `${file} is missing at ${this.name}`, {
       field: 'url',
       remedy: 'retry with a recent root, when the upload of the export is complete',
     });

@@ -35,8 +35,9 @@ function element(tag: string, properties: object, ...children: (Node | string)[]
 
 const setStatus = (text: string) => byId('status').replaceChildren(text);
 
-function showError(subject: string, { problem, remedy, code }: ZkraftError): void {
-  const text = `${problem}${remedy ? `; ${remedy}` : ''} `;
+function showError(subject: string, { message, remedy, code }: ZkraftError): void {
+  // A message with several clauses ends in its own advice.
+  const text = `${message}${remedy && !message.includes('; ') ? `; ${remedy}` : ''} `;
   byId('errors').append(
     element('p', {}, element('strong', {}, `${subject}: `), text, element('code', {}, `[${code}]`)),
   );
@@ -50,7 +51,10 @@ function timeOf(outcome: Timings | ZkraftError | undefined, column: (typeof COLU
 
 function detailsOf(id: string, outcome: Timings | ZkraftError | undefined): string {
   const timings = outcome instanceof ZkraftError ? undefined : outcome;
-  return adapters.get(id) ?? [timings && plural(timings.threads, 'thread'), timings?.tier].filter(Boolean).join(', ');
+  return (
+    adapters.get(id) ??
+    [timings && plural(timings.threads, 'thread'), timings?.tier && `${timings.tier} kernel`].filter(Boolean).join(', ')
+  );
 }
 
 function showTable(outcomes: Outcomes): void {

@@ -121,7 +121,7 @@ function download(url: URL, field: string, { known, signal, onBytes }: FileConte
     };
     // Chromium gives no Blob if its storage is full.
     request.onload = () => end(request.response ? { id, blob: request.response } : 'there is no room for it');
-    request.onerror = () => end('the request failed or was blocked');
+    request.onerror = () => end('the connection failed, or a policy such as CORS blocked it');
     request.open('GET', url.href);
     request.responseType = 'blob';
     request.send();
@@ -137,7 +137,7 @@ const downloadError = (url: URL, field: string, reason: string): ZkraftError =>
     `${field} cannot be downloaded from ${url.href.replace(/[?#,].*/s, '')}: ${reason}`,
     {
       field,
-      remedy: 'check the URL and the connection; a server of another origin must send Access-Control-Allow-Origin',
+      remedy: 'check the URL and the connection, and try again',
     },
   );
 
