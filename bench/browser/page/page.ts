@@ -35,9 +35,8 @@ function element(tag: string, properties: object, ...children: (Node | string)[]
 
 const setStatus = (text: string) => byId('status').replaceChildren(text);
 
-function showError(subject: string, { message, remedy, code }: ZkraftError): void {
-  // A message with several clauses ends in its own advice.
-  const text = `${message}${remedy && !message.includes('; ') ? `; ${remedy}` : ''} `;
+function showError(subject: string, { problem, remedy, code }: ZkraftError): void {
+  const text = `${problem}${remedy ? `; ${remedy}` : ''} `;
   byId('errors').append(
     element('p', {}, element('strong', {}, `${subject}: `), text, element('code', {}, `[${code}]`)),
   );

@@ -35,10 +35,11 @@ const SECTION_HEADER_BYTES = 12;
 const SECTIONS_MAX = 32;
 const COPY_AGAIN = 'download or generate it again';
 
-function fail(format: ContainerFormat, problem: string, reason?: ErrorDetails['reason']): never {
+function fail(format: ContainerFormat, problem: string, reason?: ErrorDetails['reason'], remedy?: string): never {
   throw new ZkraftError(format.code, `the .${format.magic} file ${problem}`, {
     field: format.magic,
     details: reason && { reason },
+    remedy,
   });
 }
 
@@ -52,7 +53,7 @@ export function readContainer(bytes: Uint8Array, format: ContainerFormat): Reado
 /** Returns the location of each section's payload by ID, including unknown IDs. Reads only the section headers. */
 export function locateSections(file: BinaryFile, format: ContainerFormat): ReadonlyMap<number, ByteRange> {
   const total = file.length;
-  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header; ${COPY_AGAIN}`, 'signature');
+  if (total < HEADER_BYTES) fail(format, `has ${total} bytes: too short for a header`, 'signature', COPY_AGAIN);
   const header = readRange(file, { offset: 0, length: HEADER_BYTES });
   const magic = String.fromCharCode(...header.subarray(0, 4));
   if (magic !== format.magic) {
@@ -70,7 +71,7 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
   let at = HEADER_BYTES;
   for (let i = 0; i < count; i++) {
     if (total - at < SECTION_HEADER_BYTES)
-      fail(format, `is truncated in the header of section ${i + 1} of ${count}; ${COPY_AGAIN}`, 'truncated');
+      fail(format, `is truncated in the header of section ${i + 1} of ${count}`, 'truncated', COPY_AGAIN);
     const view = viewOf(readRange(file, { offset: at, length: SECTION_HEADER_BYTES }));
     const id = view.getUint32(0, true);
     const size = view.getBigUint64(4, true);
@@ -81,8 +82,9 @@ export function locateSections(file: BinaryFile, format: ContainerFormat): Reado
     if (size > BigInt(remaining))
       fail(
         format,
-        `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow; ${COPY_AGAIN}`,
+        `is truncated: it declares ${size} bytes for section ${id} (${name}), but only ${remaining} follow`,
         'truncated',
+        COPY_AGAIN,
       );
     sections.set(id, { offset: at, length: Number(size) });
     at += Number(size);
