@@ -442,8 +442,9 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
   });
 
   it('no memory of a worker holds the secret after a proof or a failed one [mutant:browser-keeps-scalars]', async (t) => {
-    // Keep every memory and every buffer that a worker receives.
-    const spy = `globalThis.kept = [];
+    // Keep every memory and every buffer that a worker receives. A shard's last scalars, those of H, overwrite the others.
+    const spy = `globalThis.kept = []; globalThis.needles = [];
+      addEventListener('message', ({ data }) => data.kind === 'msm' && data.name === 'h' && needles.push(data.scalars.slice(0, 32)));
       WebAssembly.Memory = new Proxy(WebAssembly.Memory, { construct: (Memory, args) => kept[kept.push(new Memory(...args)) - 1] });
       addEventListener('message', ({ data }) => kept.push(...Object.values(data).filter(ArrayBuffer.isView)));`;
     const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
@@ -451,7 +452,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     const needle = Buffer.from(SECRET.toString(16), 'hex').reverse();
     assert.ok(Buffer.from(wtns).includes(needle));
     const search = `kept.map(({ buffer }) => new TextDecoder('latin1').decode(buffer))
-      .map((text) => text.includes(new TextDecoder('latin1').decode(Uint8Array.of(${needle.join()}))))`;
+      .map((text) => [Uint8Array.of(${needle.join()}), ...needles].some((bytes) => text.includes(new TextDecoder('latin1').decode(bytes))))`;
     const calls = [
       () => prove(page),
       () => fail(page, {}, { ...INPUT, b: '0' }),
