@@ -121,10 +121,10 @@ describe('stored trees', () => {
     const [{ tree_id: id, root }] = await Promise.all([
       client.importLeaves({ name: 'group', kind: 'lean' }, LEAVES).then(({ tree }) => tree),
       client.createTree({ name: 'open', public_leaves: true }),
-      client.createTree({ name: 'keyed', kind: 'sparse' }),
+      client.createTree({ name: 'entries-only', kind: 'sparse' }),
     ]);
     const [unconfirmed, sparse, open] = await Promise.all(
-      ['group', 'keyed', 'open'].map((name) => cli(`trees export ${name} --blocks site/${name}`)),
+      ['group', 'entries-only', 'open'].map((name) => cli(`trees export ${name} --blocks site/${name}`)),
     );
     assert.deepEqual([unconfirmed.error.field, sparse.error.code, open.size], ['yes', 'wrong_tree_kind', 0]);
     assert.deepEqual(readdirSync(join(dir, 'site')), ['open']);
