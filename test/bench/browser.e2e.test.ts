@@ -98,7 +98,7 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
       'Browser: Mozilla.*',
       String.raw`Cores: \d+`,
       String.raw`Circuit: 1 constraint, 3 wires, key of [\d.]+ KiB`,
-      String.raw`zkraft \(\d+ threads?, (fma|int)2\): ${times}`,
+      String.raw`zkraft \(\d+ threads?, (fma|int)2 kernel\): ${times}`,
       String.raw`snarkjs \(\d+ threads?\): ${times}`,
     ];
     assert.match(report, new RegExp(`^${lines.join('\n')}$`));
