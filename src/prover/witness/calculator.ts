@@ -12,7 +12,7 @@
  * The calculator's log output is discarded by default, because it may contain private values. A calculator can loop
  * forever, so the caller must either pass limits or run the calculator in a thread with a timeout.
  */
-import { allocationError, messageOf, R, viewOf, ZkraftError } from '../../common/core/index.ts';
+import { allocationError, type ErrorOptions, messageOf, R, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES, type Witness, witnessValue } from '../formats/index.ts';
 import type { CircuitInput, InputSignal } from '../types.ts';
 import { describeCallers, extendChain, type InstanceLine, type TemplateLine } from './call-chain.ts';
@@ -113,15 +113,11 @@ const printable = (text: string): string => text.slice(0, 300).replace(/[^ -~]/g
 
 const integerOf = (words: Uint32Array): bigint => words.reduceRight((high, word) => (high << 32n) | BigInt(word), 0n);
 
-const invalidCalculator = (reason: string, cause?: unknown, details?: ZkraftError['details']): ZkraftError =>
+const invalidCalculator = (reason: string, options?: ErrorOptions): ZkraftError =>
   new ZkraftError(
     'circuit_wasm_invalid',
     `the wasm file is not a valid circom 2 witness calculator for BN254: ${printable(reason)}`,
-    {
-      field: 'wasm',
-      cause,
-      details,
-    },
+    { field: 'wasm', remedy: 'use a complete, unchanged copy of the .wasm file that circom --wasm writes', ...options },
   );
 
 /** The exception that `exceptionHandler` throws to unwind the WebAssembly stack. */
@@ -160,11 +156,7 @@ export class PortableCalculator {
     // Check the signature before compiling, because V8's error would quote the first bytes of the file, which could be
     // a private input passed by mistake.
     if (String.fromCharCode(...wasm.subarray(0, 4)) !== '\0asm') {
-      throw invalidCalculator(
-        'it is not a WebAssembly module; use the .wasm file that circom --wasm writes',
-        undefined,
-        { reason: 'signature' },
-      );
+      throw invalidCalculator('it is not a WebAssembly module', { details: { reason: 'signature' } });
     }
     try {
       const rewritten = sha256Hex && rewriteCalculator(wasm, sha256Hex);
@@ -277,7 +269,7 @@ function requireFieldElements(witness: Witness): Witness {
 /** Converts an exception that does not depend on the input to a coded error. */
 function moduleError(error: unknown): ZkraftError {
   if (error instanceof ZkraftError) return error;
-  return allocationError(error) ?? invalidCalculator(messageOf(error), error);
+  return allocationError(error) ?? invalidCalculator(messageOf(error), { cause: error });
 }
 
 /** An instance of a calculator's module, which computes at most one witness. */
@@ -368,11 +360,13 @@ class CalculatorInstance {
     if (prime !== R || getFieldNumLen32() !== ELEMENT_WORDS) {
       const name = PRIME_NAMES[`${BigInt.asUintN(64, prime).toString(16)}/${prime.toString(2).length}`];
       const field = name === undefined ? 'a different prime field' : `the prime field ${name}`;
-      throw invalidCalculator(`it uses ${field}; compile the circuit with --prime bn128`);
+      throw invalidCalculator(`it uses ${field}`, { remedy: 'compile the circuit with --prime bn128' });
     }
     const wires = getWitnessSize();
     if (wires >= 1 && wires <= WIRES_MAX) return wires;
-    throw invalidCalculator(`it has ${wires} wires, and zkraft supports 1 to ${WIRES_MAX}`);
+    throw invalidCalculator(`it has ${wires} wires, and zkraft supports 1 to ${WIRES_MAX}`, {
+      remedy: 'use a smaller circuit',
+    });
   }
 
   /** Sets every input. The last input makes the calculator evaluate the circuit. */
@@ -526,7 +520,7 @@ class CalculatorInstance {
         );
       }
       default:
-        return invalidCalculator(`it stopped with exception ${error.exceptionCode}`, error);
+        return invalidCalculator(`it stopped with exception ${error.exceptionCode}`, { cause: error });
     }
   }
 }

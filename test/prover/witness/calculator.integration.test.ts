@@ -185,7 +185,7 @@ describe('witness calculator validation', () => {
     assertInvalid(new TextEncoder().encode('(module)'));
     for (const part of [0.001, 0.1, 0.5, 0.9, 0.999])
       assertInvalid(loggingWasm.subarray(0, Math.floor(loggingWasm.length * part)));
-    assertInvalid(loggingWasm.subarray(0, loggingWasm.length - 1));
+    assertInvalid(loggingWasm.subarray(0, loggingWasm.length - 1), /; use a complete, unchanged copy of the \.wasm/);
   });
 
   it('WitnessCalculator rejects modules with missing exports or unexpected imports', () => {
