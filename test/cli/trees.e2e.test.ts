@@ -16,7 +16,7 @@ import { SparseMerkleTree } from '../../src/prover/index.ts';
 import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE } from '../support/scale.ts';
-import { serveDirectory } from '../support/static-host.ts';
+import { startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('trees');
@@ -129,9 +129,9 @@ describe('stored trees', () => {
     assert.deepEqual([unconfirmed.error.field, sparse.error.code, open.size], ['yes', 'wrong_tree_kind', 0]);
     assert.deepEqual(readdirSync(join(dir, 'site')), ['open']);
 
-    const host = await serveDirectory(join(dir, 'site'));
+    const host = await startHost({ directories: [join(dir, 'site')] });
     const indexOf = async (leaf: string, at: string | null) =>
-      (await pathFromBlocks(`${host.url}group`, { leaf, root: at as string })).leafIndex;
+      (await pathFromBlocks(`${host.url}/group`, { leaf, root: at as string })).leafIndex;
     const command = 'trees export group --blocks site/group --watch --yes --json';
     let downloads = 0;
     let appended: Promise<Tree> | undefined;

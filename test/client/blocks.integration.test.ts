@@ -17,7 +17,7 @@ import { isCodedError } from '../support/coded-errors.ts';
 import { until } from '../support/polling.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { FULL_SIZE, scaled } from '../support/scale.ts';
-import { type StaticHost, serveDirectory } from '../support/static-host.ts';
+import { type StaticHost, startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const LEAN = { kind: 'lean' } as const;
@@ -36,7 +36,7 @@ let names = 0;
 before(async () => {
   fixture = await testGateway();
   client = createClient({ url: fixture.gateway.url });
-  host = await serveDirectory(dir);
+  host = await startHost({ directories: [dir] });
 });
 afterEach(() => {
   host.intercept = undefined;
@@ -68,7 +68,7 @@ async function exported(
 }
 
 const find = (name: string, { root }: Pick<Tree, 'root'>, leaf: bigint, options: Partial<BlockPathOptions> = {}) =>
-  pathFromBlocks(host.url + name, { leaf, root: root as string, ...options });
+  pathFromBlocks(`${host.url}/${name}`, { leaf, root: root as string, ...options });
 const filesOf = (name: string): string[] => readdirSync(join(dir, name), { recursive: true }).map(String).sort();
 
 async function assertPaths(name: string, tree: Tree, reference: ReferenceTree, indices: readonly number[]) {

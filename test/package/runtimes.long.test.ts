@@ -4,8 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { cpSync, createReadStream, mkdirSync, readdirSync, renameSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { buildSync } from 'esbuild';
@@ -15,6 +14,7 @@ import { type DevProcess, startDev } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
 import { TestProcess } from '../support/network/process.ts';
+import { serveFiles } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
@@ -247,18 +247,11 @@ describe('deployments', () => {
       recursive: true,
     });
     write('page/index.html', '<script type="module" src="scripts/main.js"></script>');
-    const server = createServer((request, response) => {
-      response.setHeader('content-type', request.url?.endsWith('.js') ? 'text/javascript' : 'text/html');
-      createReadStream(app.path(`page${request.url}`))
-        .on('error', () => response.end())
-        .pipe(response);
-    });
-    const port = await freePort();
-    server.listen(port, '127.0.0.1');
+    const url = await serveFiles(t, [app.path('page')]);
     const browser = await launchBrowser();
-    t.after(() => browser.close().then(() => server.close()));
+    t.after(() => browser.close());
     const page = await browser.newPage();
-    await page.goto(`http://127.0.0.1:${port}/index.html`);
+    await page.goto(url);
     assert.equal(await page.evaluate('run()'), expected(WEB));
   });
 });

@@ -1,10 +1,7 @@
 /** Serves a bundler's output to Chromium, and records what a page does with it. */
-import { readFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { extname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { Browser } from 'playwright-core';
+import { startHost } from './static-host.ts';
 
 /** The strictest policy under which the browser prover runs. It blocks the workers of the original snarkjs. */
 export const STRICT_POLICY = "script-src 'self' 'wasm-unsafe-eval'";
@@ -12,20 +9,11 @@ export const STRICT_POLICY = "script-src 'self' 'wasm-unsafe-eval'";
 /** A message that is in the code of the original snarkjs, also when minified, and not in zkraft's. */
 const ORIGINAL_MARKER = 'FFLONK PROVER STARTED';
 
-const TYPES: Record<string, string> = { '.html': 'text/html', '.js': 'text/javascript', '.wasm': 'application/wasm' };
-
 /** Serves the files in `directories` until the test ends, with a content security policy if one is given. Returns the origin. */
 export async function serveFiles(t: TestContext, directories: readonly string[], policy?: string): Promise<string> {
-  const server = createServer(async (request, response) => {
-    const path = new URL(request.url ?? '', 'http://localhost').pathname.replace(/\/$/, '/index.html');
-    const body = await Promise.any(directories.map((directory) => readFile(join(directory, path)))).catch(() => {});
-    if (policy) response.setHeader('content-security-policy', policy);
-    response.writeHead(body ? 200 : 404, { 'content-type': TYPES[extname(path)] ?? 'application/octet-stream' });
-    response.end(body);
-  });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  t.after(() => void server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { url, close } = await startHost({ directories, policy });
+  t.after(close);
+  return url;
 }
 
 /** Opens a page in a new profile, until the test ends. */

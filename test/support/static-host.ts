@@ -1,35 +1,60 @@
-/** A static web host on the loopback address, which records its requests. */
+/** A static web host on the loopback address, which records its requests. It sends no isolation or cache headers. */
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { join } from 'node:path';
+import { extname, join } from 'node:path';
+import { CONTENT_TYPES } from '../../bench/browser/server.ts';
+
+export type Resource = string | Uint8Array | ((response: ServerResponse) => void);
+
+export interface HostOptions {
+  /** Resources by path. They take precedence over `directories`. */
+  readonly files?: Readonly<Record<string, Resource>>;
+  readonly directories?: readonly string[];
+  /** A content security policy. */
+  readonly policy?: string | undefined;
+}
 
 export interface StaticHost {
-  /** Ends with a slash. */
+  /** The origin. */
   readonly url: string;
-  /** The method, path and headers of each request, in the order of arrival. */
+  /** A test may change these resources. */
+  readonly files: Record<string, Resource | undefined>;
+  /** The path of each request, in the order of arrival. */
+  readonly paths: string[];
+  /** The method, URL and headers of each request, in the order of arrival. */
   readonly requests: string[];
   /** Handles a request in place of the host if it returns true. */
   intercept: ((path: string, response: ServerResponse) => unknown) | undefined;
   close(): void;
 }
 
-export async function serveDirectory(dir: string): Promise<StaticHost> {
+export async function startHost({ files, directories = [], policy }: HostOptions): Promise<StaticHost> {
   const server = createServer(async ({ method, url = '', rawHeaders }, response) => {
+    const path = new URL(url, host.url).pathname.replace(/\/$/, '/index.html');
+    if (path !== '/favicon.ico') host.paths.push(path);
     host.requests.push(`${method} ${url} ${rawHeaders.join(' ')}`);
-    if (host.intercept?.(url, response)) return;
-    const bytes = await readFile(join(dir, url)).catch(() => undefined);
-    response.writeHead(bytes ? 200 : 404, url.endsWith('.js') ? { 'content-type': 'text/javascript' } : {}).end(bytes);
+    if (host.intercept?.(path, response)) return;
+    const resource =
+      host.files[path] ?? (await Promise.any(directories.map((each) => readFile(join(each, path)))).catch(() => {}));
+    if (policy) response.setHeader('content-security-policy', policy);
+    response.setHeader('access-control-allow-origin', '*');
+    response.setHeader('content-type', CONTENT_TYPES[extname(path)] ?? 'application/octet-stream');
+    if (resource === undefined) response.writeHead(404).end();
+    else if (typeof resource === 'function') resource(response);
+    else response.end(resource);
   });
   // A test that blocks this process would otherwise reuse a connection just as it expires.
   server.keepAliveTimeout = 0;
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const host: StaticHost = {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    files: { ...files },
+    paths: [],
     requests: [],
     intercept: undefined,
-    close: () => server.close().closeAllConnections(),
+    close: () => void server.close().closeAllConnections(),
   };
   return host;
 }

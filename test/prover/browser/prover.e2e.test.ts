@@ -29,8 +29,9 @@ import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../../support/hosti
 import { until } from '../../support/polling.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
 import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
+import type { Resource } from '../../support/static-host.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
-import { builtFile, type Failure, openSite, type Resource, serveSite } from './site.ts';
+import { builtFile, type Failure, openSite, serveSite } from './site.ts';
 
 // The globals of the page. `failureOf` returns the error of a call as plain data, or the code `none`.
 declare const zkraft: typeof Library;
@@ -120,10 +121,10 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
 
   it('importing starts nothing, and creating a prover downloads the worker and one kernel', async (t) => {
     const { site, page } = await open(t, {}, null);
-    assert.deepEqual([site.requests, page.workers()], [['/index.html', '/page.js', '/zkraft/prover.js'], []]);
+    assert.deepEqual([site.paths, page.workers()], [['/index.html', '/page.js', '/zkraft/prover.js'], []]);
     await start(page, {});
     const tier = await page.evaluate('prover.tier');
-    assert.deepEqual([...new Set(site.requests.slice(3))].sort(), [`/zkraft/${tier}.wasm`, WORKER]);
+    assert.deepEqual([...new Set(site.paths.slice(3))].sort(), [`/zkraft/${tier}.wasm`, WORKER]);
     assert.equal(await page.evaluate('crossOriginIsolated'), false);
   });
 
@@ -438,7 +439,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     await page.evaluate(`import('${cdn.url}/zkraft/prover.js').then((module) => void (globalThis.zkraft = module))`);
     await start(page, {});
     await assertValid(await prove(page));
-    assert.deepEqual([cdn.requests.includes(WORKER), site.requests.includes(WORKER)], [true, false]);
+    assert.deepEqual([cdn.paths.includes(WORKER), site.paths.includes(WORKER)], [true, false]);
   });
 
   it('no memory of a worker holds the secret after a proof or a failed one [mutant:browser-keeps-scalars]', async (t) => {

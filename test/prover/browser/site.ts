@@ -1,10 +1,9 @@
 /** A static site for tests of the browser prover, with a strict content security policy and no isolation headers. */
 import { readFileSync } from 'node:fs';
-import { createServer, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { PACKAGE_ROOT } from '../../../src/common/index.ts';
+import { type Resource, type StaticHost, startHost } from '../../support/static-host.ts';
 
 export interface Failure {
   readonly code: string;
@@ -13,10 +12,7 @@ export interface Failure {
   readonly remedy?: string;
 }
 
-export type Resource = string | Uint8Array | ((response: ServerResponse) => void);
-
 const POLICY = "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'";
-const TYPES: Readonly<Record<string, string>> = { js: 'text/javascript', html: 'text/html' };
 const PAGE_SCRIPT = `
 import * as zkraft from './zkraft/prover.js';
 Object.assign(globalThis, {
@@ -28,8 +24,8 @@ Object.assign(globalThis, {
 export const builtFile = (name: string): Buffer => readFileSync(join(PACKAGE_ROOT, 'dist/bundles/browser', name));
 
 /** Serves `files`, which a test may change, and the library in `/zkraft`. */
-export async function serveSite(given: Readonly<Record<string, Resource>>, policy = POLICY) {
-  const files: Record<string, Resource | undefined> = {
+export function serveSite(given: Readonly<Record<string, Resource>>, policy = POLICY): Promise<StaticHost> {
+  const files = {
     '/index.html': '<!doctype html><title>prover</title><script type="module" src="page.js"></script>',
     '/page.js': PAGE_SCRIPT,
     ...Object.fromEntries(
@@ -37,21 +33,7 @@ export async function serveSite(given: Readonly<Record<string, Resource>>, polic
     ),
     ...given,
   };
-  const requests: string[] = [];
-  const server = createServer((request, response) => {
-    const path = new URL(request.url ?? '/', 'http://localhost').pathname;
-    if (path !== '/favicon.ico') requests.push(path);
-    const file = files[path];
-    response.setHeader('content-security-policy', policy).setHeader('access-control-allow-origin', '*');
-    response.setHeader('content-type', TYPES[path.split('.').at(-1) ?? ''] ?? 'application/octet-stream');
-    if (file === undefined) response.writeHead(404).end();
-    else if (typeof file === 'function') file(response);
-    else response.end(file);
-  });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const close = (): void => void server.close().closeAllConnections();
-  return { url, files, requests, close };
+  return startHost({ files, policy });
 }
 
 /** Opens a site in a new page, which has imported the library but has no prover yet. */
