@@ -6,7 +6,7 @@
  */
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { homedir, tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
@@ -117,7 +117,7 @@ export async function findBrowser(name: BrowserName, signal: AbortSignal): Promi
   if (process.platform !== 'linux') {
     throw refusal('usage', '--browser needs Linux', 'run zkraft bench page, and open its address in your browser');
   }
-  const executable = candidates().find((path) => existsSync(path));
+  const executable = candidates().find((path) => existsSync(path) && statSync(path).isFile());
   if (executable === undefined) {
     throw refusal('file_not_found', `${title} is not installed`, `on Debian, run apt-get install ${debianPackage}`);
   }

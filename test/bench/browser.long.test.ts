@@ -160,6 +160,8 @@ for (const [name, code] of [
 it('a missing browser is named with its Debian package, before a circuit is prepared', {
   skip: process.platform !== 'linux',
 }, async () => {
+  // Mozilla's archive unpacks to a directory with this name.
+  mkdirSync(join(directory, 'firefox'), { recursive: true });
   const { code, stderr } = await zkraft(['bench', 'circuits', '--browser', 'firefox'], { PATH: directory });
   assert.notEqual(code, 0);
   assert.equal(
