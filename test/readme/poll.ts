@@ -42,7 +42,7 @@ export async function outcome(page: Page): Promise<string> {
 /** Fills in and submits the form, and returns the page's answer. */
 export async function vote(page: Page, key: string, choice: 'Yes' | 'No' = 'Yes'): Promise<string> {
   await page.getByLabel(choice, { exact: true }).check();
-  await page.getByLabel('private key').fill(key);
+  await page.getByLabel('Your Semaphore private key').fill(key);
   await page.getByRole('button', { name: 'Vote' }).click({ timeout: 120_000 });
   return await outcome(page);
 }
