@@ -1,4 +1,5 @@
 /** An application in a temporary directory that depends on tarballs of this checkout's packages. */
+import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import {
   chmodSync,
@@ -123,6 +124,15 @@ export class Application {
   /** Runs one of this checkout's tools on a tarball that was installed. */
   check(tool: 'attw' | 'publint', name: PackageName, ...flags: string[]): Promise<string> {
     return this.node(join(PACKAGE_ROOT, 'node_modules/.bin', tool), tarballOf(name), ...flags);
+  }
+
+  /** Rejects unless the types of a tarball that was installed are right in every module resolution mode. */
+  async checkTypes(name: PackageName): Promise<void> {
+    const check = (...flags: string[]) => this.check('attw', name, '--no-definitely-typed', ...flags);
+    // The browser prover finds its files through `import.meta.url`, so it is only an ES module.
+    const esmOnly = ({ zkraft: 'prover/browser', '@zkraft/prover': 'browser' } as Record<string, string>)[name];
+    assert.match(await check(...(esmOnly ? ['--exclude-entrypoints', esmOnly] : [])), /No problems found/);
+    if (esmOnly) await check('--ignore-rules', 'cjs-resolves-to-esm', '--entrypoints', esmOnly);
   }
 
   /** Writes the tarballs, and a package.json that depends on them. */

@@ -26,7 +26,7 @@ for (const [name, megabytes] of [
     const bytes = 1024 * Number.parseInt(await app.run('du', ['-sk', 'node_modules']), 10);
     t.diagnostic(`${bytes} bytes on disk`);
     assert.ok(bytes <= megabytes * 1e6, `${bytes} bytes`);
-    assert.match(await app.check('attw', name, '--no-definitely-typed'), /No problems found/);
+    await app.checkTypes(name);
   });
 }
 

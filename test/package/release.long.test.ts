@@ -35,7 +35,7 @@ test('npm installs the tarball without warnings', () => {
 });
 
 test('the types of every entry point are right in every module resolution mode', async () => {
-  assert.match(await app.check('attw', 'zkraft', '--no-definitely-typed'), /No problems found/);
+  await app.checkTypes('zkraft');
 });
 
 for (const [i, node] of NODES.entries()) {
