@@ -25,7 +25,7 @@ export const GROUPS: readonly Group[] = [
     needs: ['Podman', 'Compose', 'Kubernetes', 'Helm'],
     notHosted: 'needs root on a host with cgroup v1',
   },
-  { name: 'bundlers', paths: /^package\/bundlers|drop-in-browser/, needs: ['browser', 'npm registry'] },
+  { name: 'bundlers', paths: /^package\/(bundlers|runtimes)|drop-in-browser/, needs: ['browser', 'npm registry'] },
   { name: 'package', paths: /^(package|readme)\//, needs: ['browser', 'network namespaces', 'npm registry'] },
   { name: 'gpu', paths: /gpu/, needs: ['browser', 'GPU', 'C compiler'] },
   { name: 'raft', paths: /^raft\//, needs: ['openssl', 'strace'] },
