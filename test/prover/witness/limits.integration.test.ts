@@ -117,7 +117,10 @@ it('a calculator error quotes only short, printable text from the WebAssembly mo
   assert.throws(fail(`template ${'T'.repeat(900)} line: 5`), /template T{64}, line 5, fails$/);
   assert.throws(fail('template \\1b[31m line: 5'), /satisfy the circuit$/);
   assert.throws(fail(`template T line: ${'9'.repeat(77)}`), /satisfy the circuit$/);
-  assert.throws(() => run({ declarations: `(import "\\1b" "${'x'.repeat(900)}" (func))` }), /imports \?\.x{1,300}$/);
+  assert.throws(
+    () => run({ declarations: `(import "\\1b" "${'x'.repeat(900)}" (func))` }),
+    /imports \?\.x{1,300}; use /,
+  );
 });
 
 it('a run that reuses a memory sees neither the values nor the growth of an earlier run [mutant:calculator-memory-not-wiped]', async () => {
