@@ -93,17 +93,14 @@ function tables<E>({ modulus, representation, target, pool }: NttOptions<E>): st
       const row = representation.twiddleRows === 'powers' ? F.mul(x, F.load('k', 'reduced')) : x;
       F.storeTwiddleRow(F.reduce(row), (side) => stridedAddress('at', side));
     }),
-    // Computes (a * b - c * scale) * k, the scalars that multiply the proving key's H points. The parameters are:
+    // Computes (ab - c * scale) * k, the scalars that multiply the proving key's H points. The parameters are:
     // - at, stride: lane i of the result is written as a 32-byte integer to address `at + i * stride`.
-    // - a, b, c: addresses of packs of evaluations of the polynomials A, B and C.
+    // - ab, c: addresses of packs of evaluations of the polynomials A * B and C.
     // - scale, k: addresses of constant factors.
-    kernelFunction('fr_ntt_join', ['at', 'stride', 'a', 'b', 'c', 'scale', 'k'], target, pool, (ir) => {
+    kernelFunction('fr_ntt_join', ['at', 'stride', 'ab', 'c', 'scale', 'k'], target, pool, (ir) => {
       const F = arithmetic(ir);
       const load = (pointer: string): E => F.load(pointer, 'reduced');
-      const difference = F.sumOfProducts([
-        [load('a'), load('b')],
-        [F.neg(load('c')), load('scale')],
-      ]);
+      const difference = F.carry(F.lazySub(F.load('ab', 'stored'), F.mul(load('c'), load('scale'))));
       F.productToWords(F.mul(difference, load('k'))).forEach((bits, word) => {
         for (const side of [0, 1] as const) {
           ir.effect(`(v128.store64_lane offset=${8 * word} ${side} ${stridedAddress('at', side)} {0})`, bits);
@@ -209,12 +206,12 @@ function loops({ packBytes, lanes }: Sizes): string[] {
     ),
     exported(
       'join_row',
-      ['at', 'stride', 'a', 'b', 'c', 'scale', 'k', 'n'],
+      ['at', 'stride', 'ab', 'c', 'scale', 'k', 'n'],
       [],
       repeat('next', 'n', [
-        call('join', ...['at', 'stride', 'a', 'b', 'c', 'scale', 'k'].map(get)),
+        call('join', ...['at', 'stride', 'ab', 'c', 'scale', 'k'].map(get)),
         step('at', 32),
-        ...['a', 'b', 'c'].map((x) => step(x, packBytes)),
+        ...['ab', 'c'].map((x) => step(x, packBytes)),
       ]),
     ),
   ];

@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { viewOf, writeInteger } from '../../src/common/index.ts';
 import {
   type BlindingContext,
+  batchAreaBytes,
   blindMsms,
   computeMsm,
   computeQuotient,
   estimateMsms,
   type IncrementalProof,
   IncrementalProver,
-  incrementalBytes,
   type MsmPart,
   type PreparedCircuit,
   partWorkBytes,
@@ -113,7 +113,7 @@ export class ProofHarness {
   /** Creates a prover that computes each proof incrementally from the previous one. */
   incremental(): { prove(wtns: Uint8Array, blinding: Blinding): IncrementalProof; readonly at: number; end(): void } {
     const { kernels } = this.#host;
-    const area = this.#host.allocate(incrementalBytes(this.#circuit));
+    const area = this.#host.allocate(batchAreaBytes(this.#circuit));
     const prover = new IncrementalProver(kernels, this.#circuit, area.at);
     prover.reset();
     return {

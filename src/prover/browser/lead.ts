@@ -100,7 +100,7 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
         const key = keyOf(id);
         const { plan } = key;
         key.quotient ??= loadQuotient(plan.key);
-        area = regions.allocate(plan.proof.work + key.quotient.workBytes);
+        area = regions.allocate(plan.proof.quotient + key.quotient.workBytes);
         writeWitness(kernels, plan, witness, area.at);
         computeQuotient(kernels, { proof: plan.proof, quotient: key.quotient }, area.at);
         return {

@@ -155,9 +155,9 @@ export interface KernelExports extends PairingExports {
    */
   readonly fr_ntt_row: (at: number, stride: number, x: number, k: number) => void;
   /**
-   * Computes (a[i] * b[i] - c[i] * scale) * k for each i below n.
+   * Computes (ab[i] - c[i] * scale) * k for each i below n.
    * - `at`, `stride`: lane j of result i is written as 32 bytes to address at + 32 * i + j * stride.
-   * - `a`, `b`, `c`: the addresses of n reduced packs each.
+   * - `ab`, `c`: the addresses of n results of `fr_mul`, and of n reduced packs.
    * - `scale`, `k`: the addresses of one pack each.
    *
    * The kernel does not convert the results out of Montgomery form, so k must include the conversion factor.
@@ -165,8 +165,7 @@ export interface KernelExports extends PairingExports {
   readonly fr_ntt_join_row: (
     at: number,
     stride: number,
-    a: number,
-    b: number,
+    ab: number,
     c: number,
     scale: number,
     k: number,
@@ -236,13 +235,17 @@ export interface KernelExports extends PairingExports {
 /** Number of SIMD lanes, and so of field elements in a pack. */
 export const LANES = 2;
 
-/** A compiled kernel module. Worker threads to which the module is posted share its optimized code. */
-export interface KernelModule {
+/** What a memory plan needs to know about a tier. */
+export interface KernelSizes {
   /** The tier, which is also the file name without the `.wasm` extension. */
   readonly name: KernelTier;
   readonly lanes: typeof LANES;
   readonly packBytes: number;
   readonly cellBytes: number;
+}
+
+/** A compiled kernel module. Worker threads to which the module is posted share its optimized code. */
+export interface KernelModule extends KernelSizes {
   readonly module: WebAssembly.Module;
 }
 
@@ -297,8 +300,12 @@ export async function compileKernelModule(
   return kernelModuleOf(name, await WebAssembly.compile(bytes as ArrayBuffer));
 }
 
+export function kernelSizesOf(name: KernelTier): KernelSizes {
+  return { name, lanes: LANES, packBytes: PACK_BYTES[name], cellBytes: CELL_BYTES };
+}
+
 export function kernelModuleOf(name: KernelTier, module: WebAssembly.Module): KernelModule {
-  return { name, lanes: LANES, packBytes: PACK_BYTES[name], cellBytes: CELL_BYTES, module };
+  return { ...kernelSizesOf(name), module };
 }
 
 /**

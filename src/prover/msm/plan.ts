@@ -9,7 +9,7 @@
  * with Yao's buckets). Storing only P itself gives Pippenger's algorithm. The memory budget determines the trade-off
  * between the two methods. An MSM with few terms can use the same table with more passes and fewer buckets.
  */
-import type { Kernels } from '../kernels/index.ts';
+import type { KernelSizes } from '../kernels/index.ts';
 import { align, GROUPS, type GroupName, pointBytes } from './groups.ts';
 import { RECODED_WORDS, SCALAR_BITS } from './recode.ts';
 import { slotBatchBytes } from './slot-batch.ts';
@@ -75,7 +75,7 @@ export function additionsOf(shape: MsmShape, points: number): number {
 }
 
 /** Returns the size in bytes of a table's points and their precomputed multiples, without the scalar indices. */
-export function tableBytes(kernels: Kernels, shape: TableShape, points: number): number {
+export function tableBytes(kernels: KernelSizes, shape: TableShape, points: number): number {
   return align(points * shape.stored * pointBytes(GROUPS[shape.group], kernels.cellBytes));
 }
 
@@ -111,7 +111,7 @@ export function planMsm(table: TableShape & { readonly points: number }, scalars
  * Chooses the shape with the lowest estimated MSM cost for a table of `points` entries that fits in `budgetBytes`. If
  * no precomputed multiples fit, the shape stores only the points themselves, even if the points exceed the budget.
  */
-export function planTable(kernels: Kernels, group: GroupName, points: number, budgetBytes: number): MsmShape {
+export function planTable(kernels: KernelSizes, group: GroupName, points: number, budgetBytes: number): MsmShape {
   let best = planMsm({ ...plainShape(group), points }, points);
   for (let spacingBits = WIDTH_MIN; spacingBits < SCALAR_BITS; spacingBits++) {
     const table = { group, spacingBits, stored: Math.ceil(SCALAR_BITS / spacingBits), points };
@@ -142,7 +142,7 @@ export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly t
 };
 
 /** Returns the size in bytes of the scratch space needed by an MSM of at most `points` points. */
-export function msmWorkBytes(kernels: Kernels, shape: MsmShape, points: number): number {
+export function msmWorkBytes(kernels: KernelSizes, shape: MsmShape, points: number): number {
   const { buckets, total } = slotsOf(shape);
   return (
     align(points * RECODED_WORDS * 4) +

@@ -16,7 +16,7 @@ import {
   SCALAR_BYTES,
   toWords,
 } from '../formats/index.ts';
-import type { Kernels } from '../kernels/index.ts';
+import type { KernelSizes, Kernels } from '../kernels/index.ts';
 import { LANES } from '../kernels/index.ts';
 import { BucketMsm } from './bucket-msm.ts';
 import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './groups.ts';
@@ -68,7 +68,7 @@ export function countFinitePoints({ file, offset, from, to, group }: PointSource
 }
 
 /** Returns the size in bytes of the scratch space that `readPoints` needs. */
-export const readWorkBytes = ({ packBytes }: Kernels): number =>
+export const readWorkBytes = ({ packBytes }: KernelSizes): number =>
   align(CHUNK_BYTES + LIST_BYTES + LANES * SCALAR_BYTES + WORK_PACKS * packBytes);
 
 /**
@@ -205,7 +205,7 @@ const subgroupShape = (points: number): MsmShape => ({
   passes: 1,
 });
 
-export const subgroupWorkBytes = (kernels: Kernels, points: number): number =>
+export const subgroupWorkBytes = (kernels: KernelSizes, points: number): number =>
   msmWorkBytes(kernels, subgroupShape(points), points);
 
 /**

@@ -9,7 +9,7 @@
  * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import { type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
+import { type KernelSizes, type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 
 /**
@@ -20,11 +20,11 @@ export const BATCH = 1024;
 const LIST_BYTES = align(4 * (BATCH + LANES));
 const LISTS = 5;
 
-export function kernelWorkBytes({ lanes, packBytes }: Kernels, group: Group): number {
+export function kernelWorkBytes({ lanes, packBytes }: KernelSizes, group: Group): number {
   return align((POINT_SCRATCH_PACKS + group.parts * (Math.ceil(BATCH / lanes) + 1)) * packBytes);
 }
 
-export function slotBatchBytes(kernels: Kernels, group: Group, slots: number): number {
+export function slotBatchBytes(kernels: KernelSizes, group: Group, slots: number): number {
   const point = pointBytes(group, kernels.cellBytes);
   return (
     LISTS * LIST_BYTES +

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { estimateCost, witnessBytesMax } from '../../../src/prover/artifacts/cost.ts';
-import { incrementalBytes, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
+import { batchAreaBytes, WasmHost } from '../../../src/prover/backends/wasm/index.ts';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { openZkey } from '../../../src/prover/formats/index.ts';
 import {
@@ -43,7 +43,7 @@ async function resultsOf(items: AsyncIterable<BatchItem>): Promise<ProveResult[]
 
 it('snarkjs accepts the proofs that threads compute in several memories at once', async () => {
   const plan = planner.plan(openZkey(merkle.zkey));
-  const addressSpaceBytes = plan.keyBytes + plan.loadBytes + incrementalBytes(plan);
+  const addressSpaceBytes = plan.keyBytes + plan.loadBytes + batchAreaBytes(plan);
   const used = new Set<number>();
   await using prover = await interceptedProver({ threads: 3, addressSpaceBytes }, (call, run) => {
     if ('areaAt' in call) used.add(call.memory);

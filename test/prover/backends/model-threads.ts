@@ -14,8 +14,8 @@ import type { SharedCircuit } from '../../../src/prover/backends/shared-circuits
 import type { ThreadCalls } from '../../../src/prover/backends/thread-calls.ts';
 import { WasmBackend } from '../../../src/prover/backends/wasm/backend.ts';
 import {
+  batchAreaBytes,
   type HostOptions,
-  incrementalBytes,
   MSM_NAMES,
   type PrepareCalls,
   type PreparedCircuit,
@@ -69,7 +69,7 @@ export function modelCircuit(digest: string, shape: CircuitShape): SharedCircuit
 /** Returns the memory that suffices for any job of a circuit, in one WebAssembly memory and in total. */
 export function needsOf({ key, witnessLimits }: SharedCircuit, tableBytesMax = TABLE_BYTES_MAX) {
   const plan = planKey(kernels, key, { tableBytesMax, memoryBytesMax: 2 ** 32 });
-  const addressBytes = plan.keyBytes + (key as ModelKey).coefficientBytes + plan.loadBytes + incrementalBytes(plan);
+  const addressBytes = plan.keyBytes + (key as ModelKey).coefficientBytes + plan.loadBytes + batchAreaBytes(plan);
   return { addressBytes, totalBytes: addressBytes + (witnessLimits ? witnessLimits.memoryBytes + 32 * plan.wires : 0) };
 }
 
@@ -137,7 +137,7 @@ export function effectOf(call: Call<ThreadCalls>): Effect {
     }
     case 'prove-slice': {
       const { prepared } = call.circuit;
-      const secret = { at: call.stateAt, bytes: incrementalBytes(prepared) };
+      const secret = { at: call.stateAt, bytes: batchAreaBytes(prepared) };
       const result = call.items.map(({ position, input }) => ({ position, ...resultOf(input) }));
       return { shared: regionsOf(prepared), exclusive: [secret], secret, result };
     }

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { R, ZkraftError } from '../../../src/common/index.ts';
-import { IncrementalState, incrementalBytes } from '../../../src/prover/backends/wasm/index.ts';
+import { batchAreaBytes, IncrementalState } from '../../../src/prover/backends/wasm/index.ts';
 import type { SliceItem } from '../../../src/prover/backends/wasm/slice.ts';
 import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
@@ -327,7 +327,7 @@ describe('batch isolation', () => {
     const watched = await watchedProver({
       threads: 2,
       before: ({ circuit: { prepared }, stateAt, isNew }, memory) => {
-        states.push({ isNew, state: new Uint8Array(memory.buffer, stateAt, incrementalBytes(prepared)) });
+        states.push({ isNew, state: new Uint8Array(memory.buffer, stateAt, batchAreaBytes(prepared)) });
       },
     });
     // Precompute the key's MSM tables now. Otherwise, that computation could reuse the memory of a finished batch.

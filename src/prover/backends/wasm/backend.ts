@@ -31,8 +31,6 @@ import { KernelMemories, type Space } from './memories.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 import { type LoadedCircuit, WasmThread } from './thread.ts';
 
-export { incrementalBytes } from './incremental-prover.ts';
-
 export async function describe(settings: ProverSettings): Promise<string> {
   const { kernel, reasons } = await selectKernels(settings.kernel);
   return `kernels ${kernel.name}: ${reasons.join('; ')}`;

@@ -18,7 +18,7 @@ import { BATCH_WINDOW, type BatchInput, PROVE_TIMEOUT_MS } from '../backend.ts';
 import { usefulThreads } from '../policy.ts';
 import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
-import { incrementalBytes } from './incremental-prover.ts';
+import { batchAreaBytes } from './incremental-prover.ts';
 import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
 import type { Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
@@ -128,7 +128,7 @@ export class BatchRun {
   async #runJob(): Promise<void> {
     const { memories, scheduler } = this.#context;
     const { signal } = this.#stop;
-    const request = { signal, areaBytes: incrementalBytes, threads: this.#demand, accepted: this.#job !== undefined };
+    const request = { signal, areaBytes: batchAreaBytes, threads: this.#demand, accepted: this.#job !== undefined };
     const first = await memories.admit(this.#circuit, request);
     const { job } = first;
     this.#job = job;
@@ -215,7 +215,8 @@ export class BatchRun {
   async #proveNext(loop: Loop): Promise<void> {
     const { threads, reservations } = loop.reservation.job;
     // A split proof reuses nothing from the previous proof, which for a small circuit often saves half of the work.
-    const isSplit = threads / reservations >= (this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3);
+    const isSplit =
+      loop.key.circuit.isStreamed || threads / reservations >= (this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3);
     const byWork = Math.max(1, Math.floor(SLICE_POINTS / this.#domainSize));
     const byLoops = Math.ceil((this.#pending.length + this.#itemsProving) / this.#loops);
     const slice = this.#pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));

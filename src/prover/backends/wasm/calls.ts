@@ -96,7 +96,7 @@ export const wasmCalls = (
 
   /** Runs one thread's share of the given quotient stages. */
   quotient({ memory, prepared, areaAt, stages, share }: QuotientStep): void {
-    const addresses = { witness: areaAt, out: areaAt + prepared.proof.quotient, work: areaAt + prepared.proof.work };
+    const addresses = { witness: areaAt, work: areaAt + prepared.proof.quotient };
     for (const stage of stages) runQuotientStage(inMemory(memory).kernels, prepared.quotient, stage, share, addresses);
   },
 

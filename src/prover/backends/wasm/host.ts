@@ -15,7 +15,7 @@ import { type KeyEnvironment, LoadedKey, type PrepareRunner } from './loaded-key
 import type { WasmThreadData } from './thread.ts';
 
 /** The part of WebAssembly's 4 GiB address space that can be allocated, in bytes. */
-const ADDRESS_SPACE_BYTES = 2 ** 32 - 2 * RESERVED_BYTES;
+export const ADDRESS_SPACE_BYTES = 2 ** 32 - 2 * RESERVED_BYTES;
 /** Default of `MemoryLimits.tableBytesMax`. */
 export const TABLE_BYTES_MAX = 2 ** 30;
 
@@ -223,6 +223,11 @@ export class WasmHost {
 
   #startLoading({ digest, owner, key, verificationKey }: KeyRequest, runner: PrepareRunner, keyBytes?: number): Entry {
     const plan = { ...this.plan(key), ...(keyBytes && { keyBytes }) };
+    if (key.isFolded && !plan.key.isFolded) {
+      this.#options.onWarning?.(
+        `the key's folded points do not fit in the prover's memory of ${Math.floor(this.capacityBytes / 2 ** 20)} MiB, so proofs use its standard sections and are slower`,
+      );
+    }
     const [users, cancel] = [new Set<User>(), new AbortController()];
     const onProgress = (fraction: number): void => {
       for (const user of users) {

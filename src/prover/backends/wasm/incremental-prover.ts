@@ -19,6 +19,7 @@ import {
   computeMsm,
   computeQuotient,
   entireTable,
+  type KeyPlan,
   MSM_NAMES,
   type MsmName,
   type PreparedCircuit,
@@ -41,7 +42,7 @@ export class IncrementalProver {
   #additions = 0;
 
   /**
-   * Continues from the state at address `at`. The address must be 128-byte aligned and point to `incrementalBytes`
+   * Continues from the state at address `at`. The address must be 128-byte aligned and point to `batchAreaBytes`
    * bytes. For a new state, call `reset` first, because the memory can hold arbitrary data.
    */
   constructor(kernels: Kernels, circuit: PreparedCircuit, at: number) {
@@ -134,11 +135,11 @@ const HEADER_BYTES = WORDS_BYTES;
 const RESULTS_BYTES = HEADER_BYTES + CACHED_MSMS.length * RESULT_BYTES;
 
 /**
- * Returns the size in bytes of an incremental prover's state: one proof's working memory, the cached MSM results and the previous
- * witness.
+ * Returns the size in bytes of the area that a batch proves in. For incremental proving, that is one proof's working
+ * memory, the cached MSM results and the previous witness. A streamed key is large, so its proofs keep no such state.
  */
-export const incrementalBytes = ({ proof, wires }: Pick<PreparedCircuit, 'proof' | 'wires'>): number =>
-  aligned(proof.bytes) + aligned(RESULTS_BYTES) + aligned(wires * WORDS_BYTES);
+export const batchAreaBytes = ({ proof, wires, isStreamed }: KeyPlan): number =>
+  isStreamed ? proof.bytes : aligned(proof.bytes) + aligned(RESULTS_BYTES) + aligned(wires * WORDS_BYTES);
 
 /**
  * The state of an incremental prover in kernel memory: the previous witness and its three unblinded MSM results. Any thread can

@@ -319,18 +319,22 @@ async function loadSections(
     const points = counts.reduce((sum, count) => sum + count, 0);
     const { isDiscarded } = loadWork(kernels, isStreamed, name, 0);
     const at = isDiscarded ? 0 : allocate(tableBytes(kernels, shape, points));
-    const section = { ...shape, points, at, indicesAt: allocate(4 * points) };
+    const section = { ...shape, points, at, indicesAt: name === 'b1' ? 0 : allocate(4 * points) };
     if (name !== 'b1') tables[name] = section;
     const checksSubgroup = name === 'b2';
     let entries = 0;
     for (const [i, source] of sources.entries()) {
       const slice = sliceTable(kernels, section, entries, entries + (counts[i] as number));
       entries += slice.points;
-      const { checkBytes, bytes: workBytes } = loadWork(kernels, isStreamed, name, slice.points);
+      const { checkBytes, indicesOffset, bytes: workBytes } = loadWork(kernels, isStreamed, name, slice.points);
       steps.push({
         workBytes,
         run: async (workAt) => {
-          const table = isDiscarded ? { ...slice, at: workAt + checkBytes } : slice;
+          const table = {
+            ...slice,
+            ...(isDiscarded && { at: workAt + checkBytes }),
+            ...(name === 'b1' && { indicesAt: workAt + indicesOffset }),
+          };
           const result = await environment.run({
             kind: 'read-points',
             source,

@@ -19,7 +19,8 @@
  * D(p) = X * (dp/dX) / N for a polynomial p (see docs/design/kernels.md). Coefficient k of X * (dp/dX) is k times
  * coefficient k of p, so D takes an inverse NTT, a pointwise multiplication and a forward NTT.
  *
- * The computation consists of QUOTIENT_STAGES, each of which can be divided among threads.
+ * The computation consists of QUOTIENT_STAGES, each of which can be divided among threads. The last stage writes the
+ * scalars over a vector that is no longer needed, so they take no memory of their own.
  */
 
 import { Fr } from '../../bn254/index.ts';
@@ -71,7 +72,7 @@ export interface QuotientPlan {
    * points.
    */
   readonly join: OddPointsJoin | RowsJoin;
-  /** Number of scratch bytes that `computeHScalars` needs. */
+  /** Number of bytes that `computeHScalars` needs, including its result. */
   readonly workBytes: number;
 }
 
@@ -106,7 +107,7 @@ const SCRATCH_PACKS = nttWorkPacks(4);
 /** Number of packs that the stages between rows process at a time, so that the data stays in the CPU's cache. */
 const COLUMN_BLOCK_PACKS = 4096;
 
-/** Returns the size in bytes of the scratch space that computing the H scalars of one proof needs. */
+/** Returns the size in bytes of the space in which the H scalars of one proof are computed. */
 export function quotientWorkBytes(
   shape: PackShape,
   header: Pick<ZkeyHeader, 'domainSize' | 'wires'>,
@@ -202,6 +203,7 @@ function writeRowsJoin(kernels: Kernels, domain: Domain, addresses: AddressCount
 
 /** The addresses of the arrays in the scratch space of one proof. */
 interface Work {
+  /** Holds the vector A, and finally the H scalars. */
   readonly a: number;
   readonly b: number;
   /**
@@ -233,24 +235,17 @@ function layOutWork(domain: Domain, shape: PackShape, wires: number, isFolded: b
 const scratchBytes = ({ packBytes }: PackShape): number => aligned(SCRATCH_PACKS * packBytes) + 128;
 
 /** The steps of computing the H scalars, in order. All shares of a stage must finish before the next stage starts. */
-export const QUOTIENT_STAGES = ['convert', 'evaluate', 'inverse-columns', 'rows', 'forward-columns'] as const;
+export const QUOTIENT_STAGES = ['convert', 'evaluate', 'inverse-columns', 'rows', 'forward-columns', 'join'] as const;
 export type QuotientStage = (typeof QUOTIENT_STAGES)[number];
 
 /**
- * Computes the scalars of the key's H points. The last three parameters are addresses:
+ * Computes the scalars of the key's H points. The last two parameters are addresses:
  *
  * - `witness`: the input, one canonical 32-byte value per wire.
- * - `out`: the output, one 32-byte scalar per domain point.
- * - `work`: scratch space of `plan.workBytes` bytes, which contains secret data afterwards.
+ * - `work`: `plan.workBytes` bytes. Afterwards they start with one 32-byte scalar per domain point, and all are secret.
  */
-export function computeHScalars(
-  kernels: Kernels,
-  plan: QuotientPlan,
-  witness: number,
-  out: number,
-  work: number,
-): void {
-  for (const stage of QUOTIENT_STAGES) runQuotientStage(kernels, plan, stage, WHOLE, { witness, out, work });
+export function computeHScalars(kernels: Kernels, plan: QuotientPlan, witness: number, work: number): void {
+  for (const stage of QUOTIENT_STAGES) runQuotientStage(kernels, plan, stage, WHOLE, { witness, work });
 }
 
 /**
@@ -262,7 +257,7 @@ export function runQuotientStage(
   plan: QuotientPlan,
   stage: QuotientStage,
   share: Share,
-  addresses: { readonly witness: number; readonly out: number; readonly work: number },
+  addresses: { readonly witness: number; readonly work: number },
 ): void {
   const { exports: kernel, memory, packBytes } = kernels;
   const { domain, rows: matrices, join } = plan;
@@ -305,11 +300,23 @@ export function runQuotientStage(
       }
       return;
     case 'forward-columns':
-      for (const block of columnBlocks(domain, share)) {
-        for (const vector of transformed)
-          forwardColumns(kernels, domain, vector + block.first * packBytes, block.packs);
-        writeScalars(kernels, plan, { ...work, scratch }, block, addresses.out);
+      for (const { first, packs } of columnBlocks(domain, share)) {
+        for (const vector of transformed) forwardColumns(kernels, domain, vector + first * packBytes, packs);
+        // Combine the vectors while they are in the CPU's cache. This frees `a` for the scalars.
+        for (let row = 0, offset = first * packBytes; row < domain.rows; row++, offset += rowBytes(domain)) {
+          if (isFolded) {
+            kernel.fr_mul_n(c + offset, c + offset, b + offset, packs);
+            kernel.fr_mul_n(b + offset, a + offset, d + offset, packs);
+            // Add the two products with an NTT butterfly, which leaves their reduced sum in `b`.
+            kernel.fr_ntt_sum_row_tight(b + offset, c + offset, packs);
+          } else {
+            kernel.fr_mul_n(b + offset, a + offset, b + offset, packs);
+          }
+        }
       }
+      return;
+    case 'join':
+      writeScalars(kernels, plan, { ...work, scratch }, share);
   }
 }
 
@@ -321,35 +328,31 @@ interface ColumnBlock {
 
 function* columnBlocks(domain: Domain, share: Share): Generator<ColumnBlock> {
   const [from, to] = rangeOf(share, domain.rowPacks);
-  // `writeScalars` can handle only one pack at a time if the array uses a single SIMD lane.
-  const width = domain.lanes === 1 ? 1 : Math.max(16, COLUMN_BLOCK_PACKS / domain.rows);
+  const width = Math.max(16, COLUMN_BLOCK_PACKS / domain.rows);
   for (let first = from; first < to; first += width) yield { first, packs: Math.min(width, to - first) };
 }
 
-/**
- * Combines one block of the transformed vectors into H scalars, and writes the scalars to the array at address `out`.
- */
+/** Writes a share of the H scalars over `a`. `b` holds A' * B', or for a key with folded points the scalars themselves. */
 function writeScalars(
   { exports: kernel, memory, packBytes }: Kernels,
   { domain, join }: QuotientPlan,
-  { a, b, c, d, scratch }: Work,
-  { first, packs }: ColumnBlock,
-  out: number,
+  { a, b, c, scratch }: Work,
+  share: Share,
 ): void {
-  for (let row = 0, offset = first * packBytes; row < domain.rows; row++, offset += rowBytes(domain)) {
-    const scalars = out + (row * domain.rowSize + first) * WORDS_BYTES;
+  const { rowPacks, rowSize, lanes } = domain;
+  for (let [pack, end] = rangeOf(share, domain.rows * rowPacks); pack < end; ) {
+    const [column, offset] = [pack % rowPacks, pack * packBytes];
+    const scalars = a + (Math.floor(pack / rowPacks) * rowSize + column) * WORDS_BYTES;
     // The kernels write every SIMD lane. If only lane 0 holds data, write to scratch space and copy the first value.
-    const [target, stride] = domain.lanes > 1 ? [scalars, domain.rowPacks * WORDS_BYTES] : [scratch, WORDS_BYTES];
+    const packs = lanes > 1 ? Math.min(rowPacks - column, end - pack) : 1;
+    const [target, stride] = lanes > 1 ? [scalars, rowPacks * WORDS_BYTES] : [scratch, WORDS_BYTES];
     if (join.points === 'odd') {
-      kernel.fr_ntt_join_row(target, stride, a + offset, b + offset, c + offset, join.scale, join.factor, packs);
+      kernel.fr_ntt_join_row(target, stride, b + offset, c + offset, join.scale, join.factor, packs);
     } else {
-      kernel.fr_mul_n(c + offset, c + offset, b + offset, packs);
-      kernel.fr_mul_n(d + offset, a + offset, d + offset, packs);
-      // Add the two products with an NTT butterfly, which leaves their reduced sum in `d`.
-      kernel.fr_ntt_sum_row_tight(d + offset, c + offset, packs);
-      for (let i = 0; i < packs; i++) kernel.fr_write(target + i * WORDS_BYTES, stride, d + offset + i * packBytes);
+      for (let i = 0; i < packs; i++) kernel.fr_write(target + i * WORDS_BYTES, stride, b + offset + i * packBytes);
     }
     if (target === scratch) copyBytes(memory, scalars, scratch, WORDS_BYTES);
+    pack += packs;
   }
 }
 

@@ -110,25 +110,24 @@ function hScalars(
   const plan = structuredClone(builder.write(kernels, memory.allocate(builder.planBytes), planWork));
   const work = memory.allocate(plan.workBytes);
   const guard = memory.put([0x1234n]);
-  const [words, out] = [memory.put(witness), memory.allocate(32 * domainSize)];
-  computeHScalars(kernels, plan, words, out, work);
-  const first = memory.words(out, domainSize);
-  computeHScalars(kernels, plan, words, out, work);
-  assert.deepEqual(memory.words(out, domainSize), first, 'a second run with the same plan must give the same scalars');
+  const words = memory.put(witness);
+  computeHScalars(kernels, plan, words, work);
+  const first = memory.words(work, domainSize);
+  computeHScalars(kernels, plan, words, work);
+  assert.deepEqual(memory.words(work, domainSize), first, 'a second run with the same plan must give the same scalars');
   const bytesAt = (at: number, length: number): Buffer => Buffer.from(kernels.memory.buffer, at, length);
-  const expected = Buffer.from(bytesAt(out, 32 * domainSize));
+  const expected = Buffer.from(bytesAt(work, 32 * domainSize));
   for (const count of [2, 3, 4 + random.below(SHARES_MAX - 4), SHARES_MAX]) {
     bytesAt(work, plan.workBytes).fill(0xa5);
-    bytesAt(out, expected.length).fill(0xa5);
     for (const stage of QUOTIENT_STAGES) {
       // To check that the shares of a stage do not depend on each other, run them in reverse if `count` is even.
       for (let i = 0; i < count; i++) {
         const index = count % 2 === 0 ? count - 1 - i : i;
-        runQuotientStage(kernels, plan, stage, { index, count }, { witness: words, out, work });
+        runQuotientStage(kernels, plan, stage, { index, count }, { witness: words, work });
       }
     }
     assert.ok(
-      bytesAt(out, expected.length).equals(expected),
+      bytesAt(work, expected.length).equals(expected),
       `${kernels.name} gives other scalars with ${count} shares`,
     );
   }

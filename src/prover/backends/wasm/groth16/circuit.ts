@@ -8,7 +8,7 @@
  */
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../../formats/index.ts';
-import type { Kernels } from '../../../kernels/index.ts';
+import type { KernelSizes } from '../../../kernels/index.ts';
 import { aligned } from '../../../kernels/memory-regions.ts';
 import {
   GROUPS,
@@ -44,6 +44,7 @@ export const LOAD_SLICE_POINTS = 2 ** 16;
 
 /** The plan for a key's memory use. `planKey` derives the plan from the key's header before the key is loaded. */
 export interface KeyPlan {
+  /** The key as proofs use it: `isFolded` is false if its folded points do not fit. */
   readonly key: ZkeyFile;
   readonly wires: number;
   readonly publics: number;
@@ -74,8 +75,8 @@ export interface PreparedCircuit extends KeyPlan {
 /**
  * Byte offsets within a proof area, the working memory of one proof. The area starts with the wire values.
  *
- * - `quotient`: the scalars of the key's H points.
- * - `work`: scratch space for the quotient, and afterwards for the MSMs.
+ * - `quotient`: the quotient uses the rest of the area, and leaves the scalars of the key's H points here.
+ * - `work`: the end of those scalars. The rest is scratch space for the MSMs, except while the quotient is computed.
  * - `bytes`: the size of the whole area.
  */
 export interface ProofArea {
@@ -127,7 +128,7 @@ export function scalarsOffset({ key, publics, proof }: KeyPlan, name: MsmName): 
  * of entries in that part.
  */
 export function partWorkBytes(
-  kernels: Kernels,
+  kernels: KernelSizes,
   { isStreamed, partPoints }: Pick<KeyPlan, 'isStreamed' | 'partPoints'>,
   table: Pick<PointTable, 'group' | 'points'>,
   entries = table.points,
@@ -142,35 +143,34 @@ export function partWorkBytes(
 
 /**
  * Returns the layout of the scratch space for loading `points` points of a section. The points of a streamed key, and the
- * B1 points of any key, are validated there, after `checkBytes` bytes, and then discarded.
+ * B1 points of any key, are validated there, after `checkBytes` bytes, and then discarded. So are B1's scalar indices.
  */
-export function loadWork(kernels: Kernels, isStreamed: boolean, name: SectionName, points: number) {
+export function loadWork(kernels: KernelSizes, isStreamed: boolean, name: SectionName, points: number) {
   const isDiscarded = isStreamed || name === 'b1';
   const checkBytes = aligned(Math.max(readWorkBytes(kernels), name === 'b2' ? subgroupWorkBytes(kernels, points) : 0));
   const pointBytes = isDiscarded ? tableBytes(kernels, plainShape(name === 'b2' ? 'g2' : 'g1'), points) : 0;
-  return { isDiscarded, checkBytes, bytes: checkBytes + pointBytes };
+  const indicesOffset = checkBytes + pointBytes;
+  return { isDiscarded, checkBytes, indicesOffset, bytes: indicesOffset + (name === 'b1' ? aligned(4 * points) : 0) };
 }
 
 /**
- * Decides whether a key's points stay in memory or are streamed from the file. Throws `circuit_too_large` if even a
- * streamed proof is estimated to exceed `limits.memoryBytesMax`.
+ * Decides whether a key's points stay in memory or are streamed from the file, and whether its folded points are used.
+ * Throws `circuit_too_large` if even a streamed proof with the standard sections is estimated to exceed
+ * `limits.memoryBytesMax`.
  */
-export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): KeyPlan {
+export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimits): KeyPlan {
   const { wires, publics, domainSize } = key.header;
   // The number of points at infinity is not known yet, so assume that there are none.
   const tables = MSM_NAMES.map((name) => pointSource(key, name)).map(({ group, to }) => ({ group, points: to }));
   const pointBytes = tables.reduce((sum, { group, points }) => sum + tableBytes(kernels, plainShape(group), points), 0);
-  const fixedBytes = tables.reduce(
-    (sum, { points }) => sum + 4 * points,
-    4 * wires + estimateQuotientBytes(kernels, key),
-  );
+  const fixedBytes = tables.reduce((sum, { points }) => sum + 4 * points, estimateQuotientBytes(kernels, key));
   const plan = (isStreamed: boolean): KeyPlan => {
     const parts = { isStreamed, partPoints: isStreamed ? PART_POINTS.streamed : PART_POINTS.resident };
     const quotient = aligned(wires * WORDS_BYTES);
     const work = quotient + aligned(domainSize * WORDS_BYTES);
     // The steps of a single-threaded proof run in sequence, so they share one scratch area.
     const workBytes = Math.max(
-      quotientWorkBytes(kernels, key.header, key.isFolded),
+      quotientWorkBytes(kernels, key.header, key.isFolded) - (work - quotient),
       ...tables.map((table) => partWorkBytes(kernels, parts, table)),
     );
     const loadSteps = SECTION_NAMES.map(
@@ -188,24 +188,32 @@ export function planKey(kernels: Kernels, key: ZkeyFile, limits: MemoryLimits): 
     };
   };
   const resident = plan(false);
-  const residentBytes = resident.keyBytes + resident.loadBytes + resident.proof.bytes;
-  if (pointBytes <= limits.tableBytesMax && residentBytes <= limits.memoryBytesMax) return resident;
+  if (pointBytes <= limits.tableBytesMax && plannedBytes(resident) <= limits.memoryBytesMax) return resident;
   const streamed = plan(true);
-  const streamedBytes = streamed.keyBytes + streamed.loadBytes + (limits.isLoadOnly ? 0 : streamed.proof.bytes);
-  if (streamedBytes <= limits.memoryBytesMax) return streamed;
+  const bytes = plannedBytes(streamed);
+  if (bytes <= limits.memoryBytesMax) return streamed;
+  // Folded points need a fourth vector in each proof, and a table of that size in the key.
+  if (key.isFolded) return planKey(kernels, { ...key, isFolded: false }, limits);
+  if (limits.isLoadOnly && bytes - streamed.proof.bytes <= limits.memoryBytesMax) return streamed;
   throw new ZkraftError(
     'circuit_too_large',
-    `the circuit (${wires} wires, domain size ${domainSize}) needs about ${Math.ceil(streamedBytes / 2 ** 20)} MiB of prover memory, ` +
-      `but the limit is ${Math.floor(limits.memoryBytesMax / 2 ** 20)} MiB; ` +
-      (streamedBytes < 2 ** 32
-        ? 'give the process more memory'
-        : 'WebAssembly cannot address more than 4096 MiB, so prove with the command backend (zkp.backend and zkp.command), and register the circuit without a sample input'),
-    { field: 'zkey' },
+    `the circuit (${wires} wires, domain size ${domainSize}) needs about ${Math.ceil(bytes / 2 ** 20)} MiB of prover memory with the ${kernels.name} kernels, ` +
+      `but the limit is ${Math.floor(limits.memoryBytesMax / 2 ** 20)} MiB`,
+    {
+      field: 'zkey',
+      remedy:
+        bytes < 2 ** 32
+          ? 'give the process more memory'
+          : 'WebAssembly cannot address more, so prove with the command backend (zkp.backend and zkp.command)',
+    },
   );
 }
 
+/** Returns the memory that loading a key and computing its first proof need. */
+export const plannedBytes = ({ keyBytes, loadBytes, proof }: KeyPlan): number => keyBytes + loadBytes + proof.bytes;
+
 /** Estimates the size in bytes of a key's quotient tables, assuming that the key has few distinct coefficients. */
-function estimateQuotientBytes({ packBytes, lanes }: Kernels, { header, ranges, isFolded }: ZkeyFile): number {
+function estimateQuotientBytes({ packBytes, lanes }: KernelSizes, { header, ranges, isFolded }: ZkeyFile): number {
   // The encoded matrices A and B (the row programs) take at most 8 bytes per term plus 8 bytes per row. The NTT tables
   // stay below 4 MiB.
   const programs = 8 * Math.ceil(ranges.coefficients.length / COEFFICIENT_BYTES) + 2 * 8 * header.domainSize;

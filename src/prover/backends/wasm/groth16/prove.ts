@@ -68,7 +68,7 @@ export function computeQuotient(
   { proof, quotient }: Pick<PreparedCircuit, 'proof' | 'quotient'>,
   at: number,
 ): void {
-  computeHScalars(kernels, quotient, at, at + proof.quotient, at + proof.work);
+  computeHScalars(kernels, quotient, at, at + proof.quotient);
 }
 
 /**
