@@ -5,10 +5,9 @@
  * backend. It returns only proofs that have been verified. Verification runs in the threads, whatever the backend.
  */
 
-import { totalmem } from 'node:os';
 import { setImmediate as immediately } from 'node:timers/promises';
 import { invariant, SLOTS_MAX, ZkraftError } from '../common/core/index.ts';
-import { readCgroupLimits } from '../common/node/index.ts';
+import { availableMemoryBytes } from '../common/node/index.ts';
 import {
   BATCH_WINDOW,
   type Backend,
@@ -133,7 +132,7 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
 
 /** Returns the default of `ProverSettings.memoryBytesMax`. */
 function defaultMemoryBytes(): number {
-  const bytes = Math.min(totalmem(), readCgroupLimits().memoryBytes);
+  const bytes = availableMemoryBytes();
   return Math.max(Math.min(bytes, 2 ** 32), Math.floor(0.75 * bytes));
 }
 

@@ -5,25 +5,22 @@ import type { CircuitCost, CircuitManifest } from './types.ts';
 const MIB = 2 ** 20;
 
 type WitnessCost = Pick<CircuitCost, 'witnessBytes' | 'measured'>;
+type WithCalculator<File> = Pick<CircuitManifest, 'circuitType'> & {
+  readonly files: { readonly wasm?: File | undefined };
+};
 
 /**
  * Returns the limit on the WebAssembly memory of a registered circuit's calculator. The margin is for inputs that need
  * more memory than the sample did. A built-in circuit's calculator is trusted, and has no limit.
  */
-export function witnessBytesMax(
-  {
-    circuitType,
-    files,
-  }: Pick<CircuitManifest, 'circuitType'> & { readonly files: { readonly wasm?: object | undefined } },
-  cost: WitnessCost,
-): number | undefined {
+export function witnessBytesMax({ circuitType, files }: WithCalculator<object>, cost: WitnessCost): number | undefined {
   return circuitType === 'custom' && files.wasm
     ? Math.ceil(cost.witnessBytes) + (cost.measured ? 64 : 256) * MIB
     : undefined;
 }
 
 /** Returns the memory to reserve for the calculator of one running proof. */
-export function calculatorBytesOf(manifest: CircuitManifest, cost: WitnessCost): number {
+export function calculatorBytesOf(manifest: WithCalculator<{ readonly bytes: number }>, cost: WitnessCost): number {
   const bytesMax = witnessBytesMax(manifest, cost);
   return bytesMax === undefined ? cost.witnessBytes : withCodeBytes(bytesMax, manifest.files.wasm?.bytes ?? 0);
 }

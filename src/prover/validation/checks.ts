@@ -6,7 +6,8 @@ import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { Scheduler } from '../backends/scheduler.ts';
-import { incrementalBytes, WasmBackend } from '../backends/wasm/backend.ts';
+import { WasmBackend } from '../backends/wasm/backend.ts';
+import { TABLE_BYTES_MAX } from '../backends/wasm/host.ts';
 import { openR1cs, openZkey, readChunks, readRange, type VerificationKey, type ZkeyFile } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { openFile, selectKernels } from '../node/index.ts';
@@ -16,8 +17,11 @@ import { countConstraints, requireSameConstraints, requireSameSizes } from '../s
 import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
+import { calculatorMemoryBytes } from '../witness/limits.ts';
+import { collectGarbage } from '../witness/node-host.ts';
 import { declaredBinding, deriveBinding } from './binding.ts';
 import { countContributions, describeSetup, uncontributed } from './key-origin.ts';
+import { type CircuitNeeds, circuitNeeds, proofBytesOf, requireValidationMemory } from './needs.ts';
 import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
 
 /** Duration below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
@@ -31,6 +35,7 @@ interface OpenedCircuit
   readonly verificationKey: VerificationKey;
   readonly wasm: Uint8Array | undefined;
   readonly witnessLimits: WitnessLimits;
+  readonly needs: CircuitNeeds;
 }
 
 export async function runValidation(request: ValidationRequest, report: ValidationProgress): Promise<ValidatedCircuit> {
@@ -42,6 +47,8 @@ export async function runValidation(request: ValidationRequest, report: Validati
   report('files', 0);
   const circuit = await openCircuit(request, report);
   const cost = await loadAndProve(circuit, request, report);
+  // Free the prover's memory, because verifying the setup needs about as much.
+  if (r1cs !== undefined) collectGarbage();
   // A validation uses one core, so that it leaves the others to the gateway.
   const options = { threads: 0, onProgress: (_stage: string, fraction: number) => report('setup', fraction) };
   if (r1cs !== undefined) {
@@ -75,9 +82,13 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
   if (r1cs) requireSameConstraints(key, r1cs);
 
   const wasm = paths.wasm === undefined ? undefined : readRange(openFile(paths.wasm, 'wasm'));
+  const size = wasm && { memoryBytes: calculatorMemoryBytes(wasm), fileBytes: wasm.length };
+  const needs = circuitNeeds(key, size);
+  const steps = { hasSample: (sampleInput ?? request.sampleWitness) !== undefined, hasPtau: paths.ptau !== undefined };
+  const spareBytes = request.memoryBytesMax - requireValidationMemory(needs, steps, request.memoryBytesMax);
   // Stay below the process limits, so that a faulty calculator causes `witness_memory_exceeded` or `witness_timeout`.
   const witnessLimits = {
-    memoryBytes: Math.floor(request.memoryBytesMax / 2),
+    memoryBytes: (size?.memoryBytes ?? 0) + Math.floor(spareBytes / 2),
     timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + wires),
   };
   const calculator = wasm && new WitnessCalculator(wasm, witnessLimits, { rewrite: rewriteCalculators });
@@ -119,6 +130,7 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
     verificationKey,
     wasm,
     witnessLimits,
+    needs,
     witnessBytes: calculator?.memoryBytes ?? 0,
     rewrite,
   };
@@ -173,14 +185,15 @@ function describeFile(path: string, field: string): ManifestFile {
 
 /** Loads the key, validating every point and coefficient. Then proves the sample input or witness if there is one. */
 async function loadAndProve(
-  { manifest, key, verificationKey, wasm, witnessLimits, witnessBytes, rewrite }: OpenedCircuit,
+  { manifest, key, verificationKey, wasm, witnessLimits, needs, witnessBytes, rewrite }: OpenedCircuit,
   { circuitId, sampleInput, sampleWitness, memoryBytesMax, timeoutMs }: ValidationRequest,
   report: ValidationProgress,
 ): Promise<CircuitCost> {
   report('key', 0);
   const sample = sampleInput ?? sampleWitness;
-  // Stream the key's points from the file, unless there is a sample and the points fit in `tableBytesMax`.
-  const tableBytesMax = sample ? Math.floor(memoryBytesMax / 3) : 0;
+  // Stream the key's points from the file, unless a worker would keep them, and they fit beside a sample proof.
+  const spareBytes = (memoryBytesMax - needs.validationBytes.withSample) / 2;
+  const tableBytesMax = sample ? Math.floor(Math.min(TABLE_BYTES_MAX, spareBytes)) : 0;
   const selected = await selectKernels('auto');
   const threads = await startThreads(0, 1, { kernels: selected, rewriteCalculators: rewrite === 'applied' });
   // The watchdog limits the memory that this process really uses.
@@ -198,11 +211,11 @@ async function loadAndProve(
     ...estimateCost(manifest),
     loadMs: Math.ceil(performance.now() - startedAtMs),
     // A worker may keep the points in memory although this process streams them.
-    keyBytes: loaded.bytes + loaded.streamedBytes + loaded.circuit.loadBytes,
-    proofBytes:
-      incrementalBytes(loaded.circuit) +
-      32 * manifest.wires +
+    keyBytes: loaded.bytes + (needs.plan.isStreamed ? 0 : loaded.streamedBytes) + needs.plan.loadBytes,
+    proofBytes: proofBytesOf(
+      needs.plan,
       calculatorBytesOf(manifest, { witnessBytes, measured: sampleInput !== undefined }),
+    ),
     witnessBytes,
     rewrite,
   };

@@ -4,7 +4,7 @@
  * A calculator defines its own memory, so the host can limit that memory only by rewriting the module.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import { leb128, ModuleReader, PAGE_BYTES, SECTION, type Sections } from './module.ts';
+import { leb128, ModuleReader, PAGE_BYTES, readSections, SECTION, type Sections } from './module.ts';
 
 const PAGES_MAX = 65_536;
 /** Maximum size of the module's function table. circom generates one entry per template instance. */
@@ -30,12 +30,23 @@ export const isLargeCalculator = (wasmBytes: number): boolean => withCodeBytes(0
 /** Estimates the memory of a calculator. It also stores the signals that circom eliminated, often more than the wires. */
 export const estimateWitnessBytes = (wires: number, wasmBytes: number): number => 4 * 2 ** 20 + wasmBytes + 320 * wires;
 
-export const memoryExceeded = (memoryBytes: number): ZkraftError =>
+export const memoryExceeded = (memoryBytes: number, neededBytes?: number): ZkraftError =>
   new ZkraftError(
     'witness_memory_exceeded',
-    `the witness calculator needs more than its limit of ${memoryBytes} bytes of memory`,
-    { field: 'wasm', remedy: 'check the circuit, or raise the limit' },
+    `the witness calculator needs ${neededBytes ? `${neededBytes} bytes, ` : ''}more than its limit of ${memoryBytes} bytes of memory`,
+    { field: 'wasm', remedy: 'check the circuit, or register it with a sample input that needs as much memory' },
   );
+
+/** Returns the memory that a calculator declares, which holds all of its signals, or 0 if the file is malformed. */
+export function calculatorMemoryBytes(wasm: Uint8Array): number {
+  try {
+    const section = new ModuleReader(readSections(wasm).get(SECTION.memory));
+    const [, , pages] = [section.integer(), section.byte(), section.integer()];
+    return Math.min(pages, PAGES_MAX) * PAGE_BYTES;
+  } catch {
+    return 0;
+  }
+}
 
 /**
  * Changes a module so that its memory cannot exceed `memoryBytes` and its table cannot grow. Throws
@@ -64,7 +75,7 @@ function capSection(id: number, section: ModuleReader, memoryBytes: number): Uin
     return Uint8Array.of(1, FUNCTION_REFERENCE, HAS_MAXIMUM, ...leb128(initial), ...leb128(initial));
   }
   const maximum = Math.min(flags === HAS_MAXIMUM ? section.integer() : PAGES_MAX, Math.floor(memoryBytes / PAGE_BYTES));
-  if (initial > maximum) throw memoryExceeded(memoryBytes);
+  if (initial > maximum) throw memoryExceeded(memoryBytes, initial * PAGE_BYTES);
   return Uint8Array.of(1, HAS_MAXIMUM, ...leb128(initial), ...leb128(maximum));
 }
 
