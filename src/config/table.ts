@@ -266,7 +266,7 @@ export const SETTINGS = {
   ),
   'server.storage_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),
-    16 * 2 ** 30,
+    64 * 2 ** 30,
     'Maximum bytes per owner of tasks, logs, stored trees and circuit files together. A retained task counts as about 4 KB plus its input, and a leaf as about 73 bytes. Further submissions, uploads and changes are rejected with storage_quota_exceeded.',
   ),
   'server.task_input_retention': setting(
@@ -334,8 +334,8 @@ export const SETTINGS = {
   ),
   'circuits.validation_memory_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),
-    4 * 2 ** 30,
-    "Memory limit, at least 128 MiB, for each of the two child processes in which a gateway validates circuits, with their files in the temporary directory (TMPDIR). The gateway's container needs twice this memory in addition to its own. With 0, this gateway leaves validation to the other gateways.",
+    8 * 2 ** 30,
+    "Memory limit, at least 128 MiB, for each of the two child processes in which a gateway validates circuits, with their files in the temporary directory (TMPDIR). The gateway's container needs twice this memory in addition to 1 GiB of its own; on a smaller container or machine, the default is reduced to fit. With 0, this gateway leaves validation to the other gateways.",
   ),
 
   'auth.mode': setting(

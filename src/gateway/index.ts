@@ -2,5 +2,5 @@
 export type { KeyLookup } from './authentication.ts';
 export type { KeyProvider } from './circuits/key-provider.ts';
 export { type Gateway, startGateway } from './gateway.ts';
-export { checkBind, type GatewayOptions } from './options.ts';
+export { CIRCUIT_LIMITS, checkBind, type GatewayOptions } from './options.ts';
 export { addressMatcher } from './rate-limit.ts';

@@ -75,7 +75,7 @@ const LIMITS = {
   maintenanceIntervalMs: 10_000,
 };
 
-const CIRCUIT_LIMITS = {
+export const CIRCUIT_LIMITS = {
   // These counts bound an owner's rows. Retired versions count, because their verification keys are kept.
   ownerCircuitsMax: 100,
   ownerVersionsMax: 10_000,

@@ -1,9 +1,9 @@
 /** Starts a gateway from settings. */
 import { createHttpServer } from '../common/http/index.ts';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { availableMemoryBytes, type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import { addressMatcher, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
+import { addressMatcher, CIRCUIT_LIMITS, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
 import { allowedThreads, TreeHasher } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 import { ANONYMOUS_OWNER } from '../store/index.ts';
@@ -27,6 +27,7 @@ export async function launchGateway(
   });
   const gateway = await startGateway({
     ...config.settings,
+    'circuits.validation_memory_bytes_max': validationMemoryBytes(config),
     ...(tls ? { tls } : {}),
     tasks: dependencies.store.tasks,
     batches: dependencies.store.batches,
@@ -49,6 +50,20 @@ export async function launchGateway(
     addresses: { http: gateway.url },
     close: () => gateway.close().finally(() => hasher.close()),
   };
+}
+
+/** Memory that a gateway keeps for itself. */
+const GATEWAY_BYTES = 2 ** 30;
+
+/**
+ * Returns the memory limit of each validator. An operator's value is used as it is. The default is reduced so that all
+ * validators fit in `memoryBytes`, the memory of the container or machine.
+ */
+export function validationMemoryBytes(config: Config, memoryBytes = availableMemoryBytes()): number {
+  const key = 'circuits.validation_memory_bytes_max';
+  if (config.sourceOf(key) !== 'default') return config.get(key);
+  const sharedBytes = Math.max(memoryBytes - GATEWAY_BYTES, memoryBytes / 2);
+  return Math.min(config.get(key), Math.floor(sharedBytes / CIRCUIT_LIMITS.validators));
 }
 
 /** Throws the error with which `launchGateway` would reject the settings, without opening anything. */

@@ -5,6 +5,7 @@
  * caches from those values can be killed for exceeding its memory limit. The limits of all ancestor groups also apply,
  * so the lowest limit is the effective one.
  */
+import { totalmem } from 'node:os';
 import { tryReadFile } from './files.ts';
 
 /** Returns the text of a file, or undefined if the file cannot be read. */
@@ -39,6 +40,9 @@ export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits
   }
   return { cpus, memoryBytes };
 }
+
+/** Returns the memory of this process's container, or of the machine if that is less. */
+export const availableMemoryBytes = (): number => Math.min(totalmem(), readCgroupLimits().memoryBytes);
 
 /**
  * Parses /proc/self/cgroup (`0::/path` for v2, `N:controllers:/path` for v1) and yields each group that can limit CPU
