@@ -298,7 +298,7 @@ services:
       - '${ZKRAFT_BIND:-127.0.0.1}:8080:8080'
     deploy:
       resources:
-        # One CPU and twice 4 GiB (circuits.validation_memory_bytes_max) are for the processes that validate circuits.
+        # One CPU and all but 1 GiB are for the two processes that validate circuits (circuits.validation_memory_bytes_max).
         limits:
           cpus: '2.0'
           memory: 9g

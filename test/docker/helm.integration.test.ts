@@ -8,7 +8,10 @@ import { encodeJoinToken, newJoinSecret, PACKAGE_ROOT, VERSION } from '../../src
 import { DEFAULT_SETTINGS, loadConfig } from '../../src/config/index.ts';
 import { ensureSecrets } from '../../src/kubernetes/secrets.ts';
 import { checkSettings } from '../../src/launch/check-settings.ts';
+import { circuitNeeds } from '../../src/prover/validation/needs.ts';
+import { provingMemoryBytes } from '../../src/worker/budget.ts';
 import { MemorySecrets } from '../kubernetes/memory-secrets.ts';
+import { calculatorOf, keyHeader } from '../support/key-header.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { readCompose } from './compose.ts';
 import { imageOf } from './dockerfile.ts';
@@ -29,7 +32,7 @@ import { filesNamed, relocated } from './settings.ts';
 const TRIAL = ['--values', `${CHART}/profiles/trial.yaml`];
 /** Production with every option. */
 const FULL = [
-  ...['--values', `${CHART}/profiles/pools.yaml`],
+  ...['pools', 'large-circuits'].flatMap((name) => ['--values', `${CHART}/profiles/${name}.yaml`]),
   '--set=database.secret=database,image.registry=registry.example/team,image.pullSecrets={pull},storageClass=fast',
   '--set=ingress.enabled=true,ingress.host=zk.example,ingress.tlsSecret=tls,ingress.className=nginx',
   '--set=coordinator.external.enabled=true,coordinator.external.sourceRanges={203.0.113.0/24}',
@@ -138,6 +141,16 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       assert.equal(settings['worker.drain_timeout'], drainMs);
       assert.equal(spec.terminationGracePeriodSeconds, drainMs / 1_000 + 60);
     }
+  });
+
+  it('the example pool for large circuits holds two proofs with a domain of 2^24, and two such keys', () => {
+    const [{ container }, settings] = [named(podsOf(full), 'worker-large'), configOf('worker-large')];
+    const key = keyHeader(24, { coefficientsPerWire: 10 });
+    const { keyBytes, proofBytes } = circuitNeeds(key, calculatorOf(key));
+    const memoryBytes = Number.parseInt(container.resources.limits.memory ?? '', 10) * 2 ** 20;
+    assert.ok(keyBytes + 2 * proofBytes <= provingMemoryBytes(settings['worker.concurrency'], { memoryBytes }));
+    const fileBytes = Object.values(key.ranges).reduce((sum, { length }) => sum + length, 0);
+    assert.ok(2 * fileBytes <= settings['worker.cache_bytes_max']);
   });
 
   it("a gateway's memory and disk follow from its settings, whose defaults the chart knows", () => {

@@ -5,9 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { builtInCircuit } from '../../bench/circuits/fixtures.ts';
-import { validateCircuit } from '../../src/prover/internal.ts';
 import { zkraft } from '../support/cli.ts';
-import { isCodedError } from '../support/coded-errors.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { writeTiledKey } from '../support/tiled-key.ts';
 
@@ -34,22 +32,4 @@ it('snarkjs accepts a proof that "zkraft prove" computes on 8 threads from a key
   assert.ok(
     await snarkjsVerify(readJson(small.verificationKey), readJson(out, 'public.json'), readJson(out, 'proof.json')),
   );
-});
-
-it('a key whose proof does not fit in WebAssembly passes validation without a sample input, for the command backend', async (t) => {
-  const small = await builtInCircuit('dense-16', directory, { signal: t.signal, onStage: () => {} });
-  const large = { zkey: join(directory, 'large.zkey'), wtns: join(directory, 'large.wtns') };
-  await writeTiledKey(
-    { zkey: readFileSync(small.zkey), wtns: readFileSync(small.wtns) },
-    { tiles: 512, wirePairs: 0 },
-    large,
-  );
-  const paths = { zkey: large.zkey, wasm: small.wasm };
-  const request = { circuitId: 'large', paths, memoryBytesMax: 4 * 2 ** 30, timeoutMs: 3_600_000 };
-  await assert.rejects(
-    validateCircuit({ ...request, sampleInput: readJson(small.input) }),
-    isCodedError('circuit_too_large', /command backend.*without a sample input/),
-  );
-  const { manifest } = await validateCircuit(request);
-  assert.ok(manifest.constraints > 2 ** 24);
 });

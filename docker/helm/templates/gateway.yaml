@@ -37,8 +37,8 @@ spec:
 {{- if include "zkraft.isRunning" . }}
 {{- $settings := include "zkraft.settings" (list . $values.settings) | fromJson }}
 {{- /* A gateway validates two circuits at once. Each takes this memory, and up to an owner's quota on disk. */}}
-{{- $validatorMiB := div (dig "circuits.validation_memory_bytes_max" 4294967296 $settings | int64) 1048576 }}
-{{- $quotaMiB := div (dig "server.storage_bytes_max" 17179869184 $settings | int64) 1048576 }}
+{{- $validatorMiB := div (dig "circuits.validation_memory_bytes_max" 8589934592 $settings | int64) 1048576 }}
+{{- $quotaMiB := div (dig "server.storage_bytes_max" 68719476736 $settings | int64) 1048576 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -114,6 +114,12 @@ describe('batch proving', () => {
     assert.ok(shared.some((one) => one && one.wiresChanged < one.wires / 2 && one.additions < one.additionsAlone));
   });
 
+  it('a batch with a streamed key keeps no state between its proofs', async () => {
+    await using streaming = await createProver({ threads: 0, tableBytesMax: 0 });
+    const results = await assertProved(await all(streaming.proveBatch(circuit, await inputsOf([0, 1]))), 2);
+    assert.ok(results.every(({ sharing }) => sharing === undefined));
+  });
+
   it('proveMerkleBatch reports an error for each invalid path and still proves the other paths', async () => {
     const tree = new SmallMerkleTree(poseidon2Reference, [5n, 0n, 7n], DEPTH);
     const cases = [

@@ -6,6 +6,7 @@ import { describe, it } from 'node:test';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { parseR1cs, parseZkey, writeZkey } from '../../../src/prover/formats/index.ts';
 import { validateCircuit } from '../../../src/prover/internal.ts';
+import { leb128, readSections, SECTION, writeSections } from '../../../src/prover/witness/module.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import {
@@ -26,6 +27,17 @@ describe('the checks of a circuit', () => {
     assert.deepEqual(manifest.publicInputs, [{ nameHash: 'af63dc4c8601ec8c', position: 1, length: 1 }]);
     assert.equal(cost.measured, false);
     assert.deepEqual((await validateHere({ zkey, wasm })).manifest, manifest);
+  });
+
+  it("a calculator may use more than half of the validator's memory, and a larger one is refused with both amounts", async () => {
+    const sections = readSections(wasm).set(SECTION.memory, Uint8Array.of(1, 0, ...leb128(16 * 300)));
+    const files = { zkey, wasm: writeSections(sections) };
+    const { cost } = await validateHere(files, { memoryBytesMax: 500 * 2 ** 20 });
+    assert.equal(cost.witnessBytes, 300 * 2 ** 20);
+    await assert.rejects(
+      validateHere(files, { memoryBytesMax: 400 * 2 ** 20 }),
+      isCodedError('circuit_too_large', /about 4\d\d MiB.* allows 400 MiB.* circuits.validation_memory_bytes_max/),
+    );
   });
 
   it('validation rejects damaged, insecure and mismatched files, and gives the reason', async () => {
@@ -143,7 +155,7 @@ describe('the validation process', () => {
   it('the validation process is killed if it exceeds its memory limit or its deadline [mutant:validator-memory-unbounded] [mutant:validator-time-unbounded]', async () => {
     await assert.rejects(
       validateCircuit(requestFor({ zkey, wasm }, { memoryBytesMax: 2 ** 23 })),
-      isCodedError('circuit_too_large'),
+      isCodedError('circuit_too_large', /was killed/),
     );
     await assert.rejects(validateCircuit(requestFor({ zkey, wasm }, { timeoutMs: 1 })), isCodedError('prover_timeout'));
   });

@@ -11,6 +11,7 @@ import {
   type LoadedKey,
   MSM_NAMES,
   type PreparedCircuit,
+  plannedBytes,
   proveGroth16,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { G1 } from '../../../../src/prover/bn254/index.ts';
@@ -165,6 +166,20 @@ describe('WasmHost', () => {
     assert.deepEqual([calls.length, host.usedBytes], [0, 0]);
     const larger = await hostFixture({ memoryBytesMax: neededMiB * 2 ** 20 }, 64);
     prove(larger, (await larger.use('key', zkey).ready).circuit);
+  });
+
+  it('if folded points do not fit, WasmHost warns and computes the same proof from the standard sections', async () => {
+    const roomy = await hostFixture({ tableBytesMax: 0 });
+    const folded = (await roomy.use('key', zkey).ready).circuit;
+    const warnings: string[] = [];
+    const tight = await hostFixture({
+      memoryBytesMax: plannedBytes(folded) - 1,
+      onWarning: (message) => warnings.push(message),
+    });
+    const standard = (await tight.use('key', zkey).ready).circuit;
+    assert.deepEqual([folded.key.isFolded, standard.key.isFolded], [true, false]);
+    assert.deepEqual(prove(tight, standard), prove(roomy, folded));
+    assert.match(warnings.join(), /folded points do not fit .* standard sections/);
   });
 
   it('WasmHost rejects invalid points of a resident or streamed key with the same code and field as checkProvingKey', async () => {
