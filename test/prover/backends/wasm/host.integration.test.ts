@@ -182,6 +182,13 @@ describe('WasmHost', () => {
     assert.match(warnings.join(), /folded points do not fit .* standard sections/);
   });
 
+  it('a host that only validates keys loads one whose proof does not fit', async () => {
+    const { plan } = (await hostFixture({ tableBytesMax: 0 })).use('key', withoutFolded(zkey));
+    const memoryBytesMax = plannedBytes(plan) - 1;
+    assert.equal(await (await hostFixture({ memoryBytesMax, isLoadOnly: true })).load('key', zkey), true);
+    await assert.rejects((await hostFixture({ memoryBytesMax })).load('key', zkey), { code: 'circuit_too_large' });
+  });
+
   it('WasmHost rejects invalid points of a resident or streamed key with the same code and field as checkProvingKey', async () => {
     const standard = parseZkey(withoutFolded(zkey), { level: 'header' });
     const withLastBytes = (name: keyof ZkeySections, bytes: Uint8Array): Uint8Array => {
