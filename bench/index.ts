@@ -71,6 +71,13 @@ export const BENCHMARKS: readonly Benchmark[] = [
     load: async () => (await import('./trees/index.ts')).trees,
   }),
   benchmark({
+    name: 'transfer',
+    summary: 'Compare the upload and download of a proving key with hashing it',
+    options: OPTIONS.transfer,
+    settings: ['s3.bucket', 's3.endpoint'],
+    load: async () => (await import('./transfer/index.ts')).transfer,
+  }),
+  benchmark({
     name: 'cluster',
     summary: 'Measure the throughput, failover and fairness of a local cluster, or the speed of a deployed network',
     options: OPTIONS.cluster,

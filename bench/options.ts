@@ -173,6 +173,7 @@ export const OPTIONS = {
     runs: option('Repetitions of each measure', 3, smallCount),
     threads,
   },
+  transfer: { sizes: option('Sizes of the key, in MiB', '128,512,2048', ascending(65_536)) },
   cluster: {
     url: {
       ...optional('Measure real tasks on the network of this gateway, instead of starting a cluster', text),

@@ -71,6 +71,13 @@ describe('zkraft bench', () => {
     assert.match(headline.figure, /with zkraft/);
   });
 
+  it('bench transfer measures each step of moving a key', async () => {
+    const { results } = await benchReport('transfer', '--sizes', '9');
+    const [hash, ...steps] = results[0]?.rows ?? [];
+    assert.deepEqual([hash?.name, steps.length], ['SHA-256', 4]);
+    assertAbove(steps, 'ratio_cpu', 1);
+  });
+
   it('bench rejects invalid arguments with exit code 2', async () => {
     for (const args of [
       [],

@@ -202,6 +202,8 @@ describe('imports', () => {
         .filter((target) => !target.startsWith('src/api/'))
         // The simulations replace the prover's threads, and are not part of the package.
         .filter((target) => !(file.path.startsWith('bench/simulations/') && target.startsWith('src/prover/')))
+        // This process uploads a file that is not a key, which the client's public methods do only as part of a registration.
+        .filter((target) => !(file.path === 'bench/transfer/mover-process.ts' && target.startsWith('src/client/')))
         // This worker combines the browser prover with the GPU backend, which no library may do yet.
         .filter(() => file.path !== 'bench/browser/page/gpu-worker.ts')
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
