@@ -4,7 +4,7 @@
  * An unresponsive server cannot enforce its statement timeout, so the `pg` driver applies a slightly longer timeout on
  * the client side. A connection whose query times out is discarded.
  */
-import { type ClientBase, Pool, type PoolClient, type QueryResult, type QueryResultRow } from 'pg';
+import { type ClientBase, Pool, type PoolClient, Query, type QueryResult, type QueryResultRow } from 'pg';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
@@ -103,6 +103,21 @@ export class Database {
     }
   }
 
+  /**
+   * Runs a `SELECT` of one `bytea` column that is never null, and returns the values. `query` would receive them as
+   * hexadecimal text, which takes several times as long. `COPY` has no parameters, so the caller must escape any value.
+   */
+  async queryBytes(operation: string, select: string): Promise<Buffer[]> {
+    this.#assertQueue();
+    const copy = new BinaryCopy(`COPY (${select}) TO STDOUT (FORMAT binary)`);
+    try {
+      await this.#pool.query(copy);
+      return copy.rowValues;
+    } catch (error) {
+      throw mapPgError(error, operation);
+    }
+  }
+
   /** Returns a function that runs each statement with `query`, outside any transaction. */
   runner(operation: string): Run {
     return (text, values, name) => this.query(operation, text, values, name);
@@ -172,6 +187,21 @@ export class Database {
     throw new ZkraftError('overloaded', `${this.#queueMax} queries are already waiting for a database connection`, {
       remedy: 'retry later',
     });
+  }
+}
+
+/** Collects the output of a binary `COPY` of one column. See "Binary Format" on the PostgreSQL manual's page for `COPY`. */
+class BinaryCopy extends Query {
+  readonly rowValues: Buffer[] = [];
+  #isFirst = true;
+
+  /** Receives one row, or the trailer. The first message also has the header. The driver reuses the buffer. */
+  handleCopyData({ chunk }: { readonly chunk: Buffer }): void {
+    // The header has a signature and flags (15 bytes), and then an extension with its length.
+    const row = this.#isFirst ? chunk.subarray(19 + chunk.readInt32BE(15)) : chunk;
+    this.#isFirst = false;
+    // A row has the number of fields (2 bytes), and then the field's length (4 bytes). The trailer has -1 fields.
+    if (row.readInt16BE(0) === 1) this.rowValues.push(Buffer.from(row.subarray(6)));
   }
 }
 

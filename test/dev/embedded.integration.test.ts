@@ -14,6 +14,7 @@ import { type EmbeddedPostgres, startEmbeddedPostgres } from '../../src/dev/post
 import { LOCK_FILE } from '../../src/dev/postgres/layout.ts';
 import { socketFile } from '../../src/dev/postgres/server-process.ts';
 import { Connector } from '../../src/store/connection.ts';
+import { openStore } from '../../src/store/index.ts';
 import { until } from '../support/polling.ts';
 import { putEmbeddedDatabase } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -110,6 +111,14 @@ describe('the embedded database', () => {
     await a.query('BEGIN');
     const [value] = await Promise.all([scalar(b, 'SELECT 1'), sleep(PAUSE_MS).then(() => a.query('COMMIT'))]);
     assert.equal(value, 1);
+  });
+
+  it('sends binary values to the store', async (t) => {
+    const store = await openStore({ connectionString: database.connectionString, initialize: { firstKeyHash: '' } });
+    t.after(() => store.close());
+    const { blobs } = store.artifacts;
+    const content = randomBytes(2 ** 20 + 1);
+    assert.ok(content.equals(await blobs.get(await blobs.put(content))));
   });
 
   it('serves others while a client does not read a large result', async () => {

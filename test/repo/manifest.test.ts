@@ -12,7 +12,7 @@ const PINNED = {
   '@grpc/grpc-js': 'connectors, servers and streams, in channel-sockets.ts, rejections.ts and artifact-sender.ts',
   circom2: 'circom.wasm and the bindings of its runner, in compile.ts',
   circomlib: 'the text of the Poseidon templates, in compile.ts',
-  pg: "a client's connection, host and process ID, in store/connection.ts",
+  pg: "a client's connection, host and process ID, in store/connection.ts, and a query's handler of COPY data, in store/database.ts",
   'pg-pool': "a running pool's options, in store/database.ts",
   piscina: "a running pool's options and the order of its events, in thread-pool.ts",
   snarkjs: 'its templates and the layout of its files, in solidity-verifier.ts and scripts/pack.mjs',

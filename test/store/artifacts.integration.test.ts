@@ -10,7 +10,7 @@ import type { Store } from '../../src/store/index.ts';
 import { artifactStoreConformance, storeCircuit } from '../support/artifact-conformance.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { openTestStore } from './support.ts';
+import { eventually, openTestStore } from './support.ts';
 
 let postgres: TestPostgres;
 let scratch: string;
@@ -44,6 +44,27 @@ test('reading a blob with a modified or missing chunk fails with artifact_corrup
   await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
   await client.query('DELETE FROM blob_chunks WHERE seq = 1');
   await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
+  await client.end();
+});
+
+test('downloads of a large blob use two connections, and none while their readers wait', async () => {
+  const { url, artifacts } = await open();
+  const content = randomBytes(2 ** 20 + 1);
+  const digest = await artifacts.blobs.put(content);
+  const client = new Client({ connectionString: url });
+  await client.connect();
+  await client.query('BEGIN; LOCK blob_chunks');
+  const readers = Array.from({ length: 8 }, () => artifacts.blobs.read(digest)[Symbol.asyncIterator]());
+  const firstChunks = Promise.all(readers.map((reader) => reader.next()));
+  const blocked = async () =>
+    (await client.query(`SELECT FROM pg_locks WHERE relation = 'blob_chunks'::regclass AND NOT granted`)).rowCount ?? 0;
+  await eventually(async () => assert.ok((await blocked()) >= 2));
+  // This query enters the pool of six connections behind those of all readers.
+  assert.equal(await artifacts.blobs.size(digest), content.length);
+  assert.equal(await blocked(), 2);
+  await client.query('COMMIT');
+  await firstChunks;
+  assert.ok(content.equals(await artifacts.blobs.get(digest)));
   await client.end();
 });
 

@@ -15,7 +15,7 @@ const CHUNK_BYTES = 256 * 1024;
 /** Registers the tests. `open` must return an empty store on each call. */
 export function artifactStoreConformance(name: string, open: () => Promise<ArtifactStore>): void {
   describe(`artifacts in ${name}`, () => {
-    for (const bytes of [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 17]) {
+    for (const bytes of [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 5 * CHUNK_BYTES + 17]) {
       test(`a blob of ${bytes} bytes can be read in full and from an offset`, async () => {
         const { blobs } = await open();
         const content = new Uint8Array(randomBytes(bytes));

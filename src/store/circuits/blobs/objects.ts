@@ -4,7 +4,8 @@
  * An object has a random ID, and its bytes never change once they are written. A verified upload can therefore become a
  * blob without being copied, and deleting an object cannot affect a later upload of the same content.
  */
-import { ZkraftError } from '../../../common/index.ts';
+import { escapeLiteral } from 'pg';
+import { SharedResource, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/internal.ts';
 import type { Database, Row } from '../../database.ts';
 import { IS_UNUSED_OBJECT } from '../../storage.ts';
@@ -26,10 +27,20 @@ export const objectOf = (row: Row): StoredObject => ({
 });
 
 const DELETE_CHUNKS_MAX = 64;
+/** Chunks that one statement reads. It bounds a reader's memory, and the time for which a reader has a connection. */
+const STATEMENT_CHUNKS_MAX = 4;
+/** Connections that read large objects at the same time. One object gets at most half of them. */
+const READS_MAX = 4;
+const READ_WAIT_MS = 30_000;
+
+function tooBusy(): never {
+  throw new ZkraftError('overloaded', 'too many files are being read from the database', { remedy: 'retry later' });
+}
 
 export class Objects {
   readonly #database: Database;
   readonly #bucket: S3Bucket | undefined;
+  readonly #reads = new SharedResource({ total: READS_MAX, unit: 'reads of stored files' });
 
   constructor(database: Database, bucket: S3Bucket | undefined) {
     this.#database = database;
@@ -80,24 +91,39 @@ export class Objects {
     }
   }
 
-  async *read({ id, bytes, s3Key }: StoredObject, offset = 0): AsyncGenerator<Uint8Array> {
+  /** Yields chunks of at most `CHUNK_BYTES`. Holds no database connection while the caller processes a chunk. */
+  async *read(object: StoredObject, offset = 0): AsyncGenerator<Uint8Array> {
+    const { id, bytes, s3Key } = object;
     if (s3Key !== null && offset < bytes) return yield* uniformChunks(this.bucket.read(s3Key, offset));
     for (let at = offset; at < bytes; ) {
-      const seq = Math.floor(at / CHUNK_BYTES);
-      const [row] = await this.#database.query(
-        'reading a blob',
-        'SELECT content FROM blob_chunks WHERE object_id = $1 AND seq = $2',
-        [id, seq],
-      );
-      const chunk = (row?.content as Buffer | undefined)?.subarray(at - seq * CHUNK_BYTES);
-      if (!chunk?.length) {
-        throw new ZkraftError(
-          'artifact_corrupt',
-          `chunk ${seq} of object ${id} is missing or truncated in the database`,
-        );
+      const first = Math.floor(at / CHUNK_BYTES);
+      const chunks = await this.#readChunks(object, first);
+      for (let seq = first; seq < first + STATEMENT_CHUNKS_MAX && at < bytes; seq++) {
+        const chunk = chunks.shift();
+        if (chunk?.length !== Math.min(CHUNK_BYTES, bytes - seq * CHUNK_BYTES)) {
+          const message = `chunk ${seq} of object ${id} is missing or truncated in the database`;
+          throw new ZkraftError('artifact_corrupt', message);
+        }
+        yield chunk.subarray(at - seq * CHUNK_BYTES);
+        at = seq * CHUNK_BYTES + chunk.length;
       }
-      yield chunk;
-      at += chunk.length;
+    }
+  }
+
+  /** Returns `STATEMENT_CHUNKS_MAX` consecutive chunks. One that does not exist is empty. */
+  async #readChunks({ id, bytes }: StoredObject, first: number): Promise<Buffer[]> {
+    // Scheduling and submissions read manifests and verification keys, which must not wait behind downloads.
+    const turn =
+      bytes > STATEMENT_CHUNKS_MAX * CHUNK_BYTES ? await this.#reads.wait(id, READ_WAIT_MS).catch(tooBusy) : undefined;
+    try {
+      // Unlike a sorted range of rows, one lookup for each chunk has the same plan whatever the table's statistics are.
+      return await this.#database.queryBytes(
+        'reading a blob',
+        `SELECT coalesce((SELECT content FROM blob_chunks WHERE object_id = ${escapeLiteral(id)} AND seq = n), '')
+         FROM generate_series(${first}, ${first + STATEMENT_CHUNKS_MAX - 1}) AS n ORDER BY n`,
+      );
+    } finally {
+      turn?.release();
     }
   }
 
