@@ -123,6 +123,10 @@ const STATES: readonly Cause[] = [
 /** Returns whether an unconverted error reports that `lock_timeout` or `statement_timeout` has expired. */
 export const isTimeout = (thrown: unknown): boolean => ['55P03', '57014'].includes(systemCodeOf(thrown) as string);
 
+/** Returns whether an error from `mapPgError` reports that the server's disk is full. */
+export const isDiskFull = (error: unknown): boolean =>
+  (error as { cause?: { sqlState?: unknown } }).cause?.sqlState === '53100';
+
 /** Describes an error that makes the database unavailable. Returns undefined for any other error. */
 function failureOf(thrown: unknown): ConnectionFailure | undefined {
   if (thrown instanceof ConnectionFailure) return thrown;

@@ -206,6 +206,22 @@ describe('uploads to PostgreSQL', () => {
   });
 });
 
+test('a full database disk is reported with the space that the upload still needs, and keeps the stored parts', async (t) => {
+  const { database, serve } = await open(t);
+  const { call } = await serve();
+  const body = { digest, bytes: 2 * UPLOAD_PART_BYTES + 2 ** 20 };
+  const parts = `/${(await call('POST', '', body)).upload_id}/parts`;
+  await call('PUT', `${parts}/0`, Buffer.alloc(UPLOAD_PART_BYTES));
+  await database.query(`
+    CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+    CREATE TRIGGER fail BEFORE INSERT ON blob_chunks EXECUTE FUNCTION fail()`);
+  const { code, error, remedy } = await call('PUT', `${parts}/2`, Buffer.alloc(2 ** 20));
+  assert.equal(code, 'database_unavailable');
+  assert.match(error, /no space left, and this file of 17 MiB needs about 16 MiB more/);
+  assert.match(remedy, /enlarge that disk/);
+  assert.deepEqual((await call('POST', '', body)).missing_parts, [1, 2]);
+});
+
 describe('uploads to S3', { skip: S3_SKIP }, () => {
   let s3: TestS3;
   before(async () => {

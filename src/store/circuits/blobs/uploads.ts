@@ -4,10 +4,11 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
+import { formatBytes, fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
+import { isDiskFull } from '../../pg-errors.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
@@ -114,8 +115,11 @@ export class UploadStore {
     }
     const { s3Key, s3UploadId } = upload;
     let etag: string | null = null;
-    if (s3Key === null) await this.#objects.writeChunks(id, part * UPLOAD_PART_BYTES, chunks);
-    else if (s3UploadId === null) throw notFound(id);
+    if (s3Key === null) {
+      await this.#objects.writeChunks(id, part * UPLOAD_PART_BYTES, chunks).catch(async (error) => {
+        throw isDiskFull(error) ? databaseFull(upload, (await this.#partsOf(upload)).missing.length) : error;
+      });
+    } else if (s3UploadId === null) throw notFound(id);
     else {
       etag = await this.#objects.bucket.writePart(s3Key, s3UploadId, part, bytes, chunks).catch(async (error) => {
         if (systemCodeOf(error) !== 'artifact_not_found') throw error;
@@ -255,6 +259,15 @@ function checkPart(upload: StoredObject, part: number, bytes: number): void {
     const message = `part ${part} must be sent with a Content-Length of ${expected} bytes`;
     throw new ZkraftError('invalid_request', message, { field: 'Content-Length' });
   }
+}
+
+function databaseFull({ bytes }: StoredObject, missingParts: number): ZkraftError {
+  const needed = formatBytes(Math.min(bytes, missingParts * UPLOAD_PART_BYTES));
+  return new ZkraftError(
+    'database_unavailable',
+    `PostgreSQL's disk has no space left, and this file of ${formatBytes(bytes)} needs about ${needed} more`,
+    { remedy: 'ask the operator to enlarge that disk, and upload the file again; the stored parts are kept' },
+  );
 }
 
 const notFound = (name: string, field?: string): ZkraftError =>
