@@ -2,6 +2,7 @@
 
 export * from './admission.ts';
 export * from './core/index.ts';
+export * from './heap-growth.ts';
 export * from './inputs/index.ts';
 export * from './join-token.ts';
 // Export only the type, so that commands that do not log avoid loading pino.

@@ -3,6 +3,7 @@
  * one of these flags prints a warning to standard error and continues.
  */
 import { setFlagsFromString } from 'node:v8';
+import { setHeapGrowth } from '../common/index.ts';
 
 const GROWTH_PERCENT = 40;
 
@@ -12,7 +13,7 @@ const GROWTH_PERCENT = 40;
  * cost. The limit is not suitable for provers, which have a large live heap.
  */
 export function keepHeapSmall(): void {
-  setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+  setHeapGrowth(GROWTH_PERCENT);
 }
 
 /**
@@ -22,7 +23,7 @@ export function keepHeapSmall(): void {
  * s.
  */
 export function keepOldHeapLarge(): void {
-  setFlagsFromString('--heap-growing-percent=300');
+  setHeapGrowth(300);
 }
 
 /**

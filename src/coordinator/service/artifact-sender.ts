@@ -7,8 +7,8 @@
  */
 import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { FairCache, type Grant, SharedResource, toHex, ZkraftError } from '../../common/index.ts';
-import type { FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
+import { FairCache, type Grant, SharedResource, toHex, withRoomForBuffers, ZkraftError } from '../../common/index.ts';
+import { type FetchArtifactRequest, FetchArtifactResponse } from '../../common/rpc/index.ts';
 import { type ArtifactStore, parseManifest, provingFiles } from '../../prover/internal.ts';
 import { type CoordinatorState, identityOf, isLive, tasksOf } from '../state/index.ts';
 import { checkCount, checkDigest } from './requests.ts';
@@ -120,13 +120,24 @@ export class ArtifactSender {
     if (call.cancelled) return;
     if (offset === total || url !== '') await writeChunk(call, { totalBytes, chunk: new Uint8Array(0), url }, endMs);
     else {
-      for await (const chunk of blobs.read(digest, offset)) {
+      for await (const chunk of withRoomForBuffers(blobs.read(digest, offset))) {
         if (call.cancelled) return;
         await writeChunk(call, { totalBytes, chunk, url }, endMs);
       }
     }
     call.end();
   }
+}
+
+/** The tag of the field `chunk`: number 2, of wire type LEN. */
+const CHUNK_TAG = (2 << 3) | 2;
+
+/**
+ * Encodes a response with one copy of its chunk. The generated encoder makes three, in buffers of four times its size.
+ */
+export function encodeChunk({ totalBytes, url, chunk }: FetchArtifactResponse): Buffer {
+  const fields = FetchArtifactResponse.encode({ totalBytes, url, chunk: chunk.subarray(0, 0) });
+  return Buffer.concat([fields.uint32(CHUNK_TAG).uint32(chunk.length).finish(), chunk]);
 }
 
 /**

@@ -15,6 +15,7 @@ import {
   type StartTaskRequest,
   toErrorDetail,
 } from '../../common/rpc/index.ts';
+import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
 
 export interface Handler<Request, Response> {
@@ -109,10 +110,12 @@ const { sendReports } = CoordinatorServiceService;
 
 /**
  * The worker service definition, with a decoder that copies proofs out of oversized messages. Decoded byte fields are
- * views of the message buffer, so a 256-byte proof awaiting verification could otherwise retain a megabyte.
+ * views of the message buffer, so a 256-byte proof awaiting verification could otherwise retain a megabyte. It also has
+ * a faster encoder for the chunks of files.
  */
 export const WorkerServiceDefinition = {
   ...CoordinatorServiceService,
+  fetchArtifact: { ...CoordinatorServiceService.fetchArtifact, responseSerialize: encodeChunk },
   sendReports: {
     ...sendReports,
     requestDeserialize(bytes: Buffer): SendReportsRequest {
