@@ -230,11 +230,13 @@ export class Circuits {
     const { digest, manifest, manifestBytes } = description;
     const uncached = new Map([[digest, manifestBytes]]);
     const fetchAndLoad = async (): Promise<CircuitArtifacts> => {
+      // A download verifies the key, so only a key that was already in the cache has to be hashed by the load.
+      const isKeyVerified = !(await blobs.has(manifest.files.zkey.digest));
       for (const file of provingFiles(manifest)) {
         const content = await this.#fetchShared(file, signal);
         if (content) uncached.set(file.digest, content);
       }
-      return loadCircuit(withUncachedBlobs(artifacts, uncached), description);
+      return loadCircuit(withUncachedBlobs(artifacts, uncached), description, { isKeyVerified });
     };
     // The load operation reserves the files separately, because loading continues if the waiting tasks are cancelled.
     const reservation = new AbortController();

@@ -16,7 +16,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { fromHex } from '../common/index.ts';
+import { fromHex, withRoomForBuffers } from '../common/index.ts';
 import {
   type CircuitRef,
   CoordinatorServiceClient,
@@ -56,6 +56,11 @@ const WATCH_MS = 60_000;
 const FETCH_MS = 10 * 60_000;
 /** Maximum incoming message size. It must exceed the size of any assignment or artifact chunk. */
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
+/**
+ * The HTTP/2 flow control window. The default of 64 KiB limits a download to 3 MB/s at a round trip of 20 ms. A much
+ * larger window would delay assignments and heartbeats on a slow link, because they queue behind a download's data.
+ */
+const WINDOW_BYTES = 512 * 1024;
 
 /** Error codes that close the connection: the coordinator is not the leader, or does not know the session. */
 const CLOSING_CODES = new Set(['not_leader', 'unknown_worker']);
@@ -104,6 +109,7 @@ export class Connection {
       'grpc.enable_retries': 0,
       'grpc.per_rpc_retry_buffer_size': 1,
       'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
+      'grpc-node.flow_control_window': WINDOW_BYTES,
     });
   }
 
@@ -181,7 +187,7 @@ export class Connection {
     );
     const untrack = this.#track(stream);
     try {
-      for await (const message of stream) yield message as FetchArtifactResponse;
+      yield* withRoomForBuffers<FetchArtifactResponse>(stream);
     } catch (error) {
       throw this.#handleError(error);
     } finally {

@@ -3,11 +3,16 @@ import type { ChannelCredentials } from '@grpc/grpc-js';
 import { type BackoffOptions, COORDINATOR_ADDRESS, type Logger, THREADS_MAX, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
+import type { LoadOptions } from '../prover/internal.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
 import type { HealthListener } from './monitor.ts';
 
-export type LoadCircuit = (artifacts: ArtifactStore, circuit: PinnedCircuit) => Promise<CircuitArtifacts>;
+export type LoadCircuit = (
+  artifacts: ArtifactStore,
+  circuit: PinnedCircuit,
+  options: LoadOptions,
+) => Promise<CircuitArtifacts>;
 
 /** Credentials with which a worker authenticates to the coordinators. */
 export interface WorkerAccess {

@@ -100,12 +100,15 @@ test('a worker proves with a key on disk, downloads a removed or corrupt key aga
   // With no memory for precomputed tables, the prover reads the key file for every proof.
   await using prover = await createProver({ threads: 0, tableBytesMax: 0 });
   const path = artifacts.blobs.pathOf?.(files.zkey.digest) as string;
+  const read = t.mock.method(artifacts.blobs, 'read');
   for (const damage of [() => {}, () => rmSync(path), () => writeFileSync(path, 'corrupt')]) {
     damage();
     const circuit = await circuits.get({ circuitId: 'product', manifestDigest: version }, t.signal);
     assert.ok(isOnDisk(circuit.zkey));
     assert.deepEqual((await prover.prove(circuit, BENIGN_INPUT)).publicSignals, ['42', '6']);
   }
+  // Only the corrupt key was hashed from disk: by the load, and to find the damaged file.
+  assert.equal(read.mock.calls.filter((call) => call.arguments[0] === files.zkey.digest).length, 2);
   assert.equal(await artifacts.blobs.has(leftover), false);
   const restarted = start();
   await restarted.scanCache();

@@ -27,6 +27,8 @@ import type { ArtifactStore, CircuitManifest, ManifestFile, PinnedCircuit } from
 
 export interface LoadOptions {
   readonly signal?: AbortSignal;
+  /** @internal The store has just verified the key while writing it, so a key on disk is not hashed again. */
+  readonly isKeyVerified?: boolean;
 }
 
 /**
@@ -51,7 +53,7 @@ export async function loadCircuit(
   const { zkey, wasm, vkey, wireNames } = manifest.files;
   const circuit = builtInCircuit(manifest.circuitId);
   const files = {
-    zkey: await (wireNames && circuit?.type === 'merkle' ? fetchFile : openKey)(store, zkey),
+    zkey: await (wireNames && circuit?.type === 'merkle' ? fetchFile(store, zkey) : openKey(store, zkey, options)),
     wasm: wasm && (await fetchFile(store, wasm)),
     vkey: await fetchFile(store, vkey),
     ...(wireNames ? { wireNames: { circuitId: manifest.circuitId, names: await fetchFile(store, wireNames) } } : {}),
@@ -93,12 +95,12 @@ export function hasKeyChanged({ zkey }: CircuitArtifacts): boolean {
   }
 }
 
-async function openKey(store: ArtifactStore, file: ManifestFile): Promise<BinaryFile> {
+async function openKey(store: ArtifactStore, file: ManifestFile, { isKeyVerified }: LoadOptions): Promise<BinaryFile> {
   const path = store.blobs.pathOf?.(file.digest);
   if (path === undefined || !(await store.blobs.has(file.digest))) return fetchFile(store, file);
   // Open the file before verifying it, so that later reads detect any change after this point.
   const key = openFile(path, 'zkey');
-  await verifyBlob(store.blobs, file);
+  if (!isKeyVerified) await verifyBlob(store.blobs, file);
   return key;
 }
 
