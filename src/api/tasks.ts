@@ -303,7 +303,7 @@ export const taskResponse = successResponse(
     verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
     verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
     ...failureFields,
-    waiting_reason: Type.Optional(Type.String({ description: 'human-readable reason why a pending task waits' })),
+    waiting_reason: Type.Optional(Type.String({ description: 'human-readable reason why the task has not started' })),
     ...progressFields,
     cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
     resubmitted_from: resubmittedFrom,

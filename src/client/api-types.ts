@@ -1381,7 +1381,7 @@ export interface TaskOrBatchFields {
   verification_key_url?: string;
   /** The party or component to which a failure is attributed. */
   fault?: Fault;
-  /** Human-readable reason why a pending task waits. */
+  /** Human-readable reason why the task has not started. */
   waiting_reason?: string;
   /** Number of proving attempts so far. */
   attempt: number;

@@ -195,7 +195,8 @@ class CoordinatorNode implements Coordinator {
       (thrown) => isEncryptionKeyError(ZkraftError.from(thrown)),
     );
     const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
-    const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey };
+    const preparations = this.#leader?.status.preparations();
+    const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey, preparations };
     const errors = { error: this.#leader?.databaseError?.message, fatalError: this.#fatalError?.message };
     await store.leaderStatus
       .report({ role: 'coordinator', name, address, peers, certificates, ...state, ...errors }, clusterId)

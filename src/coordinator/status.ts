@@ -14,7 +14,8 @@ import {
   workerAdvice,
   ZkraftError,
 } from '../common/index.ts';
-import type { DatabaseClock, PublishedStatus, StatusStore, WorkerStatus } from '../store/index.ts';
+import { provingFiles } from '../prover/internal.ts';
+import type { DatabaseClock, PublishedStatus, ServiceReport, StatusStore, WorkerStatus } from '../store/index.ts';
 import { BackendProblems } from './backend-problems.ts';
 import type { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
@@ -29,6 +30,7 @@ import {
   isQuarantined,
   loadOf,
   standingOf,
+  tasksOf,
   type Worker,
 } from './state/index.ts';
 
@@ -73,6 +75,7 @@ export class StatusPublisher {
   readonly #options: StatusPublisherOptions;
   readonly #outputs = new Map<string, Output>();
   readonly #usages = new WeakMap<Worker, WorkerFigures | undefined>();
+  readonly #downloadedBytes = new WeakMap<Worker, ReadonlyMap<string, number>>();
   readonly #stop = new AbortController();
   /** The latest publication that was requested, and the same promise for as long as it has not started. */
   #latest = Promise.resolve();
@@ -112,6 +115,27 @@ export class StatusPublisher {
   recordUsage(workerId: string, usage: WorkerFigures | undefined): void {
     const worker = this.#options.replica.state.workers.get(workerId);
     if (worker !== undefined) this.#usages.set(worker, usage);
+  }
+
+  /** Records the downloaded bytes, by circuit digest, of the circuits for which a worker's tasks wait. */
+  recordPreparations(worker: Worker, downloadedBytes: ReadonlyMap<string, number>): void {
+    this.#downloadedBytes.set(worker, downloadedBytes);
+  }
+
+  /** Returns the downloads and loads for which leased tasks wait, up to `WORKERS_MAX`. */
+  preparations(): NonNullable<ServiceReport['preparations']> {
+    const { replica, catalog } = this.#options;
+    const entries = [...replica.state.workers.values()].flatMap((worker) => {
+      const reported = this.#downloadedBytes.get(worker);
+      const tasks = reported?.size ? tasksOf(replica.state, worker.id) : [];
+      return [...new Set(tasks.map(({ spec }) => spec.circuitDigest))].flatMap((digest) => {
+        const [downloadedBytes, circuit] = [reported?.get(digest), catalog.cached(digest)];
+        if (downloadedBytes === undefined || circuit === undefined) return [];
+        const totalBytes = provingFiles(circuit.manifest).reduce((sum, { bytes }) => sum + bytes, 0);
+        return [[`${worker.id}/${digest}`, { workerId: worker.id, downloadedBytes, totalBytes }] as const];
+      });
+    });
+    return Object.fromEntries(entries.slice(0, WORKERS_MAX));
   }
 
   /** Returns the figures that a worker sent last, or null if it is not connected. */

@@ -18,6 +18,7 @@ export type {
   OwnedCircuit,
   PublishedStatus,
   ServiceFacts,
+  ServiceReport,
   StatusStore,
   SubmissionRow,
   Symptoms,

@@ -20,6 +20,7 @@ import {
 import type { CircuitRef } from '../common/rpc/index.ts';
 import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../prover/artifacts/types.ts';
 import {
+  CacheSpaceError,
   collectChunks,
   hasKeyChanged,
   MANIFEST_BYTES_MAX,
@@ -76,6 +77,13 @@ interface Description extends PinnedCircuit {
   readonly files: readonly ManifestFile[];
 }
 
+interface Load {
+  readonly digest: string;
+  readonly stop: AbortController;
+  /** Digests of the files that the load already has. */
+  readonly fetched: Set<string>;
+}
+
 export class Circuits {
   readonly #options: CircuitsOptions;
   readonly #disk: DiskCache;
@@ -86,7 +94,9 @@ export class Circuits {
   readonly #cached = new FairCache<Pick<Description, 'circuitId' | 'files'>>({ max: ADVERTISED_MAX });
   /** Downloads in progress, by file digest. Circuits that need the same file share one download. */
   readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
-  readonly #loads = new Set<{ readonly digest: string; readonly stop: AbortController }>();
+  /** The offset that each download in progress has reached, by file digest. */
+  readonly #received = new Map<string, number>();
+  readonly #loads = new Set<Load>();
   /** For each owner with a load in progress, a promise that resolves when all of its loads have ended. */
   readonly #ownerLoads = new Map<string, Promise<void>>();
   /** The circuit of each pending call to `get`. */
@@ -110,7 +120,7 @@ export class Circuits {
     try {
       const stored = (await artifacts.blobs.list()).sort((a, b) => a.writtenAtMs - b.writtenAtMs);
       this.#disk.touch(stored);
-      const digests = new Set(stored.map(({ digest }) => digest));
+      const digests = new Set(stored.flatMap(({ digest, isPartial }) => (isPartial ? [] : digest)));
       for (const { digest } of stored.filter(({ bytes }) => bytes <= SCANNED_BYTES_MAX)) {
         // Skip every file that is not an intact manifest.
         const found = await artifacts.blobs
@@ -130,6 +140,16 @@ export class Circuits {
       .entries()
       .reverse()
       .map(([digest, { circuitId }]) => ({ circuitId, manifestDigest: fromHex(digest) }));
+  }
+
+  /** Returns how many bytes of its proving files the worker has, for a circuit that a caller has asked to `get`. */
+  downloadedBytes(digest: string): number {
+    const { manifest } = this.#described.get(digest) ?? {};
+    const isPending = [...this.#wanted].some((wanted) => wanted.digest === digest);
+    const { fetched } = [...this.#loads].findLast((load) => load.digest === digest) ?? {};
+    const bytesOf = (file: ManifestFile): number =>
+      !isPending || fetched?.has(file.digest) ? file.bytes : (this.#received.get(file.digest) ?? 0);
+    return (manifest ? provingFiles(manifest) : []).reduce((sum, file) => sum + bytesOf(file), 0);
   }
 
   /** Returns a circuit's manifest without downloading its other files. */
@@ -207,12 +227,11 @@ export class Circuits {
   /** Loads a circuit after the earlier circuits of its owner, because the leader limits a worker's downloads. */
   #loadInTurn(description: Description): Promise<CircuitArtifacts> {
     const { digest, manifest } = description;
-    const load = { digest, stop: new AbortController() };
-    const { signal } = load.stop;
+    const load = { digest, stop: new AbortController(), fetched: new Set<string>() };
     this.#loads.add(load);
     const queue = manifest.owner ?? `built-in ${digest}`;
     const earlier = this.#ownerLoads.get(queue) ?? Promise.resolve();
-    const loading = earlier.then(() => this.#load(description, signal));
+    const loading = earlier.then(() => this.#load(description, load));
     const end = (): void => {
       this.#loads.delete(load);
       if ((manifest.files.wasm?.bytes ?? 0) >= LOADED_BYTES_MAX) this.#loaded.delete(digest);
@@ -223,7 +242,7 @@ export class Circuits {
     return loading;
   }
 
-  async #load(description: Description, signal: AbortSignal): Promise<CircuitArtifacts> {
+  async #load(description: Description, { stop: { signal }, fetched }: Load): Promise<CircuitArtifacts> {
     signal.throwIfAborted();
     const { artifacts, loadCircuit } = this.#options;
     const { blobs } = artifacts;
@@ -234,6 +253,7 @@ export class Circuits {
       const isKeyVerified = !(await blobs.has(manifest.files.zkey.digest));
       for (const file of provingFiles(manifest)) {
         const content = await this.#fetchShared(file, signal);
+        fetched.add(file.digest);
         if (content) uncached.set(file.digest, content);
       }
       return loadCircuit(withUncachedBlobs(artifacts, uncached), description, { isKeyVerified });
@@ -257,7 +277,11 @@ export class Circuits {
   }
 
   async #fetchShared(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
-    const fetch = () => this.#fetchFile(file, signal).finally(() => this.#downloads.delete(file.digest));
+    const fetch = () =>
+      this.#fetchFile(file, signal).finally(() => {
+        this.#downloads.delete(file.digest);
+        this.#received.delete(file.digest);
+      });
     for (;;) {
       signal.throwIfAborted();
       try {
@@ -273,25 +297,41 @@ export class Circuits {
   async #fetchFile(file: ManifestFile, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const { artifacts, logger, onFetched } = this.#options;
     if (await artifacts.blobs.has(file.digest)) return undefined;
+    const received = this.#received;
+    let startOffset = 0;
+    const counting = async function* (from: (offset: number) => AsyncIterable<Uint8Array>, offset: number) {
+      startOffset = offset;
+      received.set(file.digest, offset);
+      if (offset > 0) logger.info({ digest: file.digest, offset }, 'resuming the download of a circuit file');
+      let bytes = offset;
+      for await (const chunk of from(offset)) {
+        bytes += chunk.length;
+        received.set(file.digest, bytes);
+        yield chunk;
+      }
+    };
     try {
-      await this.#download(file.digest, file.bytes, signal, (chunks) => artifacts.blobs.write(file, chunks));
+      await this.#download(file.digest, file.bytes, signal, (from) =>
+        artifacts.blobs.resume(file, (offset) => counting(from, offset)),
+      );
     } catch (thrown) {
       const error = diskFailure(thrown, 'the circuit cache', 'storage_unavailable');
-      if (thrown instanceof ZkraftError || file.bytes > UNCACHED_BYTES_MAX) throw error;
+      const isCacheFault = thrown instanceof CacheSpaceError || !(thrown instanceof ZkraftError);
+      if (!isCacheFault || file.bytes > UNCACHED_BYTES_MAX) throw error;
       logger.error(
         { digest: file.digest, code: error.code },
         `could not cache a circuit file; it will be downloaded again when needed: ${error.message}`,
       );
       return this.#downloadToMemory(file.digest, file.bytes, signal);
     }
-    onFetched(file.bytes);
+    onFetched(file.bytes - startOffset);
     logger.info({ digest: file.digest, bytes: file.bytes }, 'fetched a circuit file');
     return undefined;
   }
 
   #downloadToMemory(digest: string, bytesMax: number, signal: AbortSignal): Promise<Uint8Array> {
-    return this.#download(digest, bytesMax, signal, async (chunks) => {
-      const content = await buffer(chunks);
+    return this.#download(digest, bytesMax, signal, async (from) => {
+      const content = await buffer(from(0));
       this.#options.onFetched(content.length);
       return collectChunks({ digest, bytes: content.length }, [content]);
     });
@@ -301,7 +341,7 @@ export class Circuits {
     digest: string,
     bytesMax: number,
     signal: AbortSignal,
-    consume: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+    consume: (from: (offset: number) => AsyncIterable<Uint8Array>) => Promise<T>,
   ): Promise<T> {
     const { connected, logger, backoff, clock, random } = this.#options;
     const open = async function* (offset: number) {

@@ -1,7 +1,8 @@
 /** Limits the disk space of a worker's circuit files by removing files that are not in use; see `chooseEviction`. */
 import { EventEmitter, once } from 'node:events';
-import { chooseEviction, ZkraftError } from '../common/index.ts';
+import { chooseEviction } from '../common/index.ts';
 import type { ManifestFile } from '../prover/artifacts/types.ts';
+import { CacheSpaceError } from '../prover/internal.ts';
 
 interface StoredFile extends ManifestFile {
   /** The owner of the circuit that last used the file. */
@@ -40,13 +41,8 @@ export class DiskCache {
    * Rejects with `artifact_too_large` or `signal.reason`.
    */
   async reserve(files: readonly ManifestFile[], signal: AbortSignal, owner?: string): Promise<void> {
-    if (bytesOf(files) > this.#bytesMax) {
-      throw new ZkraftError(
-        'artifact_too_large',
-        `the circuit's files take ${bytesOf(files)} bytes, but the worker's cache is limited to ${this.#bytesMax}`,
-        { field: 'worker.cache_bytes_max', remedy: 'raise worker.cache_bytes_max' },
-      );
-    }
+    if (bytesOf(files) > this.#bytesMax)
+      throw new CacheSpaceError('artifact_too_large', bytesOf(files), this.#bytesMax);
     while (!signal.aborted && !this.#hasRoom(files, owner)) {
       await once(this.#events, 'release', { signal }).catch(() => {});
     }

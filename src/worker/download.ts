@@ -10,11 +10,10 @@ const CORRUPT_MAX = 3;
 /** Maximum consecutive retries that receive no data. */
 const IDLE_RETRIES_MAX = 10;
 /**
- * Replaces `IDLE_RETRIES_MAX` while the leader is busy or the worker has no lease for the circuit. Together these
- * retries last several minutes, so that a download can continue under a later lease.
+ * Maximum consecutive retries while the worker has no lease for the circuit. Together they last several minutes, so that
+ * a download can continue under a later lease.
  */
-const WAITING_RETRIES_MAX = 150;
-const WAITING_CODES: ReadonlySet<string> = new Set(['overloaded', 'forbidden']);
+const LEASE_RETRIES_MAX = 150;
 /** Time without data after which a request to S3 is abandoned. */
 const STALLED_MS = 30_000;
 
@@ -32,17 +31,17 @@ export interface DownloadOptions {
 }
 
 /**
- * Streams a file to `consume`, which must verify the digest and reject with `artifact_corrupt` on a mismatch. A corrupt
+ * Gives `consume` a function that streams a file from a byte offset. `consume` must verify the digest and reject with `artifact_corrupt` on a mismatch. A corrupt
  * file is downloaded again, up to a total of `CORRUPT_MAX` downloads. Rejects with `download_failed`, the error from
  * `consume`, or `signal.reason`.
  */
 export async function download<T>(
   options: DownloadOptions,
-  consume: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+  consume: (from: (offset: number) => AsyncIterable<Uint8Array>) => Promise<T>,
 ): Promise<T> {
   for (let copies = 1; ; copies++) {
     try {
-      return await consume(resumingChunks(options));
+      return await consume((offset) => resumingChunks(options, offset));
     } catch (error) {
       if (systemCodeOf(error) !== 'artifact_corrupt' || copies === CORRUPT_MAX) throw error;
       options.onResume?.(0, ZkraftError.from(error));
@@ -51,9 +50,10 @@ export async function download<T>(
 }
 
 /** Yields the bytes of the file, and resumes at the current offset after an interruption. */
-async function* resumingChunks(options: DownloadOptions): AsyncGenerator<Uint8Array> {
+async function* resumingChunks(options: DownloadOptions, offset: number): AsyncGenerator<Uint8Array> {
   const { digest, bytesMax, signal } = options;
-  let received = 0;
+  let received = offset;
+  let [failures, denials] = [0, 0];
   for (let retries = 0; ; retries++) {
     try {
       let total: number | undefined;
@@ -65,7 +65,7 @@ async function* resumingChunks(options: DownloadOptions): AsyncGenerator<Uint8Ar
           if (total > bytesMax || received > total) {
             throw new ZkraftError('artifact_corrupt', `circuit file ${digest} is larger than expected`);
           }
-          if (chunk.length > 0) retries = 0;
+          if (chunk.length > 0) retries = failures = denials = 0;
           yield chunk;
         }
       }
@@ -75,8 +75,10 @@ async function* resumingChunks(options: DownloadOptions): AsyncGenerator<Uint8Ar
       signal.throwIfAborted();
       const error = ZkraftError.from(thrown);
       if (error.code === 'artifact_corrupt') throw error;
-      const retriesMax = WAITING_CODES.has(error.code) ? WAITING_RETRIES_MAX : IDLE_RETRIES_MAX;
-      if (isPermanentRejection(thrown) || retries >= retriesMax) {
+      if (error.code === 'forbidden') denials += 1;
+      // A busy leader is waited for as long as other workers' downloads take. The task's deadline still applies.
+      else if (error.code !== 'overloaded') failures += 1;
+      if (isPermanentRejection(thrown) || failures > IDLE_RETRIES_MAX || denials > LEASE_RETRIES_MAX) {
         throw new ZkraftError('download_failed', `circuit file ${digest} could not be downloaded: ${error.message}`);
       }
       options.onResume?.(received, error);

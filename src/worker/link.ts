@@ -22,6 +22,7 @@ import {
 } from '../common/index.ts';
 import {
   type Backend,
+  type CircuitPreparation,
   type CircuitRef,
   type Lease,
   type ReceiveTasksResponse,
@@ -54,6 +55,7 @@ export interface LinkHost {
   cachedCircuits(): CircuitRef[];
   /** Returns the manifest digests of the circuits whose keys are in memory. */
   loadedCircuits(): Uint8Array[];
+  preparations(): CircuitPreparation[];
   figures(): WorkerFigures;
   backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
@@ -499,6 +501,7 @@ export class Link {
           backendProblem: this.#host.backendProblem(),
           slots: this.#host.slots().now,
           loadedCircuits: this.#host.loadedCircuits(),
+          preparations: this.#host.preparations(),
           usage: toUsage(this.#host.figures()),
         };
         this.#silentSinceMs ??= this.#options.clock.nowMs();

@@ -149,6 +149,6 @@ function sendCompletion(connection: Connection, report: CompletionReport): Promi
 }
 
 function sendFailure(connection: Connection, report: Report & { kind: 'failure' }): Promise<void> {
-  const { lease, code, location } = report;
-  return connection.reportFailure({ lease, code, location: location && { callers: [], ...location } });
+  const { lease, code, location, cacheSpace } = report;
+  return connection.reportFailure({ lease, code, cacheSpace, location: location && { callers: [], ...location } });
 }

@@ -1,7 +1,7 @@
 /** Task reports (a proof or a failure), and the lease keys that identify them. */
 import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
-import type { Lease } from '../common/rpc/index.ts';
-import { proofToBytes } from '../prover/internal.ts';
+import type { CacheSpace, Lease } from '../common/rpc/index.ts';
+import { CacheSpaceError, proofToBytes } from '../prover/internal.ts';
 import type { ProveResult } from '../prover/types.ts';
 import type { FaultLocation } from '../tasks/index.ts';
 
@@ -24,6 +24,7 @@ export interface FailureReport {
   readonly circuitId: string;
   readonly code: ErrorCode;
   readonly location?: FaultLocation;
+  readonly cacheSpace?: CacheSpace | undefined;
 }
 
 export type Report = CompletionReport | FailureReport;
@@ -37,6 +38,11 @@ export function locationOf({ code, field, details }: ZkraftError): FaultLocation
   const [failed, ...callers] = details.chain ?? [];
   return failed === undefined ? { signalPosition: details.position } : { callers, ...failed };
 }
+
+export const cacheSpaceOf = (error: ZkraftError): CacheSpace | undefined =>
+  error instanceof CacheSpaceError
+    ? { neededBytes: BigInt(error.neededBytes), availableBytes: BigInt(error.availableBytes) }
+    : undefined;
 
 /** Encodes a prover result as a report. Throws if the result is malformed. */
 export function completionOf(

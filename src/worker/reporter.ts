@@ -9,7 +9,15 @@ import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
 import type { Outcome, WorkerMetrics } from './metrics.ts';
 import { Outbox, type OutboxOptions, type Settlement } from './outbox.ts';
-import { completionOf, type FailureReport, leaseKey, locationOf, type Report, taskLogFields } from './report.ts';
+import {
+  cacheSpaceOf,
+  completionOf,
+  type FailureReport,
+  leaseKey,
+  locationOf,
+  type Report,
+  taskLogFields,
+} from './report.ts';
 import type { Task, TaskResult } from './task-runner.ts';
 
 /** Number of finished leases to remember, so that a late duplicate of an assignment is not proved again. */
@@ -115,7 +123,8 @@ export class Reporter {
       logger.error({ ...fields, ...originOf(error) }, 'the task failed with an unexpected exception');
     else if (code === 'shutting_down') logger.debug(fields, error.message);
     else logger[kindOf(task.payload).faultOf(code) === 'input' ? 'warn' : 'error'](fields, error.message);
-    this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, location: locationOf(error) }, outcome);
+    const details = { location: locationOf(error), cacheSpace: cacheSpaceOf(error) };
+    this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, ...details }, outcome);
   }
 
   #onSettled(report: Report, settlement: Settlement, elapsedMs: number): void {

@@ -162,6 +162,12 @@ export class TaskRunner {
     return this.#byKey.has(key) && this.#byKey.get(key)?.startedAtMs === undefined;
   }
 
+  /** Returns the manifest digests of the circuits for whose download or load an assignment waits. */
+  awaitedCircuits(): string[] {
+    const waiting = [...this.#chunks].filter(({ running, startedAtMs }) => running && startedAtMs === undefined);
+    return [...new Set(waiting.map(({ tasks }) => tasks[0].circuit.manifestDigest))];
+  }
+
   leases(): Lease[] {
     const tasks = [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()]);
     return [...tasks, ...this.#withheld.values()].map(({ lease }) => lease);

@@ -34,7 +34,7 @@ import { Reporter } from './reporter.ts';
 import { TaskRunner } from './task-runner.ts';
 import { openWorkerKey } from './worker-key.ts';
 
-/** Maximum number of loaded circuits that coordinators accept in a heartbeat. */
+/** Maximum number of circuits that coordinators accept in each list of a heartbeat. */
 const LOADED_CIRCUITS_MAX = 256;
 const HOST_NAME_CHARS_MAX = 128;
 /** The unneeded slots that a worker may go on offering, as a part of those that it needs beyond its threads. */
@@ -174,6 +174,14 @@ class RunningWorker implements Worker {
         heldLeases: () => this.#intake.heldLeases(),
         cachedCircuits: () => this.#circuits.cachedCircuits(),
         loadedCircuits: () => (prover.loadedCircuits ?? []).slice(-LOADED_CIRCUITS_MAX).map(fromHex),
+        preparations: () =>
+          this.#tasks
+            .awaitedCircuits()
+            .slice(0, LOADED_CIRCUITS_MAX)
+            .map((digest) => ({
+              manifestDigest: fromHex(digest),
+              downloadedBytes: BigInt(this.#circuits.downloadedBytes(digest)),
+            })),
         figures: () => this.state(),
         backendProblem: () => (this.#tester?.isFailing ? 'test_failed' : prover.gpuFailure ? 'gpu_stopped' : undefined),
         slots: () => this.#slots,

@@ -192,7 +192,16 @@ export class FakeWorker {
     const { id: workerId, sessionId } = this;
     return this.call((m, o, done) =>
       this.#client.sendHeartbeat(
-        { workerId, sessionId, heldLeases, draining, slots, backendProblem, loadedCircuits: this.loadedCircuits },
+        {
+          workerId,
+          sessionId,
+          heldLeases,
+          draining,
+          slots,
+          backendProblem,
+          loadedCircuits: this.loadedCircuits,
+          preparations: [],
+        },
         m,
         o,
         done,

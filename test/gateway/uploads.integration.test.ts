@@ -300,7 +300,7 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
         random: () => 0,
         onResume: (_, error) => errors.push(error),
       },
-      buffer,
+      (from) => buffer(from(0)),
     );
     assert.ok(received.equals(content));
     assert.match(errors.join(), /HTTP 403/);

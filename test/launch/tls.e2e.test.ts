@@ -56,7 +56,15 @@ async function heartbeat(
   const client = new CoordinatorServiceClient(address, credentials, { 'grpc.enable_http_proxy': 0 });
   try {
     return await new Promise((resolve) => {
-      const message = { workerId, sessionId: 1n, heldLeases: [], draining: false, slots: 0, loadedCircuits: [] };
+      const message = {
+        workerId,
+        sessionId: 1n,
+        heldLeases: [],
+        draining: false,
+        slots: 0,
+        loadedCircuits: [],
+        preparations: [],
+      };
       const metadata = new Metadata();
       metadata.set(WORKER_KEY_HEADER, 'a'.repeat(64));
       client.sendHeartbeat(message, metadata, { deadline: Date.now() + 30_000 }, (error) =>

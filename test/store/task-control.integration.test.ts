@@ -70,13 +70,13 @@ describe('task cancellation, resubmission and history', () => {
     assert.deepEqual(owners, ['alice', 'alice', 'bob']);
   });
 
-  test('every pending task says why it waits', async () => {
+  test('every task that has not started says why it waits', async () => {
     const id = await insert('waiting');
     await execute(
       connectionString,
       `SET session_replication_role = replica; -- The version needs no files.
        INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
-       SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":1,"proofBytes":1}' FROM tasks`,
+       SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":2097152,"proofBytes":1048576}' FROM tasks`,
     );
     const reason = async () => (await store.tasks.find('alice', id))?.waitingReason ?? '';
     await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
@@ -84,6 +84,8 @@ describe('task cancellation, resubmission and history', () => {
     const status = { leader: 'c1', term: 1, members: [], workers: [], worker_count: 0 };
     await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, status);
     assert.match(await reason(), /no worker/);
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 20 });
+    assert.match(await reason(), /needs 3 MiB of memory, but the largest worker offers 1 MiB; add a larger worker/);
     await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 40 });
     assert.match(await reason(), /queued for a free slot/);
     await project(pending(id, 1, { errorCode: 'prover_crashed', notBeforeMs: Date.now() + 60_000 }));
@@ -96,10 +98,24 @@ describe('task cancellation, resubmission and history', () => {
     assert.match(await reason(), /a stopping worker returned the task/);
     await project(pending(id, 5, { errorCode: 'invalid_input', notBeforeMs: 1, failures: failuresOf('input') }));
     assert.match(await reason(), /invalid_input.*waits for another worker to confirm it/);
+    await project(
+      pending(id, 6, { errorCode: 'disk_full', errorMessage: 'the amounts', notBeforeMs: 1, failures: failuresOf() }),
+    );
+    assert.match(await reason(), /disk_full.*: the amounts/);
     await execute(connectionString, "UPDATE cluster_status SET updated_at = now() - interval '1 minute'");
     assert.match(await reason(), /no coordinator/);
-    await project(assigned(id, 6));
+    await project(assigned(id, 7));
     assert.equal(await reason(), '');
+    const { workerId = '', circuitDigest } = (await store.tasks.find('alice', id)) ?? {};
+    for (const [downloadedBytes, expected] of [
+      [1024, `worker ${workerId} is downloading the circuit (1 KiB of 4 KiB)`],
+      [4096, `worker ${workerId} is loading the circuit (4 KiB)`],
+    ] as const) {
+      const preparations = { [`${workerId}/${circuitDigest}`]: { workerId, downloadedBytes, totalBytes: 4096 } };
+      const leader = { role: 'coordinator', name: 'c1', certificates: [], isLeader: true, preparations } as const;
+      await store.scheduling.leaderStatus.report(leader, CLUSTER.clusterId);
+      assert.equal(await reason(), expected);
+    }
   });
 
   test('readyTasks can omit the tasks whose input or circuit fault awaits confirmation', async () => {

@@ -141,6 +141,7 @@ export function memoryArtifacts(): MemoryArtifacts {
       return sha256Hex(bytes);
     },
     write: async (file, chunks) => void stored.set(file.digest, await collectChunks(file, chunks)),
+    resume: (file, open) => blobs.write(file, open(0)),
     list: async () => [...stored].map(([digest, { length }]) => ({ digest, bytes: length, writtenAtMs: 0 })),
     remove: async (digest) => void stored.delete(digest),
     has: async (digest) => stored.has(digest),

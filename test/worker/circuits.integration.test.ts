@@ -1,6 +1,7 @@
 /** Tests downloading circuit files from the leader's `ArtifactSender` into a cache, and proving with a key on disk. */
 import assert from 'node:assert/strict';
-import { rmSync, writeFileSync } from 'node:fs';
+import { EventEmitter, once } from 'node:events';
+import { existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { type TestContext, test } from 'node:test';
@@ -63,9 +64,9 @@ const OPTIONS = {
 };
 
 /** Creates a leader on which worker w1 holds a lease for the circuit. */
-function createLeader() {
+function createLeader(circuitDigest = version) {
   const state = createState();
-  state.tasks.set('task', { phase: 'assigned', spec: { circuitDigest: version } } as Task);
+  state.tasks.set('task', { phase: 'assigned', spec: { circuitDigest } } as Task);
   state.leases.set('w1', new Map([['task', 1]]));
   const sender = new ArtifactSender(source);
   async function* fetchArtifact(digest: string, offset = 0, workerId = 'w1'): AsyncGenerator<FetchArtifactResponse> {
@@ -113,6 +114,82 @@ test('a worker proves with a key on disk, downloads a removed or corrupt key aga
   const restarted = start();
   await restarted.scanCache();
   assert.deepEqual(restarted.cachedCircuits(), [{ circuitId: 'product', manifestDigest: fromHex(version) }]);
+});
+
+/** Returns a cache that holds `content` as the partial download of the key. */
+async function withPartialKey(name: string, content: Uint8Array) {
+  const artifacts = await openDirectoryArtifacts(join(dir, name));
+  const interrupted = async function* () {
+    yield content;
+    throw new Error('interrupted');
+  };
+  await assert.rejects(artifacts.blobs.resume(files.zkey, interrupted), /interrupted/);
+  return artifacts;
+}
+
+test('a restarted worker resumes a partial download, and starts again if the result is corrupt', async (t) => {
+  for (const [name, partial, expected] of [
+    ['intact', zkey.subarray(0, 100), [100]],
+    ['damaged', new Uint8Array(100), [100, 0]],
+  ] as const) {
+    const artifacts = await withPartialKey(name, partial);
+    for (const { digest } of [files.wasm, files.vkey, { digest: version }])
+      await artifacts.blobs.put(await source.blobs.get(digest));
+    const fetchArtifact = t.mock.fn(createLeader().fetchArtifact);
+    const circuits = new Circuits({ ...OPTIONS, artifacts, loadCircuit, connected: async () => ({ fetchArtifact }) });
+    await circuits.scanCache();
+    assert.deepEqual(circuits.cachedCircuits(), []);
+    await circuits.get({ circuitId: 'product', manifestDigest: version }, t.signal);
+    assert.deepEqual(
+      fetchArtifact.mock.calls.map((call) => call.arguments[1]),
+      expected,
+    );
+  }
+});
+
+test('a partial download counts towards the limit of the cache, and is evicted', async (t) => {
+  const artifacts = await withPartialKey('evicted', zkey.subarray(0, 100));
+  const other = { ...files, zkey: await store(Buffer.from('another key')) };
+  const manifest = encodeManifest({ ...PRODUCT_MANIFEST, files: other });
+  const circuits = new Circuits({
+    ...OPTIONS,
+    artifacts,
+    cacheBytesMax: manifest.length + other.zkey.bytes + other.wasm.bytes + other.vkey.bytes + 99,
+    loadCircuit: async () => ({ zkey }) as never,
+    connected: async () => leader,
+  });
+  const manifestDigest = await source.blobs.put(manifest);
+  const leader = createLeader(manifestDigest);
+  await circuits.scanCache();
+  assert.equal((await artifacts.blobs.list()).length, 1);
+  await circuits.get({ circuitId: 'product', manifestDigest }, t.signal);
+  assert.ok((await artifacts.blobs.list()).every(({ digest }) => digest !== files.zkey.digest));
+});
+
+test('two workers with one directory do not write the same partial download', async () => {
+  const { blobs } = await withPartialKey('shared', zkey.subarray(0, 100));
+  const offsets: number[] = [];
+  const from = (offset: number) => source.blobs.read(files.zkey.digest, offsets[offsets.push(offset) - 1]);
+  await blobs.resume(files.zkey, async function* (offset) {
+    await blobs.resume(files.zkey, from);
+    yield* from(offset);
+  });
+  assert.deepEqual([offsets, (await blobs.list()).map(({ bytes }) => bytes)], [[0, 100], [zkey.length]]);
+});
+
+test('a download that fills the disk is removed, and its error gives the sizes', {
+  skip: !existsSync('/dev/full'),
+}, async () => {
+  const { blobs } = await withPartialKey('full', new Uint8Array());
+  const path = `${blobs.pathOf?.(files.zkey.digest)}.partial`;
+  rmSync(path);
+  symlinkSync('/dev/full', path);
+  const expected = { code: 'disk_full', neededBytes: zkey.length, availableBytes: 0 };
+  await assert.rejects(
+    blobs.resume(files.zkey, () => [zkey]),
+    expected,
+  );
+  assert.deepEqual(await blobs.list(), []);
 });
 
 test("an owner's many circuits do not evict another owner's loaded key [mutant:loaded-keys-unshared]", async () => {

@@ -59,7 +59,7 @@ async function run(
       random: () => 1,
       ...overrides,
     },
-    (chunks) => collectChunks({ digest: sha256Hex(expected), bytes: expected.length }, chunks),
+    (from) => collectChunks({ digest: sha256Hex(expected), bytes: expected.length }, from(0)),
   ).finally(() => {
     settled = true;
   });
@@ -129,6 +129,17 @@ describe('download', () => {
     };
     assert.deepEqual(await withoutLease(50), [0, 3_000]);
     await rejectsWith(withoutLease(Infinity), 'download_failed');
+  });
+
+  it('a download waits for a busy leader without limit, and then survives a change of leader', async () => {
+    const { open, offsets } = server(blob, [0]);
+    let refusals = 0;
+    const busy = (offset: number) => {
+      if (refusals++ < 200) throw fromServiceError(toServiceError(new ZkraftError('overloaded', 'busy')));
+      return open(offset);
+    };
+    assert.deepEqual(await run(busy), blob);
+    assert.deepEqual(offsets, [0, 0]);
   });
 
   it('a download from S3 uses the proxy, and its error names the proxy', async (t) => {

@@ -5,7 +5,14 @@
  * requires a second identity to confirm the fault, if another eligible identity exists.
  */
 import { ERROR_TABLE, type ErrorCode, explainCode, FairCache, type Logger } from '../../common/index.ts';
-import { describeCallers, signalLabel, TEMPLATE_NAME } from '../../prover/internal.ts';
+import type { CacheSpace } from '../../common/rpc/index.ts';
+import {
+  CacheSpaceError,
+  describeCallers,
+  isCacheSpaceCode,
+  signalLabel,
+  TEMPLATE_NAME,
+} from '../../prover/internal.ts';
 import type { ScheduledVersion } from '../../store/index.ts';
 import type { Failure, FaultLocation } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -73,6 +80,14 @@ export function describeClaim(
     ...(signalPosition === undefined ? [] : [signalLabel(signalPosition, publicSignals)]),
   ];
   return places.length === 0 ? explainCode(code) : `${ERROR_TABLE[code].text} Location: ${places.join('; ')}.`;
+}
+
+/** Builds the task's error message for a worker or infrastructure fault. */
+export function describeFailure(code: ErrorCode, workerId: string, space: CacheSpace | undefined): string {
+  if (space === undefined || !isCacheSpaceCode(code))
+    return `${explainCode(code)} See the log of worker ${workerId} for details.`;
+  const { message } = new CacheSpaceError(code, Number(space.neededBytes), Number(space.availableBytes));
+  return `on worker ${workerId}, ${message}`;
 }
 
 /** A circuit version is suspended after this many calls to `recordFault` with no accepted proof between them. */

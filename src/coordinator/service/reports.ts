@@ -9,7 +9,7 @@
  * cannot discover which leases exist. That error makes a worker discard its proof, and a deposed leader may not know
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
-import { type ErrorCode, explainCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
@@ -28,7 +28,7 @@ import {
   tasksSharingEpoch,
   taskUnder,
 } from '../state/index.ts';
-import { type CircuitSuspender, describeClaim, evaluateClaim, type FaultVerdict } from './faults.ts';
+import { type CircuitSuspender, describeClaim, describeFailure, evaluateClaim, type FaultVerdict } from './faults.ts';
 import { checkLease } from './requests.ts';
 import type { ProofValidator } from './verification.ts';
 
@@ -124,7 +124,7 @@ export class Reports {
           request.location ?? {},
           this.#options.catalog.cached(task.spec.circuitDigest)?.manifest.publicSignals,
         )
-      : `${explainCode(code)} See the log of worker ${lease.workerId} for details.`;
+      : describeFailure(code, lease.workerId, request.cacheSpace);
     const level = fault === 'input' ? 'info' : 'warn';
     logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const decision = await replica.propose({

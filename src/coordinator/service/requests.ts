@@ -1,6 +1,12 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
 import { type ErrorCode, SLOTS_MAX, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
-import { type Lease, type RegisterWorkerRequest, RemoteError, type WorkerUsage } from '../../common/rpc/index.ts';
+import {
+  type CircuitPreparation,
+  type Lease,
+  type RegisterWorkerRequest,
+  RemoteError,
+  type WorkerUsage,
+} from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import { WORKER_CIRCUITS_MAX } from '../scheduler/index.ts';
 import type { CommandBody, LeaseRef, Worker } from '../state/index.ts';
@@ -110,6 +116,18 @@ export function checkLoadedCircuits(digests: readonly Uint8Array[]): string[] {
   if (digests.length > WORKER_CIRCUITS_MAX)
     rejectField('loaded_circuits', `must have at most ${WORKER_CIRCUITS_MAX} entries`);
   return digests.map((digest, i) => toHex(checkDigest(digest, `loaded_circuits[${i}]`)));
+}
+
+/** Returns the downloaded bytes by manifest digest. */
+export function checkPreparations(preparations: readonly CircuitPreparation[]): Map<string, number> {
+  if (preparations.length > WORKER_CIRCUITS_MAX)
+    rejectField('preparations', `must have at most ${WORKER_CIRCUITS_MAX} entries`);
+  return new Map(
+    preparations.map(({ manifestDigest, downloadedBytes }, i) => [
+      toHex(checkDigest(manifestDigest, `preparations[${i}].manifest_digest`)),
+      Number(downloadedBytes),
+    ]),
+  );
 }
 
 export function checkDigest(digest: Uint8Array, field: string): Uint8Array {

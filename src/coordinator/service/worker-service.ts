@@ -50,6 +50,7 @@ import {
   checkLease,
   checkLeases,
   checkLoadedCircuits,
+  checkPreparations,
   checkRegistration,
   checkSlots,
   checkWorkerId,
@@ -71,6 +72,7 @@ export interface LeaderContext {
   readonly status: {
     readonly backendProblems: BackendProblems;
     recordUsage(workerId: string, usage: WorkerFigures | undefined): void;
+    recordPreparations(worker: Worker, downloadedBytes: ReadonlyMap<string, number>): void;
     conditionOf(workerId: string, isCalling: boolean): WorkerAdvice & { readonly state: string };
   };
   readonly blockedBy: ZkraftError | undefined;
@@ -304,6 +306,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     leader.heartbeats.seen(worker.id, now());
     leader.fleet.recordLoaded(worker, checkLoadedCircuits(request.loadedCircuits));
     leader.status.recordUsage(worker.id, readUsage(request.usage));
+    leader.status.recordPreparations(worker, checkPreparations(request.preparations));
     leader.status.backendProblems.record(worker, request.backendProblem);
     const drop: LeaseRef[] = [];
     for (const lease of held) {

@@ -4,10 +4,11 @@
  *
  * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created with `link`, which fails if the
  * name exists, so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
- * 0700, because a proving key may be confidential.
+ * 0700, because a proving key may be confidential. An unfinished download is `<digest>.partial`, beside its blob.
  */
 import { randomUUID } from 'node:crypto';
 import {
+  constants,
   type FileHandle,
   link,
   mkdir,
@@ -22,7 +23,16 @@ import {
 } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { messageOf, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
-import { DIGEST_HEX, slicedSha256Hex, syncDirectory } from '../../common/node/index.ts';
+import {
+  DIGEST_HEX,
+  diskFailure,
+  fileChunks,
+  freeDiskBytes,
+  lockDir,
+  slicedSha256Hex,
+  syncDirectory,
+} from '../../common/node/index.ts';
+import { CacheSpaceError } from './cache-space.ts';
 import { CIRCUIT_ID, checkCircuitId, parseManifest } from './manifest.ts';
 import { collectChunks, verifyChunks } from './streams.ts';
 import {
@@ -38,6 +48,7 @@ import {
 
 /** Age at which a temporary file is considered abandoned. */
 const ABANDONED_AFTER_MS = 3_600_000;
+const PARTIAL = '.partial';
 
 /** Opens the store and creates missing directories. Rejects with `file_not_found` if `dir` is unusable. */
 export async function openDirectoryArtifacts(dir: string): Promise<LocalArtifactStore> {
@@ -73,6 +84,33 @@ async function writeTemporary(root: string, content: Uint8Array | ByteChunks): P
     await handle.close();
   }
   return path;
+}
+
+/**
+ * Adds the rest of `file` to the file at `path`, verifies all of it, and syncs it. Each write names its position, so a
+ * process that cannot see the lock's holder, as in another container, only repeats the same bytes.
+ */
+async function completeFile(path: string, file: ManifestFile, rest: (offset: number) => ByteChunks): Promise<void> {
+  const handle = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
+  try {
+    const { size } = await handle.stat();
+    const availableBytes = size + (await freeDiskBytes(dirname(path)));
+    if (availableBytes < file.bytes) throw new CacheSpaceError('disk_full', file.bytes, availableBytes);
+    let [offset, isStored] = [0, true];
+    const chunks = async function* () {
+      if (size > 0) yield* fileChunks(handle);
+      isStored = false;
+      if (offset < file.bytes) yield* rest(offset);
+    };
+    for await (const chunk of verifyChunks(file, chunks())) {
+      for (let at = 0; !isStored && at < chunk.length; )
+        at += (await handle.write(chunk, at, chunk.length - at, offset + at)).bytesWritten;
+      offset += chunk.length;
+    }
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
 }
 
 /** Deletes temporary files left by killed processes. Recent files may still be in use and are skipped. */
@@ -114,6 +152,30 @@ class DirectoryBlobs implements LocalBlobStore {
     return this.#store(file.digest, verifyChunks(file, chunks), { replace: false });
   }
 
+  async resume(file: ManifestFile, rest: (offset: number) => ByteChunks): Promise<void> {
+    const path = this.pathOf(file.digest);
+    const [dir, partial] = [dirname(path), path + PARTIAL];
+    await mkdir(dir, { recursive: true, mode: 0o700 });
+    const lockOptions = { file: `${file.digest}.lock`, field: 'data.dir', code: 'storage_unavailable' } as const;
+    const lock = await lockDir(dir, lockOptions).catch(() => undefined);
+    try {
+      // Another worker that shares the directory may be writing the partial blob.
+      if (lock === undefined) return await this.write(file, rest(0));
+      await completeFile(partial, file, rest);
+      await ((await this.has(file.digest)) ? rm(partial, { force: true }) : rename(partial, path));
+      await syncDirectory(dir);
+    } catch (error) {
+      const isFull = !(error instanceof ZkraftError) && diskFailure(error, path, 'internal').code === 'disk_full';
+      const written = await stat(partial).catch(() => undefined);
+      if (lock && (isFull || hasCode(error, 'artifact_corrupt'))) await rm(partial, { force: true });
+      if (!isFull) throw error;
+      // The free space does not reflect a quota, but the size that the file has reached does.
+      throw new CacheSpaceError('disk_full', file.bytes, written?.size ?? (await freeDiskBytes(dir)));
+    } finally {
+      lock?.release();
+    }
+  }
+
   async #store(digest: string, content: Uint8Array | ByteChunks, { replace }: { replace: boolean }): Promise<void> {
     const path = this.pathOf(digest);
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
@@ -127,15 +189,17 @@ class DirectoryBlobs implements LocalBlobStore {
   async list(): ReturnType<LocalBlobStore['list']> {
     const blobs = [];
     const names = await readdir(join(this.#root, 'blobs'), { recursive: true });
-    for (const digest of names.map((name) => basename(name)).filter((name) => DIGEST_HEX.test(name))) {
-      const found = await stat(this.pathOf(digest)).catch(() => undefined);
-      if (found) blobs.push({ digest, bytes: found.size, writtenAtMs: found.mtimeMs });
+    for (const name of names) {
+      const [digest, isPartial] = [basename(name, PARTIAL), name.endsWith(PARTIAL)];
+      if (!DIGEST_HEX.test(digest)) continue;
+      const found = await stat(join(this.#root, 'blobs', name)).catch(() => undefined);
+      if (found) blobs.push({ digest, bytes: found.size, writtenAtMs: found.mtimeMs, isPartial });
     }
     return blobs;
   }
 
   async remove(digest: string): Promise<void> {
-    await rm(this.pathOf(digest), { force: true });
+    for (const suffix of ['', PARTIAL]) await rm(this.pathOf(digest) + suffix, { force: true });
   }
 
   async has(digest: string): Promise<boolean> {

@@ -1,5 +1,6 @@
 /** Circuit artifacts: manifests, content-addressed stores and validated loading. */
 
+export { CacheSpaceError, isCacheSpaceCode } from './cache-space.ts';
 export { type CheckedFiles, type CircuitFiles, checkCircuitFiles } from './check.ts';
 export { estimateCost, witnessBytesMax } from './cost.ts';
 export { openDirectoryArtifacts } from './directory.ts';

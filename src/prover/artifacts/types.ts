@@ -115,9 +115,14 @@ export interface BlobStore {
 
 /** A blob store in which the caller can list and remove blobs. */
 export interface LocalBlobStore extends BlobStore {
-  /** Lists all blobs, each with the time at which it was written, in milliseconds since the Unix epoch. */
-  list(): Promise<(ManifestFile & { readonly writtenAtMs: number })[]>;
-  /** Removes a blob if it exists. */
+  /**
+   * Like `write`, but keeps the partial blob if the stream fails, and continues it in a later call. `open` returns the
+   * content from byte `offset`. Removes the partial blob after `artifact_corrupt`, or if the disk becomes full.
+   */
+  resume(file: ManifestFile, open: (offset: number) => ByteChunks): Promise<void>;
+  /** Lists all whole and partial blobs, each with the time at which it was written, in milliseconds since the Unix epoch. */
+  list(): Promise<(ManifestFile & { readonly writtenAtMs: number; readonly isPartial?: boolean })[]>;
+  /** Removes a whole or partial blob if it exists. */
   remove(digest: string): Promise<void>;
 }
 

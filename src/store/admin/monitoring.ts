@@ -138,6 +138,8 @@ export interface ServiceReport {
   readonly error?: string | undefined;
   /** The error that stopped a coordinator. Present only in the report that it writes while it shuts down. */
   readonly fatalError?: string | undefined;
+  /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
+  readonly preparations?: Record<string, { workerId: string; downloadedBytes: number; totalBytes: number }> | undefined;
 }
 
 export interface ServiceFacts extends ServiceReport {
@@ -363,7 +365,7 @@ const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[
 
 /** Only 1.0.0-rc.1 reports no version. */
 const SERVICES = `ARRAY(
-  SELECT '{"version": "1.0.0-rc.1"}' || report || jsonb_build_object(
+  SELECT '{"version": "1.0.0-rc.1"}' || (report - 'preparations') || jsonb_build_object(
     'ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
     'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
   FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services`;

@@ -39,7 +39,7 @@ import {
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import { waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
+import { PREPARATION_COLUMN, waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
 
 /** Maximum number of items in a batch. */
 export const BATCH_SIZE_MAX = 1_000;
@@ -155,7 +155,7 @@ const ITEMS = '(SELECT * FROM tasks WHERE batch_id = batches.id ORDER BY positio
 
 /** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
 const FIND = `
-SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*
+SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*
 FROM batches
 CROSS JOIN LATERAL (
   SELECT payload, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
@@ -167,10 +167,14 @@ CROSS JOIN LATERAL (
 ) AS counts
 LEFT JOIN LATERAL (
   SELECT ${waitingColumn('true')} FROM (
-    SELECT owner, circuit_digest, error_code, failures, not_before FROM ${ITEMS}
+    SELECT owner, circuit_digest, error_code, error_message, failures, not_before FROM ${ITEMS}
     WHERE status = 'pending' AND counts.count_pending > 0 ORDER BY position LIMIT 1
   ) AS tasks
 ) AS first_pending ON true
+LEFT JOIN LATERAL (
+  SELECT ${PREPARATION_COLUMN} FROM ${ITEMS}
+  WHERE status = 'assigned' AND counts.count_assigned > 0 ORDER BY position LIMIT 1
+) AS first_assigned ON true
 LEFT JOIN LATERAL (
   SELECT position, error_code, error_message, failures FROM ${ITEMS}
   WHERE status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1

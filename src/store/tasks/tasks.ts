@@ -45,7 +45,7 @@ import {
 import type { NewTask } from './submission-types.ts';
 import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import { waitingColumn } from './waiting-reasons.ts';
+import { PREPARATION_COLUMN, waitingColumn } from './waiting-reasons.ts';
 
 export interface TaskListQuery {
   readonly status?: TaskStatus;
@@ -78,7 +78,8 @@ const LIST_ROWS_MAX = 100;
  */
 const TRIES_MAX = 8;
 
-const READ = `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")}
+const READ = `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")},
+  ${PREPARATION_COLUMN}
 FROM tasks WHERE id = ANY($1::uuid[])`;
 /** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;

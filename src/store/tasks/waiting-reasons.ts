@@ -1,8 +1,9 @@
 /**
- * Explains why a pending task waits. The reason is derived on each read from the task's row, the circuit version and
+ * Explains why a task has not started. The reason is derived on each read from the task's row, the circuit version and
  * what the leader publishes, so a waiting backlog causes no writes.
  */
-import { estimateCost } from '../../prover/internal.ts';
+import { formatBytes } from '../../common/index.ts';
+import { estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
 import type { Row } from '../database.ts';
 
 /** Returns an SQL condition: the owner in the column `owner` has dedicated workers. */
@@ -27,20 +28,31 @@ const IS_LEADER_FULL = `EXISTS (SELECT FROM service_reports
 
 /**
  * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
- * with `owner`, `circuit_digest`, `error_code`, `failures` and `not_before`, and return `payload`. The column is null unless
+ * with `owner`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`, and return `payload`. The column is null unless
  * the SQL condition `isPending` is true.
  */
 export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
                            'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
-                           'lastError', error_code, 'isDelayed', not_before > now(), 'hasFault', ${HAS_REPORTED_FAULT},
+                           'lastError', error_code, 'lastMessage', error_message,
+                           'isDelayed', not_before > now(), 'hasFault', ${HAS_REPORTED_FAULT},
                            'hasLeader', ${HAS_LEADER} AND NOT ${IS_LEADER_FULL})
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
+/**
+ * A column for a query on `tasks`, which `waitingReasonOf` also reads: the download or load for which an assigned task
+ * waits, from the leader's report.
+ */
+export const PREPARATION_COLUMN = `CASE WHEN status = 'assigned' THEN (
+  SELECT report -> 'preparations' FROM service_reports
+  WHERE role = 'coordinator' AND updated_at > now() - interval '6 s' AND report @> '{"isLeader": true}'
+  ORDER BY updated_at DESC LIMIT 1) -> (worker_id || '/' || encode(circuit_digest, 'hex')) END AS preparation`;
+
 const MIB = 1024 * 1024;
 
-export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingReason?: string } {
+export function waitingReasonOf({ waiting, preparation, payload }: Row): { readonly waitingReason?: string } {
+  if (preparation) return { waitingReason: preparationReasonOf(preparation) };
   if (!waiting) return {};
   const { suspended, cost, capacity, manifest, owner, dedicated } = waiting;
   if (suspended !== null) {
@@ -66,13 +78,19 @@ export function waitingReasonOf({ waiting, payload }: Row): { readonly waitingRe
   };
 }
 
+const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Row): string =>
+  downloadedBytes < totalBytes
+    ? `worker ${workerId} is downloading the circuit (${formatBytes(downloadedBytes)} of ${formatBytes(totalBytes)})`
+    : `worker ${workerId} is loading the circuit (${formatBytes(totalBytes)})`;
+
 /** Explains the wait of a task that some worker can run. */
-function queueReasonOf({ lastError, isDelayed, hasFault }: Row): string {
+function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Row): string {
   if (hasFault)
     return `a worker reported a fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
   if (lastError === 'preempted')
     return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";
+  if (isCacheSpaceCode(lastError)) return `the last attempt failed with ${lastError} and is retried: ${lastMessage}`;
   if (isDelayed)
     return `the last attempt failed with ${lastError}; the task is retried after a delay of up to a minute`;
   if (lastError !== null) return `the last attempt failed with ${lastError}; the retry is queued for a suitable worker`;

@@ -268,6 +268,7 @@ export class SimulatedWorker {
       heldLeases: this.#leases(),
       draining: this.state === 'stopping',
       loadedCircuits: [...this.#loaded.values()],
+      preparations: [],
     };
     this.#network.service.sendHeartbeat(this.#call(request), (error, response) => {
       if (this.#session !== session) return;

@@ -158,7 +158,18 @@ export interface SendHeartbeatRequest {
    * test_failed if the worker's last test proof failed, in which case the leader assigns it no tasks, or gpu_stopped if it
    * proves without its GPU. The leader ignores any other value.
    */
-  backendProblem?: string | undefined;
+  backendProblem?:
+    | string
+    | undefined;
+  /** up to 256 circuits for which tasks wait; for display only */
+  preparations: CircuitPreparation[];
+}
+
+/** A circuit that the worker is downloading or, once it has all the files, loading. */
+export interface CircuitPreparation {
+  manifestDigest: Uint8Array;
+  /** of the files that proving needs, without the manifest */
+  downloadedBytes: bigint;
 }
 
 export interface SendHeartbeatResponse {
@@ -279,7 +290,17 @@ export interface ReportFailureRequest {
     | undefined;
   /** zkraft error code, which the leader uses to decide whether to retry */
   code: string;
-  location: FaultLocation | undefined;
+  location:
+    | FaultLocation
+    | undefined;
+  /** for disk_full and artifact_too_large */
+  cacheSpace?: CacheSpace | undefined;
+}
+
+/** The space that a circuit's files need, and that which the worker's disk or cache limit allows. */
+export interface CacheSpace {
+  neededBytes: bigint;
+  availableBytes: bigint;
 }
 
 /** The place where an input or circuit fault occurred. The leader ignores a name that is not a short identifier. */
@@ -1116,6 +1137,7 @@ function createBaseSendHeartbeatRequest(): SendHeartbeatRequest {
     usage: undefined,
     slots: 0,
     backendProblem: undefined,
+    preparations: [],
   };
 }
 
@@ -1147,6 +1169,9 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
     }
     if (message.backendProblem !== undefined) {
       writer.uint32(66).string(message.backendProblem);
+    }
+    for (const v of message.preparations) {
+      CircuitPreparation.encode(v!, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -1226,6 +1251,74 @@ export const SendHeartbeatRequest: MessageFns<SendHeartbeatRequest> = {
             }
 
             message.backendProblem = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.preparations.push(CircuitPreparation.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCircuitPreparation(): CircuitPreparation {
+  return { manifestDigest: new Uint8Array(0), downloadedBytes: 0n };
+}
+
+export const CircuitPreparation: MessageFns<CircuitPreparation> = {
+  encode(message: CircuitPreparation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.manifestDigest.length !== 0) {
+      writer.uint32(10).bytes(message.manifestDigest);
+    }
+    if (message.downloadedBytes !== 0n) {
+      if (BigInt.asUintN(64, message.downloadedBytes) !== message.downloadedBytes) {
+        throw new globalThis.Error("value provided for field message.downloadedBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.downloadedBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CircuitPreparation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCircuitPreparation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.manifestDigest = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.downloadedBytes = reader.uint64() as bigint;
             continue;
           }
         }
@@ -2166,7 +2259,7 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
 };
 
 function createBaseReportFailureRequest(): ReportFailureRequest {
-  return { lease: undefined, code: "", location: undefined };
+  return { lease: undefined, code: "", location: undefined, cacheSpace: undefined };
 }
 
 export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
@@ -2179,6 +2272,9 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
     }
     if (message.location !== undefined) {
       FaultLocation.encode(message.location, writer.uint32(42).fork()).join();
+    }
+    if (message.cacheSpace !== undefined) {
+      CacheSpace.encode(message.cacheSpace, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -2218,6 +2314,77 @@ export const ReportFailureRequest: MessageFns<ReportFailureRequest> = {
             }
 
             message.location = FaultLocation.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.cacheSpace = CacheSpace.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCacheSpace(): CacheSpace {
+  return { neededBytes: 0n, availableBytes: 0n };
+}
+
+export const CacheSpace: MessageFns<CacheSpace> = {
+  encode(message: CacheSpace, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.neededBytes !== 0n) {
+      if (BigInt.asUintN(64, message.neededBytes) !== message.neededBytes) {
+        throw new globalThis.Error("value provided for field message.neededBytes of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.neededBytes);
+    }
+    if (message.availableBytes !== 0n) {
+      if (BigInt.asUintN(64, message.availableBytes) !== message.availableBytes) {
+        throw new globalThis.Error("value provided for field message.availableBytes of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.availableBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CacheSpace {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCacheSpace();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.neededBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.availableBytes = reader.uint64() as bigint;
             continue;
           }
         }
