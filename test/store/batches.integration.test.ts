@@ -117,6 +117,17 @@ describe('batches', () => {
     assert.ok(batch?.completedAt);
   });
 
+  test('a batch says that the worker of its first assigned item is downloading the circuit', async () => {
+    const id = await insert('downloading', [5, 6]);
+    const itemId = item(await itemsOf(id), 1);
+    await project(assigned(itemId, 1));
+    const { workerId = '', circuitDigest } = (await store.tasks.find('alice', itemId)) ?? {};
+    const preparations = { [`${workerId}/${circuitDigest}`]: { workerId, downloadedBytes: 1, totalBytes: 2 } };
+    const leader = { role: 'coordinator', name: 'c1', certificates: [], isLeader: true, preparations } as const;
+    await store.scheduling.leaderStatus.report(leader, CLUSTER.clusterId);
+    assert.match((await store.batches.findBatch('alice', id))?.waitingReason ?? '', /downloading .*1 B of 2 B/);
+  });
+
   test('a batch reports a failed item immediately, but the batch status becomes "failed" only when all items have finished', async () => {
     const id = await insert('one bad', [5, 6, 7]);
     const ids = await itemsOf(id);
