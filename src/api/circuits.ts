@@ -297,6 +297,50 @@ export const keyBody = Type.Object(
   { title: 'SetCircuitKeyBody', ...closed },
 );
 
+const plannedFile = Type.Object(
+  {
+    bytes: Type.Integer({ minimum: 1, description: 'the file size' }),
+    digest: Type.Optional(digest('the SHA-256 of the file, as 64 lower-case hexadecimal digits, if it is known')),
+  },
+  { title: 'PlannedFile', ...closed },
+);
+
+export const checkBody = Type.Object(
+  {
+    ...addBody.properties,
+    files: Type.Partial(Type.Object({ zkey: plannedFile, wasm: plannedFile, r1cs: plannedFile, ptau: plannedFile }), {
+      ...closed,
+      description: 'the files that will be uploaded, as far as they are known',
+    }),
+    replaces_key: Type.Optional(
+      Type.Boolean({
+        description: 'true to check POST /api/v1/circuits/{id}/keys, which uses only stage and the files zkey and ptau',
+      }),
+    ),
+  },
+  {
+    title: 'PlannedRegistration',
+    ...closed,
+    examples: [{ circuit_id: 'multiplier', files: { zkey: { bytes: 4096 } } }],
+  },
+);
+
+export const checkResponse = successResponse(
+  'The registration passed the checks. The fields are the limits with which only the contents of the files can be compared.',
+  {
+    validation_memory_bytes_max: Type.Optional(
+      Type.Integer({
+        description: 'the largest memory limit of a validator; absent if a gateway does not report its limit',
+      }),
+    ),
+    witness_wires_max: Type.Integer({ description: 'the limit on the wires of a circuit without wasm' }),
+    worker_memory_bytes: Type.Optional(
+      Type.Integer({ description: 'the most memory that a worker offers to your tasks; absent if there is no worker' }),
+    ),
+  },
+  { title: 'RegistrationLimits' },
+);
+
 export const publishBody = Type.Object(
   {
     manifest: digest('the SHA-256 of the uploaded manifest that zkraft setup wrote, which becomes the circuit_version'),

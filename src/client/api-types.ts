@@ -47,6 +47,64 @@ export interface AddCircuitBody {
   timeout?: string;
 }
 
+export interface PlannedRegistration {
+  /**
+   * 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with the prefix of a
+   * built-in circuit, such as merkle-.
+   */
+  circuit_id: string;
+  /** The files that will be uploaded, as far as they are known. */
+  files: {
+    zkey?: PlannedFile;
+    wasm?: PlannedFile;
+    r1cs?: PlannedFile;
+    ptau?: PlannedFile;
+  };
+  /**
+   * The signals of the main component in the order of the .sym file (outputs, public inputs, private
+   * inputs), each with its array sizes, such as ["out", "grid[2][3]"].
+   */
+  signal_declarations?: readonly string[];
+  /** The names of the public input signals. */
+  public_inputs?: readonly string[];
+  /**
+   * A satisfiable input in circom's JSON format, which names the inputs, and with which time and memory are
+   * measured.
+   */
+  sample_input?: CircuitInput;
+  /** For a circuit without wasm, a valid .wtns file in base64, with which time and memory are measured. */
+  sample_witness?: string;
+  /** If true, an existing circuit keeps its default until the new version is activated. */
+  stage?: boolean;
+  /** The time limit for computing one witness, from 1s to 10m; by default derived from the circuit's cost. */
+  timeout?: string;
+  /** True to check POST /api/v1/circuits/{id}/keys, which uses only stage and the files zkey and ptau. */
+  replaces_key?: boolean;
+}
+
+export interface PlannedFile {
+  /** The file size. */
+  bytes: number;
+  /** The SHA-256 of the file, as 64 lower-case hexadecimal digits, if it is known. */
+  digest?: string;
+}
+
+/**
+ * The registration passed the checks. The fields are the limits with which only the contents of the files
+ * can be compared.
+ */
+export interface RegistrationLimits {
+  success: true;
+  /** The largest memory limit of a validator; absent if a gateway does not report its limit. */
+  validation_memory_bytes_max?: number;
+  /** The limit on the wires of a circuit without wasm. */
+  witness_wires_max: number;
+  /** The most memory that a worker offers to your tasks; absent if there is no worker. */
+  worker_memory_bytes?: number;
+  /** Request ID, also in the X-Request-ID header and the server log. */
+  request_id: string;
+}
+
 /** The circuit version. */
 export interface CircuitResponse {
   success: true;

@@ -4,14 +4,23 @@ import {
   FILE_HEAD_BYTES,
   isCircuitFileKind,
   isErrorCode,
+  readErrorData,
   type VerificationKey,
   ZkraftError,
 } from '../common/core/index.ts';
 import { readDeclarations } from '../common/inputs/core.ts';
-import type { Circuit, CircuitPage, CircuitResponse, Registration } from './api-types.ts';
+import type {
+  Circuit,
+  CircuitPage,
+  CircuitResponse,
+  PlannedRegistration,
+  Registration,
+  RegistrationLimits,
+} from './api-types.ts';
 import {
   callOptions,
   cancelled,
+  checkShape,
   pathSegment,
   pause,
   type Request,
@@ -20,7 +29,7 @@ import {
   timeoutSignal,
   withQuery,
 } from './transport.ts';
-import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
+import type { CallOptions, CircuitClient, CircuitFile, CircuitInput, RegisterOptions, RegisterProgress } from './types.ts';
 import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
 import { exactJson, witnessText } from './values.ts';
 
@@ -49,8 +58,12 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
   const versionPath = (circuitId: string, version: string, action: string): string =>
     pathOf(circuitId, `/versions/${pathSegment(version, 'version')}/${action}`);
 
-  /** Uploads the given files and returns their digests by name. */
-  async function uploadAll(files: Readonly<Record<string, CircuitFile | undefined>>, options: RegisterOptions) {
+  /** Uploads the given files and returns their digests by name. First checks the `registration` that will use them. */
+  async function uploadAll(
+    files: Readonly<Record<string, CircuitFile | undefined>>,
+    options: RegisterOptions,
+    registration?: Omit<PlannedRegistration, 'files'>,
+  ) {
     const reporter = (phase: RegisterProgress['phase'], step: string) => (fraction: number) => {
       checkSignal(options);
       options.onProgress?.({ phase, step, fraction });
@@ -66,9 +79,17 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
         if (isCircuitFileKind(field)) checkFormat(field, await source.read(0, Math.min(source.bytes, FILE_HEAD_BYTES)));
       }
       const digests: Record<string, string> = {};
+      const check = async (): Promise<void> => {
+        const planned = [...sources].map(([name, { bytes }]) => [name, { bytes, digest: digests[name] }]);
+        if (registration)
+          await client.checkRegistration({ ...registration, files: Object.fromEntries(planned) }, options);
+      };
+      // Hashing is slow, but only the digests show which files the network already has.
+      await check();
+      for (const [step, source] of sources) digests[step] = await access.digest(source, reporter('hashing', step));
+      await check();
       for (const [step, source] of sources) {
-        digests[step] = await access.digest(source, reporter('hashing', step));
-        await upload(transport, source, digests[step], options, reporter('uploading', step));
+        await upload(transport, source, digests[step] as string, options, reporter('uploading', step));
       }
       return digests;
     } finally {
@@ -119,17 +140,29 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
             wasm === undefined,
           ),
         }),
-        sample_input: fields.sample_input === undefined ? undefined : exactJson(fields.sample_input, 'sample_input'),
+        sample_input: fields.sample_input === undefined ? undefined : (exactJson(fields.sample_input, 'sample_input') as CircuitInput),
         sample_witness: witnessText(fields.sample_witness, 'sample_witness'),
-        files: await uploadAll({ wasm, r1cs, zkey, ptau }, options),
       };
-      return await register(fields.circuit_id, 'api/v1/circuits', body, options);
+      const files = await uploadAll({ wasm, r1cs, zkey, ptau }, options, body);
+      return await register(fields.circuit_id, 'api/v1/circuits', { ...body, files }, options);
     },
     async setCircuitKey({ circuit_id, zkey, ptau, stage }, options = {}) {
-      // Report an unknown circuit before a long upload.
+      // Report an unknown circuit before a packed key is unpacked.
       await client.getCircuit(circuit_id, undefined, options);
-      const body = { ...(await uploadAll({ zkey, ptau }, options)), stage };
+      const body = { ...(await uploadAll({ zkey, ptau }, options, { circuit_id, stage, replaces_key: true })), stage };
       return await register(circuit_id, pathOf(circuit_id, '/keys'), body, options);
+    },
+    async checkRegistration(planned, options = {}) {
+      // The transport would retry after disk_full (507), but a disk that is too small stays so.
+      const request = { method: 'POST', path: 'api/v1/registration-checks', body: planned, accept: [507] } as const;
+      try {
+        const { status, body } = await transport.send({ ...request, ...callOptions(options) });
+        if (status === 507) throw new ZkraftError('disk_full', String(body.error), { quotes: readErrorData(body) });
+        return checkShape<RegistrationLimits>(body, { witness_wires_max: 'number' });
+      } catch (error) {
+        if (ZkraftError.from(error).code !== 'route_not_found') throw error;
+        return undefined;
+      }
     },
     async publishCircuit({ circuit_id, manifest, files }, options = {}) {
       const digests = await uploadAll({ ...files, manifest }, options);

@@ -39,8 +39,10 @@ import type {
   OwnersQuery,
   PageQuery,
   PathSelector,
+  PlannedRegistration,
   ProveBody,
   Registration,
+  RegistrationLimits,
   RevokedWorker,
   SetCircuitKeyBody,
   SparsePath,
@@ -314,7 +316,7 @@ export interface RegisterOptions extends CallOptions {
  */
 export interface CircuitClient {
   /**
-   * Uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
+   * Calls `checkRegistration`, uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
    * validation failed. Repeating the call sends only the parts that the gateway lacks. Aborting cancels the validation
    * and keeps the uploaded parts.
    */
@@ -324,6 +326,11 @@ export interface CircuitClient {
    * validation and aborting work as in `addCircuit`.
    */
   setCircuitKey(key: NewCircuitKey, options?: RegisterOptions): Promise<Circuit>;
+  /**
+   * Rejects if the network would refuse a registration because of its fields or the sizes of its files, and otherwise
+   * returns the network's other limits. A gateway of 1.0.0-rc.1 checks nothing, and the result is then undefined.
+   */
+  checkRegistration(planned: PlannedRegistration, options?: CallOptions): Promise<RegistrationLimits | undefined>;
   /**
    * Publishes the first keys of a built-in circuit: the manifest that `zkraft setup` wrote, and every file that it lists,
    * under any names. Returns the circuit's default version, which differs if the network already had keys. Requires the

@@ -555,7 +555,8 @@ function fatalErrorText(members: readonly string[], services: readonly ServiceFa
   return report ? `The last error of ${report.name} was: ${report.fatalError}. ` : '';
 }
 
-const liveOf = (services: readonly ServiceFacts[]) =>
+/** Returns the reports of the services that are running. */
+export const liveOf = (services: readonly ServiceFacts[]) =>
   services.filter(({ role, ageMs, fatalError }) => ageMs < SILENT_MS[role] && fatalError === undefined);
 const reportOf = (member: string, services: readonly ServiceFacts[]) =>
   services.find(({ role, name }) => role === 'coordinator' && name === member);

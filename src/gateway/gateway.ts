@@ -176,7 +176,8 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       });
       metrics.clockSkew.set(clock.skewMs / 1_000);
       const error = checks.submissionError;
-      await options.monitoring.report({ role: 'gateway', name, certificates, error });
+      const validation = await validators.capacity();
+      await options.monitoring.report({ role: 'gateway', name, certificates, error, validation });
       return false;
     };
     metrics.clockSkew.remove({});

@@ -22,6 +22,7 @@ export type {
   StatusStore,
   SubmissionRow,
   Symptoms,
+  ValidationCapacity,
   WorkerStatus,
 } from './admin/monitoring.ts';
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';

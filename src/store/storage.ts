@@ -5,7 +5,7 @@
  * Trees and files are measured from their rows. Tasks and logs have too many rows for that, so triggers keep their
  * totals in `owner_storage`, from the `storage_bytes` column of each row.
  */
-import { ZkraftError } from '../common/index.ts';
+import { formatBytes, ZkraftError } from '../common/index.ts';
 import type { Row, Run } from './database.ts';
 import { isTimeout } from './pg-errors.ts';
 import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
@@ -84,6 +84,37 @@ export const storageOf = (row: Row): StorageUsage => ({
 export async function storedBytes(run: Run, owner: string): Promise<number> {
   const [row] = await run(storageQuery('$1'), [owner]);
   return Object.values(storageOf(row as Row)).reduce((sum, bytes) => sum + bytes);
+}
+
+/** A file that an owner is about to upload. */
+export interface PlannedFile {
+  readonly bytes: number;
+  readonly digest?: string | undefined;
+}
+
+/**
+ * Rejects with `storage_quota_exceeded` unless the owner's quota has room for all `files`. A file that the owner has, or has
+ * begun to upload, needs no room. Without its digest, a file is taken to be the owner's file of the same size, if there is one.
+ */
+export async function requireRoom(run: Run, owner: string, files: readonly PlannedFile[], bytesMax: number) {
+  const [row] = await run(
+    `SELECT sum(bytes) AS bytes FROM unnest($2::bigint[], $3::text[]) AS planned (bytes, digest) WHERE NOT EXISTS (
+       SELECT FROM (${ownerFiles('$1')}) AS files
+       WHERE files.bytes = planned.bytes AND files.digest = coalesce(decode(planned.digest, 'hex'), files.digest))`,
+    [owner, files.map(({ bytes }) => bytes), files.map(({ digest }) => digest ?? null)],
+  );
+  const neededBytes = Number(row?.bytes);
+  const freeBytes = Math.max(0, bytesMax - (await storedBytes(run, owner)));
+  if (neededBytes <= freeBytes) return;
+  throw new ZkraftError(
+    'storage_quota_exceeded',
+    `the files need ${formatBytes(neededBytes)} of storage, but only ${formatBytes(freeBytes)} of your quota of ${formatBytes(bytesMax)} is free`,
+    {
+      field: 'files',
+      remedy:
+        'delete finished tasks, trees, uploads or circuits (zkraft status shows what uses the space), or ask the operator to raise server.storage_bytes_max',
+    },
+  );
 }
 
 /**

@@ -1,24 +1,40 @@
-/** Routes that register a circuit or a replacement key, and that report and cancel the resulting validation. */
+/** Routes that register a circuit or a replacement key, that check such a request in advance, and that report and cancel the resulting validation. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { Static } from 'typebox';
 import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { BLOB_BYTES_MAX, type ErrorCode, formatBytes, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import { reservingFamily } from '../../prover/internal.ts';
-import type { NewRegistration, Registration, UploadStore } from '../../store/index.ts';
+import type {
+  CircuitVersion,
+  MonitoringStore,
+  NewRegistration,
+  Registration,
+  UploadStore,
+  ValidationCapacity,
+} from '../../store/index.ts';
+import { liveOf } from '../diagnosis.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
-import { INPUT_JSON_LIMITS, readWitness } from '../tasks/prove-request.ts';
+import { INPUT_JSON_LIMITS, inputValuesMax, readWitness } from '../tasks/prove-request.ts';
 import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './routes.ts';
-import type { Validators } from './validators.ts';
+import { type Validators, validationDiskBytes, validationDiskFull } from './validators.ts';
 
-export interface RegistrationRouteDependencies extends CircuitRouteDependencies, LongPollDependencies {
+export interface RegistrationRouteDependencies
+  extends CircuitRouteDependencies,
+    LongPollDependencies,
+    Pick<Settings, 'server.storage_bytes_max' | 'server.body_limit_bytes'> {
+  readonly monitoring: MonitoringStore;
   readonly uploads: UploadStore;
-  readonly validators: Pick<Validators, 'wake'>;
+  readonly validators: Pick<Validators, 'wake' | 'capacity'>;
   readonly circuitLimits: CircuitLimits;
   readonly longPollMaxMs: number;
 }
+
+type Wanted = Omit<NewRegistration, 'by'>;
 
 const tags = ['circuits'];
 const TIMEOUT_MS_MIN = 1_000;
@@ -63,7 +79,82 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     });
   };
 
-  const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Omit<NewRegistration, 'by'>) => {
+  const newCircuit = (request: FastifyRequest, body: Static<typeof schemas.addBody>): Wanted => {
+    const { circuit_id: circuitId, files, public_inputs: names, stage, timeout } = body;
+    const { signal_declarations: declarations, sample_input: input, sample_witness: witness } = body;
+    const family = reservingFamily(circuitId);
+    if (family !== undefined) {
+      throw invalid(
+        'circuit_id',
+        `is reserved for the built-in ${family} circuits`,
+        'choose an ID with another prefix',
+      );
+    }
+    if (files.ptau !== undefined && files.r1cs === undefined) {
+      throw invalid(
+        'files.ptau',
+        'can verify the key only together with files.r1cs',
+        'add the r1cs file, or omit ptau',
+      );
+    }
+    if (files.wasm === undefined && (input ?? names) !== undefined) {
+      throw invalid(
+        input ? 'sample_input' : 'public_inputs',
+        'needs the witness calculator',
+        `add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
+      );
+    }
+    if (witness !== undefined) {
+      if (files.wasm !== undefined) {
+        throw invalid(
+          'sample_witness',
+          'cannot measure the witness calculator',
+          'give --sample-input (sample_input) instead',
+        );
+      }
+      readWitness(witness, 'sample_witness');
+    }
+    const sample = input ?? witness;
+    return {
+      request: {
+        circuit: { owner: request.owner, circuitId },
+        files,
+        ...(names && { publicInputNames: names }),
+        ...(declarations && { declarations }),
+        isStaged: stage ?? false,
+        ...(timeout !== undefined && { timeoutMs: parseTimeout(timeout, deps.circuitLimits.proofTimeoutMsMax) }),
+      },
+      ...(sample && { sampleInput: JSON.stringify(sample) }),
+      identity: JSON.stringify(['add', files.zkey, files.ptau, files.wasm, files.r1cs, names, declarations]),
+    };
+  };
+
+  const newKey = (request: FastifyRequest, base: CircuitVersion, body: Static<typeof schemas.keyBody>): Wanted => {
+    checkMayChange(request, base);
+    const { owner, circuitId, manifest, timeoutMs } = base;
+    const { wasm, r1cs } = manifest.files;
+    if (r1cs === undefined) {
+      const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified`;
+      const remedy = `register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
+      throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
+    }
+    const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];
+    const { zkey, ptau, stage = false } = body;
+    return {
+      request: {
+        circuit: { ...(owner !== undefined && { owner }), circuitId },
+        files: { zkey, ptau },
+        baseDigest: base.digest,
+        isStaged: stage,
+        ...(timeoutMs !== undefined && { timeoutMs }),
+      },
+      // The identity omits `baseDigest`, so that a request repeated after the key rotation still matches. The base of
+      // that repeated request is the new version.
+      identity: JSON.stringify(['key', zkey, ptau, wasm?.digest, r1cs.digest, signals]),
+    };
+  };
+
+  const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Wanted) => {
     const { request } = reply;
     // Reject a digest that is given for two files. The storage quota counts the digest once, but a validator would
     // write two temporary copies.
@@ -102,53 +193,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       },
     },
     async (request, reply) => {
-      const { circuit_id: circuitId, files, public_inputs: names, stage, timeout } = request.body;
-      const { signal_declarations: declarations, sample_input: input, sample_witness: witness } = request.body;
-      const family = reservingFamily(circuitId);
-      if (family !== undefined) {
-        throw invalid(
-          'circuit_id',
-          `is reserved for the built-in ${family} circuits`,
-          'choose an ID with another prefix',
-        );
-      }
-      if (files.ptau !== undefined && files.r1cs === undefined) {
-        throw invalid(
-          'files.ptau',
-          'can verify the key only together with files.r1cs',
-          'add the r1cs file, or omit ptau',
-        );
-      }
-      if (files.wasm === undefined && (input ?? names) !== undefined) {
-        throw invalid(
-          input ? 'sample_input' : 'public_inputs',
-          'needs the witness calculator',
-          `add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
-        );
-      }
-      if (witness !== undefined) {
-        if (files.wasm !== undefined) {
-          throw invalid(
-            'sample_witness',
-            'cannot measure the witness calculator',
-            'give --sample-input (sample_input) instead',
-          );
-        }
-        readWitness(witness, 'sample_witness');
-      }
-      const sample = input ?? witness;
-      return register(reply, 'files.', {
-        request: {
-          circuit: { owner: request.owner, circuitId },
-          files,
-          ...(names && { publicInputNames: names }),
-          ...(declarations && { declarations }),
-          isStaged: stage ?? false,
-          ...(timeout !== undefined && { timeoutMs: parseTimeout(timeout, deps.circuitLimits.proofTimeoutMsMax) }),
-        },
-        ...(sample && { sampleInput: JSON.stringify(sample) }),
-        identity: JSON.stringify(['add', files.zkey, files.ptau, files.wasm, files.r1cs, names, declarations]),
-      });
+      return register(reply, 'files.', newCircuit(request, request.body));
     },
   );
 
@@ -171,27 +216,68 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     },
     async (request, reply) => {
       const base = await circuits.get(request.owner, request.params.id);
-      checkMayChange(request, base);
-      const { owner, circuitId, manifest, timeoutMs } = base;
-      const { wasm, r1cs } = manifest.files;
-      if (r1cs === undefined) {
-        const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified`;
-        const remedy = `register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
-        throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
-      }
-      const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];
-      const { zkey, ptau, stage = false } = request.body;
-      return register(reply, '', {
-        request: {
-          circuit: { ...(owner !== undefined && { owner }), circuitId },
-          files: { zkey, ptau },
-          baseDigest: base.digest,
-          isStaged: stage,
-          ...(timeoutMs !== undefined && { timeoutMs }),
+      return register(reply, '', newKey(request, base, request.body));
+    },
+  );
+
+  api.post(
+    '/registration-checks',
+    {
+      config: { scope: 'circuits', jsonLimits: INPUT_JSON_LIMITS },
+      schema: {
+        operationId: 'checkRegistration',
+        summary: 'Check a registration before its files are uploaded',
+        description:
+          'Fails as the uploads, the registration or its validation would fail, as far as the request and the sizes of the files ' +
+          'can tell. A file without a digest needs no storage if you have a file of the same size. Changes and reserves ' +
+          `nothing. ${REQUIRED_SCOPE}`,
+        tags,
+        querystring: noQuery,
+        body: schemas.checkBody,
+        response: {
+          200: schemas.checkResponse,
+          ...apiErrorResponses(
+            ...REGISTER_ERRORS.filter((code) => !code.startsWith('upload_')),
+            'wtns_invalid',
+            'circuit_not_found',
+            'artifact_too_large',
+            'disk_full',
+            'validation_failed',
+          ),
         },
-        // The identity omits `baseDigest`, so that a request repeated after the key rotation still matches. The base of
-        // that repeated request is the new version.
-        identity: JSON.stringify(['key', zkey, ptau, wasm?.digest, r1cs.digest, signals]),
+      },
+    },
+    async (request) => {
+      const { owner, body } = request;
+      const planned = Object.entries(body.files);
+      for (const [name, { bytes }] of planned) {
+        if (bytes <= BLOB_BYTES_MAX) continue;
+        const message = `the ${name} file has ${formatBytes(bytes)}, and the limit for one file is ${formatBytes(BLOB_BYTES_MAX)}`;
+        const remedy =
+          name === 'ptau' ? 'use a file of the lowest power that fits the circuit' : 'use a smaller circuit';
+        throw new ZkraftError('artifact_too_large', message, { field: `files.${name}`, remedy });
+      }
+      // An unknown digest is empty, so that the request equals no earlier one.
+      const files = { zkey: '', ...Object.fromEntries(planned.map(([name, { digest = '' }]) => [name, digest])) };
+      const base = body.replaces_key ? await circuits.get(owner, body.circuit_id) : undefined;
+      const wanted = base
+        ? newKey(request, base, { ptau: '', ...files, stage: body.stage ?? false })
+        : newCircuit(request, { ...body, files });
+      const sizes = Object.values(body.files);
+      const bytesMax = deps['server.storage_bytes_max'];
+      await registrations.check({ ...wanted, by: actorOf(request) }, deps.circuitLimits, sizes, bytesMax);
+
+      const { services, workerBytes } = await deps.monitoring.capacityFor(owner);
+      const reported = liveOf(services).flatMap(({ role, validation }) => (role === 'gateway' ? [validation] : []));
+      const capacities = [await deps.validators.capacity(), ...reported];
+      // The limits of a gateway of 1.0.0-rc.1 are unknown, so it may be able to validate anything.
+      const memoryBytes = capacities.every((capacity) => capacity !== undefined)
+        ? validationMemoryBytes(capacities, validationDiskBytes(sizes, base?.manifest))
+        : undefined;
+      return successBody(request, {
+        ...(memoryBytes !== undefined && { validation_memory_bytes_max: memoryBytes }),
+        witness_wires_max: inputValuesMax(deps),
+        ...(workerBytes !== null && { worker_memory_bytes: workerBytes }),
       });
     },
   );
@@ -246,6 +332,18 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     },
     async (request) => describe(request, await registrations.cancel(request.params.id, actorOf(request))),
   );
+}
+
+/** Returns the largest memory limit among the gateways that validate and have `neededBytes` of disk. Throws if there is none. */
+function validationMemoryBytes(gateways: readonly ValidationCapacity[], neededBytes: number): number {
+  const validating = gateways.filter(({ memoryBytes }) => memoryBytes > 0);
+  if (validating.length === 0) {
+    const message = 'no gateway validates circuits, because circuits.validation_memory_bytes_max is 0 on all of them';
+    throw new ZkraftError('validation_failed', message, { remedy: 'ask the operator to raise it on one gateway' });
+  }
+  const suitable = validating.filter(({ diskBytes = neededBytes }) => diskBytes >= neededBytes);
+  if (suitable.length > 0) return Math.max(...suitable.map(({ memoryBytes }) => memoryBytes));
+  throw validationDiskFull(neededBytes, Math.max(...validating.map(({ diskBytes = 0 }) => diskBytes)));
 }
 
 const isFinished = (registration: Registration | undefined): boolean =>

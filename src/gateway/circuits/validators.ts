@@ -8,10 +8,10 @@ import { mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ErrorCode, invariant, type Logger, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, formatBytes, freeDiskBytes, invariant, type Logger, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import { encodeManifest, saveBlob, validateCircuit } from '../../prover/internal.ts';
-import type { NetworkArtifacts, RegistrationLease, UploadStore } from '../../store/index.ts';
+import { type CircuitManifest, encodeManifest, saveBlob, validateCircuit } from '../../prover/internal.ts';
+import type { NetworkArtifacts, RegistrationLease, UploadStore, ValidationCapacity } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { CircuitLimits } from '../options.ts';
 import { inputValuesMax } from '../tasks/prove-request.ts';
@@ -32,7 +32,6 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'database_unavailable',
   'storage_unavailable',
   'overloaded',
-  'disk_full',
   'file_not_found',
   'prover_crashed',
   'internal',
@@ -44,7 +43,7 @@ export interface ValidatorDependencies
     'circuits.validation_memory_bytes_max' | 'server.body_limit_bytes' | 'zkp.rewrite_calculators'
   > {
   readonly artifacts: NetworkArtifacts;
-  readonly uploads: Pick<UploadStore, 'commit'>;
+  readonly uploads: Pick<UploadStore, 'commit' | 'requireComplete'>;
   readonly circuitLimits: CircuitLimits;
   readonly logger: Logger;
   readonly metrics: Pick<GatewayMetrics, 'validations'>;
@@ -57,6 +56,8 @@ interface Attempt {
   readonly lease: RegistrationLease;
   readonly stop: AbortController;
   directory?: string;
+  /** Total size of the files that the attempt copies to `directory`. */
+  fileBytes: number;
   stage: string;
   progress: number;
 }
@@ -77,6 +78,11 @@ export class Validators {
   start(): void {
     if (this.#deps['circuits.validation_memory_bytes_max'] === 0) return;
     this.#loops = Array.from({ length: this.#deps.circuitLimits.validators }, () => this.#loop());
+  }
+
+  async capacity(): Promise<ValidationCapacity> {
+    const diskBytes = await freeDiskBytes(tmpdir()).catch(() => undefined);
+    return { memoryBytes: this.#deps['circuits.validation_memory_bytes_max'], diskBytes };
   }
 
   /** Makes idle validators look for a registration now. */
@@ -118,7 +124,7 @@ export class Validators {
   async #run(lease: RegistrationLease): Promise<void> {
     const { artifacts, logger, metrics } = this.#deps;
     if (this.#isClosed) return artifacts.registrations.release(lease);
-    const attempt: Attempt = { lease, stop: new AbortController(), stage: 'copying', progress: 0 };
+    const attempt: Attempt = { lease, stop: new AbortController(), fileBytes: 0, stage: 'copying', progress: 0 };
     this.#attempts.add(attempt);
     const renewing = this.#renew(attempt);
     try {
@@ -138,7 +144,11 @@ export class Validators {
     const { lease, stop } = attempt;
     const { registrations } = this.#deps.artifacts;
     while (await sleep(RENEW_MS, true, { signal: stop.signal }).catch(() => false)) {
-      if (attempt.directory) await utimes(attempt.directory, new Date(), new Date()).catch(() => {});
+      if (attempt.directory) {
+        await utimes(attempt.directory, new Date(), new Date()).catch(() => {});
+        const copiedBytes = await directoryBytes(attempt.directory);
+        if (attempt.stage === 'copying') attempt.progress = copiedBytes / attempt.fileBytes;
+      }
       // Validation continues during a database outage. The store rejects the result if the lease was lost meanwhile.
       const isHeld = await registrations.renew(lease, LEASE_MS, attempt.stage, attempt.progress).catch(() => true);
       if (!isHeld) stop.abort();
@@ -151,16 +161,20 @@ export class Validators {
     const { signal } = attempt.stop;
     const { circuit, files, baseDigest, publicInputNames, declarations } = lease.request;
     if (lease.attempt > ATTEMPTS_MAX) throw attemptsExhausted('the gateway stopped or lost its database connection');
+    const base = baseDigest
+      ? await artifacts.circuits.findVersion(circuit.owner, circuit.circuitId, baseDigest)
+      : undefined;
+    const uploaded = Object.values(files).map((digest) => uploads.requireComplete(lease.by.actor, digest));
+    attempt.fileBytes = validationDiskBytes(await Promise.all(uploaded), base?.manifest);
     await removeAbandonedDirectories();
+    const { diskBytes = attempt.fileBytes } = await this.capacity();
+    if (diskBytes < attempt.fileBytes) throw validationDiskFull(attempt.fileBytes, diskBytes);
     const directory = await mkdtemp(join(tmpdir(), DIRECTORY_PREFIX));
     attempt.directory = directory;
 
     const pathOf = (name: string): string => join(directory, name);
     for (const [name, digest] of Object.entries(files))
       await uploads.commit(lease.by.actor, digest, pathOf(name), signal);
-    const base = baseDigest
-      ? await artifacts.circuits.findVersion(circuit.owner, circuit.circuitId, baseDigest)
-      : undefined;
     if (base) {
       const { wasm, r1cs } = base.manifest.files;
       invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
@@ -189,11 +203,6 @@ export class Validators {
       timeoutMs: circuitLimits.validationTimeoutMs,
       signal,
       onProgress: (stage, progress) => Object.assign(attempt, { stage, progress }),
-    }).catch((thrown: unknown) => {
-      const { code, message, details } = ZkraftError.from(thrown);
-      if (!base || code !== 'zkey_invalid' || details.conflict !== 'r1cs') throw thrown;
-      const remedy = `if you have changed the circuit, run zkraft circuits add ${circuit.circuitId} --circom FILE --zkey FILE --ptau FILE`;
-      throw new ZkraftError(code, `${message}. set-key checks the key against the default version`, { remedy });
     });
     await artifacts.blobs.put(vkey);
     const digest = await artifacts.blobs.put(encodeManifest(manifest));
@@ -211,7 +220,12 @@ export class Validators {
       await registrations.release(lease);
       return 'interrupted';
     }
-    const error = ZkraftError.from(thrown);
+    let error = ZkraftError.from(thrown);
+    if (error.code === 'disk_full' && attempt.directory) {
+      // The disk became full during the copy. The original message has a local path and no amounts.
+      await rm(attempt.directory, { recursive: true, force: true });
+      error = validationDiskFull(attempt.fileBytes, (await this.capacity()).diskBytes ?? 0);
+    }
     if (!INFRASTRUCTURE_ERRORS.has(error.code)) {
       await registrations.fail(lease, error);
       return error.code === 'validation_failed' ? 'error' : 'rejected';
@@ -226,6 +240,27 @@ export class Validators {
     else await registrations.renew(lease, LEASE_MS, attempt.stage, 0);
     return 'error';
   }
+}
+
+/** Returns the temporary disk space that a validation needs. A new key for `base` also needs that version's other files. */
+export const validationDiskBytes = (uploads: readonly { readonly bytes: number }[], base?: CircuitManifest): number =>
+  [...uploads, base?.files.wasm, base?.files.r1cs].reduce((sum, file) => sum + (file?.bytes ?? 0), 0);
+
+export const validationDiskFull = (neededBytes: number, freeBytes: number): ZkraftError =>
+  new ZkraftError(
+    'disk_full',
+    `validating the files needs ${formatBytes(neededBytes)} in a gateway's temporary directory, which has ${formatBytes(freeBytes)} free`,
+    {
+      field: 'files',
+      remedy:
+        'wait until other validations have ended, or ask the operator to free space there or to set TMPDIR to a larger disk; then register the files again',
+    },
+  );
+
+async function directoryBytes(directory: string): Promise<number> {
+  const names = await readdir(directory).catch(() => []);
+  const files = await Promise.all(names.map((name) => stat(join(directory, name)).catch(() => undefined)));
+  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0);
 }
 
 const logFields = ({ id, request, attempt, by }: RegistrationLease) => ({

@@ -14,7 +14,7 @@ import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { newestWith } from '../tasks/lists.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
 import { optional, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
-import { HAS_LEADER } from '../tasks/waiting-reasons.ts';
+import { capacityKey, HAS_LEADER, hasDedicatedWorkers } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
 /** A Raft member, as the API describes it. */
@@ -140,6 +140,15 @@ export interface ServiceReport {
   readonly fatalError?: string | undefined;
   /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
   readonly preparations?: Record<string, { workerId: string; downloadedBytes: number; totalBytes: number }> | undefined;
+  /** What a gateway offers for validating circuits. It is absent in 1.0.0-rc.1. */
+  readonly validation?: ValidationCapacity;
+}
+
+export interface ValidationCapacity {
+  /** The memory limit of one validation, or 0 if the gateway does not validate. */
+  readonly memoryBytes: number;
+  /** Free space in the temporary directory, if it can be measured. */
+  readonly diskBytes?: number | undefined;
 }
 
 export interface ServiceFacts extends ServiceReport {
@@ -485,6 +494,17 @@ export class MonitoringStore {
     const json = JSON.stringify({ ...report, version: VERSION, clockMs: Date.now() });
     const values = [clusterId ?? null, report.role, report.name, json];
     await this.#database.query("storing a service's report", REPORT, values);
+  }
+
+  /** Returns the services' reports, and the most memory that a worker offers to the owner's registered circuits. */
+  async capacityFor(owner: string): Promise<{ services: ServiceFacts[]; workerBytes: number | null }> {
+    const [row] = await this.#database.query(
+      "reading the network's capacity",
+      `SELECT ${SERVICES}, (SELECT greatest((capacity ->> $2)::float8,
+         CASE WHEN NOT ${hasDedicatedWorkers('$1')} THEN (capacity ->> $3)::float8 END) FROM cluster) AS worker_bytes`,
+      [owner, capacityKey('circuit', owner), capacityKey('circuit')],
+    );
+    return { services: row?.services, workerBytes: row?.worker_bytes };
   }
 
   async healthFacts(withDetail: boolean, allowsSingleParty: boolean): Promise<HealthFacts> {

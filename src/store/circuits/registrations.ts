@@ -10,6 +10,7 @@ import type { AuditContext } from '../audit.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
+import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
 import {
   audit,
@@ -128,11 +129,11 @@ export class RegistrationStore {
    * `circuit_limit_exceeded`, or with `circuit_suspended` if the request would make a suspended version the default.
    */
   async submit(registration: NewRegistration, quota: CircuitQuota, admit: () => Promise<unknown>) {
-    const { request, sampleInput, identity, by } = registration;
+    const { request, sampleInput, by } = registration;
     const { circuit } = request;
     const id = randomUUID();
     const key = await this.#keyring.tasks();
-    const hash = key.mac('circuit validation', ...keyOf(circuit), identity, sampleInput ?? '');
+    const hash = await this.#validationHash(registration);
     const values = [...keyOf(circuit), hash, by.actor, JSON.stringify(request)];
     const insert = async (run: Run, ciphertext: Buffer | null): Promise<Registration> => {
       await audit(run, circuit, 'register', by, { registration_id: id, ...request.files });
@@ -174,6 +175,28 @@ export class RegistrationStore {
       await checkQuota(run, circuit, quota);
       return insert(run, sampleInput === undefined ? null : key.encrypt(sampleIdentity(id), Buffer.from(sampleInput)));
     });
+  }
+
+  /**
+   * Rejects with the error that uploading `files` and submitting the registration would certainly give:
+   * `circuit_limit_exceeded`, `circuit_suspended` or `storage_quota_exceeded`. Changes nothing.
+   */
+  async check(registration: NewRegistration, quota: CircuitQuota, files: readonly PlannedFile[], bytesMax: number) {
+    const { circuit, isStaged } = registration.request;
+    const run = this.#database.runner('checking a registration');
+    // The other limits do not apply to a request that has been validated before.
+    const unlimited = Number.POSITIVE_INFINITY;
+    await checkQuota(run, circuit, { ...quota, ownerRegistrationsMax: unlimited, ownerVersionsMax: unlimited });
+    const [validated] = await run(
+      'SELECT digest FROM circuit_versions WHERE owner = $1 AND circuit_id = $2 AND validation_hash = $3 AND retired_at IS NULL',
+      [...keyOf(circuit), await this.#validationHash(registration)],
+    );
+    if (validated && !isStaged) await requireReady(run, toHex(validated.digest));
+    await requireRoom(run, registration.by.actor, files, bytesMax);
+  }
+
+  async #validationHash({ request, identity, sampleInput = '' }: NewRegistration) {
+    return (await this.#keyring.tasks()).mac('circuit validation', ...keyOf(request.circuit), identity, sampleInput);
   }
 
   async find(actor: string, id: string): Promise<Registration | undefined> {
