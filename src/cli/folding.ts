@@ -39,23 +39,27 @@ export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyConte
 }
 
 /**
- * Calls `register` with the path of a new key for `circuit`. If the circuit is built in and folding is quick, the path is
+ * Calls `register` with the path of a new key for `circuit`, whose unpacked form is `plain`. If the circuit is built in and folding is quick, the path is
  * that of a folded copy. Folding is deterministic, so an interrupted upload of the copy can be resumed.
  */
 export async function registerFolded(
-  circuit: Circuit | undefined,
-  { zkey, ptau, stage }: { readonly zkey: string; readonly ptau: string; readonly stage: boolean | undefined },
+  circuit: Circuit,
+  {
+    zkey,
+    plain,
+    ptau,
+    stage,
+  }: { readonly zkey: string; readonly plain: string; readonly ptau: string; readonly stage: boolean | undefined },
   context: GatewayContext,
   register: (zkey: string) => Promise<unknown>,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  if (circuit?.files.r1cs === undefined) return void (await register(zkey));
-  const plain = await plainPath(zkey, 'zkey', context);
-  if (!(await isUnfolded(plain, ptau))) return void (await register(plain));
+  const { estimateFolding, foldKey, openFile, openZkey } = await loadProver();
+  if (circuit.files.r1cs === undefined || openZkey(openFile(plain, 'zkey')).isFolded)
+    return void (await register(plain));
   const { circuit_id: id, circuit_version: version } = circuit;
   let advice = 'can make proofs faster';
   if (circuit.built_in) {
-    const { estimateFolding, foldKey } = await loadProver();
     const directory = await mkdtemp(join(tmpdir(), 'zkraft-fold-'));
     try {
       const [r1cs, out] = [join(directory, 'circuit.r1cs'), join(directory, 'folded.zkey')];
@@ -87,15 +91,4 @@ export async function registerFolded(
       `  zkraft circuits set-key ${id} --zkey ${id}-folded.zkey --ptau ${ptau}${stage ? ' --stage' : ''}`,
     ].join('\n'),
   );
-}
-
-/** Returns false also if a file is unusable, which the upload or the gateway then reports. */
-async function isUnfolded(zkey: string, ptau: string): Promise<boolean> {
-  const { openFile, openZkey } = await loadProver();
-  try {
-    openFile(ptau, 'ptau');
-    return !openZkey(openFile(zkey, 'zkey')).isFolded;
-  } catch {
-    return false;
-  }
 }

@@ -67,7 +67,7 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
 }
 
 /** Collects a manifest, but stops once it is too large for `parseManifest`. */
-async function readManifest(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+export async function readManifest(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   let bytes = Buffer.alloc(0);
   for await (const chunk of chunks) {
     bytes = Buffer.concat([bytes, chunk]);

@@ -70,6 +70,8 @@ export interface ExportRequest {
 
 export interface ExportOptions extends CallOptions {
   readonly onProgress?: (progress: { readonly file: string; readonly fraction: number }) => void;
+  /** @internal Makes `readExport` return the paths without reading the files. */
+  readonly skipsDigests?: boolean;
 }
 
 type ExportedName = Exclude<CircuitFileName, 'manifest' | 'wire_names'>;
@@ -297,7 +299,7 @@ async function readDescription(directory: string): Promise<ExportDescription> {
  */
 export async function readExport(
   directory: string,
-  { signal, onProgress }: ExportOptions = {},
+  { signal, onProgress, skipsDigests }: ExportOptions = {},
 ): Promise<{
   circuit: Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file'>;
   fields: Omit<NewCircuit, 'circuit_id'>;
@@ -313,6 +315,7 @@ export async function readExport(
   const checkedPath = async (name: keyof typeof files): Promise<string> => {
     const file = `circuit.${name}`;
     const path = join(directory, file);
+    if (skipsDigests) return path;
     const digest = await NODE_FILES.digest(await openPath(path, name), (fraction) => {
       if (signal?.aborted) throw cancelled(signal);
       onProgress?.({ file, fraction });

@@ -29,9 +29,9 @@ import {
   timeoutSignal,
   withQuery,
 } from './transport.ts';
-import type { CallOptions, CircuitClient, CircuitFile, CircuitInput, RegisterOptions, RegisterProgress } from './types.ts';
+import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
 import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
-import { exactJson, witnessText } from './values.ts';
+import { type CircuitInput, exactJson, witnessText } from './values.ts';
 
 /** Interval at which the client reads the progress of a validation. */
 const PROGRESS_MS = 1_000;
@@ -140,7 +140,10 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
             wasm === undefined,
           ),
         }),
-        sample_input: fields.sample_input === undefined ? undefined : (exactJson(fields.sample_input, 'sample_input') as CircuitInput),
+        sample_input:
+          fields.sample_input === undefined
+            ? undefined
+            : (exactJson(fields.sample_input, 'sample_input') as CircuitInput),
         sample_witness: witnessText(fields.sample_witness, 'sample_witness'),
       };
       const files = await uploadAll({ wasm, r1cs, zkey, ptau }, options, body);

@@ -51,6 +51,7 @@ export {
   parseWtns,
   parseZkey,
   proofToBytes,
+  readRange,
   type VerificationKey,
   type Witness,
   witnessValue,
@@ -142,4 +143,5 @@ export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
 export { describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
+export { calculatorMemoryBytes, estimateWitnessBytes } from './witness/limits.ts';
 export { requireDeadlines } from './witness/node-host.ts';

@@ -82,7 +82,7 @@ describe('registered circuits', () => {
     writeChunks(zkey, join(dir, 'area.zkey'), '.gz', gzipSync);
     writeFileSync(join(dir, 'wasm.gz'), gzipSync(wasm));
     const { stderr } = await run('circuits add packed --zkey area.zkeyb.gz --wasm wasm.gz');
-    assert.match(stderr, /Unpacking the zkey file\nUploading the wasm file/);
+    assert.match(stderr, /^Unpacking wasm.gz\nUnpacking area.zkeyb.gz\nHashing the wasm file/);
     const { files: stored } = await client.getCircuit('packed');
     assert.deepEqual([stored.zkey.digest, stored.wasm?.digest], [sha256Hex(zkey), sha256Hex(wasm)]);
     await client.deleteCircuit('packed');

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, utimesSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, mock, test } from 'node:test';
 import { Client } from 'pg';
@@ -325,6 +325,30 @@ describe('validation of registrations', () => {
     const { code, error } = await alice.outcome(accepted).finally(() => shortLeases.mock.restore());
     assert.deepEqual([code, validate.mock.callCount()], ['validation_failed', 3]);
     assert.doesNotMatch(error, /private/);
+  });
+
+  test('a disk that is too small, or that becomes full, fails a registration at its first attempt', async (t) => {
+    const validate = t.mock.fn(acceptFiles);
+    await start({ validate });
+    const size = t.mock.method(store.uploads, 'requireComplete', async () => ({ digest: '', bytes: 2 ** 49 }));
+    const small = await alice.outcome(await alice.register('c'));
+    size.mock.restore();
+    t.mock.method(store.uploads, 'commit', () => Promise.reject(new ZkraftError('disk_full', '/private/path')));
+    const full = await alice.outcome(await alice.register('c'));
+    assert.deepEqual([small.code, full.code, validate.mock.callCount()], ['disk_full', 'disk_full', 0]);
+    assert.match(small.error, /needs 1,020 TiB .* has [\d.,]+ .iB free; .*TMPDIR/);
+    assert.match(full.error, /needs 8 B .* has [\d.,]+ .iB free; .*TMPDIR/);
+  });
+
+  test('a validator reports the fraction of the files that it has copied', async (t) => {
+    const path = `/registrations/${(await alice.register('c')).json.registration_id}`;
+    t.mock.method(store.uploads, 'commit', async (_owner: string, _digest: string, to: string, signal: AbortSignal) => {
+      writeFileSync(to, 'zk');
+      await once(signal, 'abort');
+      throw signal.reason;
+    });
+    await start();
+    await until(async () => (await alice.ok(`GET ${path}?wait=200ms`)).progress === 0.25);
   });
 
   test('a second gateway can report the progress of a validation and cancel the validation, which removes the temporary files', async () => {

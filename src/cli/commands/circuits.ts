@@ -26,6 +26,7 @@ import { registerFolded } from '../folding.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readBytes, readJson } from '../inputs.ts';
 import { argument, requiredOption, stringOption, usageError } from '../options.ts';
+import { checkRegistration, type LocalCircuit } from '../registration-checks.ts';
 import { facts, type Progress, type Terminal, table } from '../terminal.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
@@ -98,9 +99,14 @@ const add = gatewayCommand(
     const beside = wasm && `${wasm.replace(/\.wasm$/, '')}.sym`;
     const files = { zkey, wasm, sym: sym ?? (beside && existsSync(beside) ? beside : undefined), r1cs, ptau };
     if (files.sym !== sym) context.terminal.note(`Reading the signal names from ${beside}`);
-    await register(context, circuitId, (options) => context.client.addCircuit({ ...circuit, ...files }, options));
+    await addFiles({ ...circuit, ...files }, context);
   },
 );
+
+async function addFiles(circuit: LocalCircuit, context: GatewayContext): Promise<Circuit> {
+  const plain = await checkRegistration(circuit, context);
+  return await register(context, circuit.circuit_id, (options) => context.client.addCircuit(plain, options));
+}
 
 const readSample = async (file: string | undefined): Promise<CircuitInput | undefined> =>
   file === undefined ? undefined : ((await readJson(file, 'sample-input')) as CircuitInput);
@@ -129,15 +135,11 @@ async function addDirectory(
 ): Promise<void> {
   const { client, terminal, signal } = context;
   const { readExport } = await import('../../client/node.ts');
-  const progress = terminal.progress('Checking');
   const { circuit_id: id, stage, ptau } = request;
-  const { circuit: exported, fields } = existsSync(join(from, 'circuit.json'))
-    ? await readExport(from, {
-        signal,
-        onProgress: ({ file, fraction }) => progress.update(fraction, file),
-      })
+  const isExport = existsSync(join(from, 'circuit.json'));
+  const { circuit: exported, fields } = isExport
+    ? await readExport(from, { skipsDigests: true })
     : readBuild(from, ptau, context);
-  progress.stop();
   const setup = (await defaultVersion(client, id, signal))?.trusted_setup ?? 'single-party';
   const isDevelopment = exported.trusted_setup === 'single-party';
   if (!stage && (isDevelopment ? setup !== 'single-party' : setup === 'ceremony' && ptau === undefined)) {
@@ -148,9 +150,13 @@ async function addDirectory(
     terminal.note(`Reading the sample input from ${join(from, 'sample_input.json')}`);
   }
   const { sample_input = fields.sample_input, timeout = fields.timeout } = request;
-  await register(context, id, (options) =>
-    client.addCircuit({ ...request, ...fields, sample_input, timeout }, options),
-  );
+  const plain = await checkRegistration({ ...request, ...fields, sample_input, timeout } as LocalCircuit, context);
+  if (isExport) {
+    const progress = terminal.progress('Checking');
+    await readExport(from, { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) });
+    progress.stop();
+  }
+  await register(context, id, (options) => client.addCircuit(plain, options));
   if (isDevelopment) terminal.warn(DEVELOPMENT_KEYS);
   if (exported.trusted_setup === 'ceremony' && ptau === undefined) {
     terminal.warn(
@@ -172,7 +178,7 @@ async function addDirectory(
 async function addSource(
   file: string,
   args: CircomArgs & { readonly zkey?: string | undefined; readonly ptau?: string | undefined },
-  request: Omit<NewCircuit, 'zkey' | 'wasm'>,
+  request: Omit<LocalCircuit, 'zkey'>,
   context: GatewayContext,
 ): Promise<void> {
   const { client, terminal, signal } = context;
@@ -182,14 +188,8 @@ async function addSource(
       .getCircuit(id, version, { signal })
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
-  const { checkCircuitId, parseR1cs, reservingFamily } = await import('../../prover/internal.ts');
-  checkCircuitId(id);
-  if (reservingFamily(id) !== undefined) {
-    throw new ZkraftError('invalid_request', `${id} is reserved for built-in circuits`, {
-      remedy: 'choose an ID with another prefix',
-    });
-  }
-  await find();
+  await client.checkRegistration({ circuit_id: id, files: {} }, { signal });
+  const { parseR1cs } = await import('../../prover/internal.ts');
 
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
   try {
@@ -198,7 +198,7 @@ async function addSource(
     const { verification_key: _, ...files } = build.files;
     const { zkey, ptau } = args;
     if (zkey !== undefined) {
-      await register(context, id, (options) => client.addCircuit({ ...request, ...files, zkey, ptau }, options));
+      await addFiles({ ...request, ...files, zkey, ptau }, context);
       return;
     }
     const [r1csDigest, wasmDigest] = [sha256Hex(compiled.r1cs), sha256Hex(compiled.wasm)];
@@ -234,7 +234,7 @@ async function addSource(
     } else {
       await build.generateKeys(compiled.r1cs);
     }
-    const added = await register(context, id, (options) => client.addCircuit({ ...request, ...files }, options));
+    const added = await addFiles({ ...request, ...files }, context);
     if ((same?.trusted_setup ?? 'single-party') === 'single-party') terminal.warn(DEVELOPMENT_KEYS);
     // `register` warns if the default key has changed.
     if (stage && current && current !== same) {
@@ -257,8 +257,9 @@ const setKey = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   async ({ id: circuitId, zkey, ptau, stage }, context) => {
-    const current = await defaultVersion(context.client, circuitId, context.signal);
-    await registerFolded(current, { zkey, ptau, stage }, context, (path) =>
+    const current = await context.client.getCircuit(circuitId, undefined, { signal: context.signal });
+    const { zkey: plain } = await checkRegistration({ circuit_id: circuitId, zkey, ptau, stage }, context, current);
+    await registerFolded(current, { zkey, plain, ptau, stage }, context, (path) =>
       register(context, circuitId, (options) =>
         context.client.setCircuitKey({ circuit_id: circuitId, zkey: path, ptau, stage }, options),
       ),
@@ -497,7 +498,7 @@ async function register(
       const isValidating = phase === 'validating';
       const title = isValidating
         ? `Validating (registration ${registrationId})`
-        : `${phase === 'unpacking' ? 'Unpacking' : 'Uploading'} the ${step} file`;
+        : `${phase === 'hashing' ? 'Hashing' : 'Uploading'} the ${step} file`;
       if (current?.title !== title) {
         current?.progress.stop();
         terminal.note(title);

@@ -1,26 +1,35 @@
-/** `zkraft info`: describes the installation, the machine and the circuits in the data directory. */
+/** `zkraft info`: describes the installation, the machine and the circuits in the data directory, or a proving key. */
 
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
 import { plural, setupLabel, setupStatusOf, VERSION } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { testGpu } from '../gpu-test.ts';
+import { describeKey } from '../key-needs.ts';
 import { localArtifacts } from '../local-prover.ts';
-import { JSON_OPTION, settingsFlags, settingsOf } from '../options.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 
 export const info = defineCommand(
-  'info',
-  'Show versions, available backends and local circuits',
+  'info [zkey]',
+  'Show versions and backends, or what a proving key needs',
   (yargs) =>
     settingsFlags(yargs, ['data', 'zkp'], ['data.dir', 'zkp.gpu_adapter'])
+      .positional('zkey', { type: 'string', describe: 'Proving key whose memory and disk needs to show' })
+      .option('wasm', {
+        ...stringOption("The key's witness calculator [default: an estimate of its memory]"),
+        implies: 'zkey',
+      })
       .option('gpu-test', {
+        conflicts: 'zkey',
         type: 'boolean',
         describe: 'List the GPUs, and measure and test the selected one (experimental)',
       })
       .option('json', JSON_OPTION)
       .example('$0 info --json', 'Collect details for a bug report')
+      .example('$0 info c.zkey --wasm c.wasm', 'See how much memory and disk a circuit needs')
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),
   async (argv, context) => {
+    if (argv.zkey !== undefined) return await describeKey(argv.zkey, argv.wasm, context);
     const { describeBackends } = await import('../../prover/internal.ts');
     const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
     const config = settingsOf(argv);

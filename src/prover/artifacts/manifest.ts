@@ -149,7 +149,10 @@ function readInputs(json: unknown, field: string, entriesMax: number, signals: n
 }
 
 /** Locates a circuit's public inputs. For a built-in circuit, they follow from its ID. */
-export function publicInputsOf({ circuitId, publicInputs = [] }: CircuitManifest): readonly InputSignal[] {
+export function publicInputsOf({
+  circuitId,
+  publicInputs = [],
+}: Pick<CircuitManifest, 'circuitId' | 'publicInputs'>): readonly InputSignal[] {
   const builtIn = builtInCircuit(circuitId);
   if (builtIn === undefined) return publicInputs;
   let end = builtIn.outputs?.length ?? 0;
@@ -160,7 +163,7 @@ export function publicInputsOf({ circuitId, publicInputs = [] }: CircuitManifest
 }
 
 /** Returns the positions of the public signals that are inputs. A task's input determines their values. */
-export function publicInputPositions(manifest: CircuitManifest): Set<number> {
+export function publicInputPositions(manifest: Pick<CircuitManifest, 'circuitId' | 'publicInputs'>): Set<number> {
   const positions = new Set<number>();
   // Visit each position once, because an untrusted calculator can declare thousands of overlapping inputs.
   let next = 0;

@@ -77,8 +77,21 @@ export function parseR1cs(bytes: Uint8Array): R1cs {
   return { ...r1cs, rows: bytes.subarray(start, start + blocks.reduce((sum, { length }) => sum + length, 0)) };
 }
 
+export type R1csHeader = Omit<R1cs, 'rows' | 'terms'>;
+
 /** Validates an .r1cs file over BN254 of any size, in one pass and with constant memory. Throws `r1cs_invalid`. */
 export function openR1cs(file: BinaryFile): R1csFile {
+  const header = readR1csHeader(file);
+  const sections = locateSections(file, R1CS_FORMAT);
+  const reader = prefixReader(file, sections, 2, R1CS_FORMAT);
+  const rows = scanRows(file, requireSection(sections, 2, R1CS_FORMAT), header.constraints, header.wires, (reason) =>
+    reader.fail(reason),
+  );
+  return { ...header, ...rows };
+}
+
+/** Validates an .r1cs file except its rows, and returns its sizes. Throws `r1cs_invalid`. */
+export function readR1csHeader(file: BinaryFile): R1csHeader {
   const sections = locateSections(file, R1CS_FORMAT);
   rejectUnknownSections(sections, R1CS_FORMAT);
   const readerOf = (id: number): SectionReader => prefixReader(file, sections, id, R1CS_FORMAT);
@@ -108,11 +121,7 @@ export function openR1cs(file: BinaryFile): R1csFile {
       readerOf(id).fail('is not empty, but Groth16 does not support custom gates');
     }
   }
-  const reader = readerOf(2);
-  const rows = scanRows(file, requireSection(sections, 2, R1CS_FORMAT), constraints, wires, (reason) =>
-    reader.fail(reason),
-  );
-  return { wires, outputs, publicInputs, privateInputs, publics: outputs + publicInputs, constraints, ...rows };
+  return { wires, outputs, publicInputs, privateInputs, publics: outputs + publicInputs, constraints };
 }
 
 /** Validates all rows and divides them into blocks. The cost is bounded by the section size, not by the declared counts. */

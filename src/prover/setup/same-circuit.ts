@@ -1,6 +1,14 @@
 /** Checks which constraint system a proving key belongs to, without curve arithmetic. */
 import { R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
-import { COEFFICIENT_BYTES, type R1csFile, readChunks, usedRows, visitTerms, type ZkeyFile } from '../formats/index.ts';
+import {
+  COEFFICIENT_BYTES,
+  type R1csFile,
+  type R1csHeader,
+  readChunks,
+  usedRows,
+  visitTerms,
+  type ZkeyFile,
+} from '../formats/index.ts';
 import { publicRows } from './qap.ts';
 
 const otherCircuit = (reason: string): ZkraftError =>
@@ -37,8 +45,7 @@ export function countConstraints(key: ZkeyFile): number {
  * and B. This check detects mistakes, not forgery. Matrix C can be checked only with the powers-of-tau file.
  */
 export function requireSameConstraints(key: ZkeyFile, r1cs: R1csFile): void {
-  requireSameSizes(key, r1cs, 'the r1cs file');
-  if (key.header.domainSize < usedRows(r1cs)) throw otherCircuit('the r1cs file has more constraints');
+  requireSameHeader(key, r1cs);
   const mix = (value: number): number => Math.imul(value ^ (value >>> 15), 0x9e3779b1);
   const weight = (matrix: number, row: number, wire: number) => BigInt(mix(mix(mix(2 * row + matrix + 1) + wire)));
   let [inR1cs, inKey] = [0n, 0n];
@@ -53,6 +60,12 @@ export function requireSameConstraints(key: ZkeyFile, r1cs: R1csFile): void {
   });
   // A key stores each coefficient multiplied by 2^512.
   if (((inR1cs << 512n) - inKey) % R !== 0n) throw otherCircuit('its constraints differ from those in the r1cs file');
+}
+
+/** Makes the checks of `requireSameConstraints` that read no constraint. */
+export function requireSameHeader(key: ZkeyFile, r1cs: R1csHeader): void {
+  requireSameSizes(key, r1cs, 'the r1cs file');
+  if (key.header.domainSize < usedRows(r1cs)) throw otherCircuit('the r1cs file has more constraints');
 }
 
 export function requireSameSizes({ header }: ZkeyFile, other: Pick<R1csFile, 'wires' | 'publics'>, name: string): void {

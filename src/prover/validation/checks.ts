@@ -1,31 +1,52 @@
-/** Runs the circuit validation checks, cheapest first. The checks block their thread and run in a child process. */
+/**
+ * Runs the circuit validation checks, cheapest first. The checks block their thread. A gateway runs all of them in a child
+ * process, and `zkraft circuits` runs the first of them before it uploads the files.
+ */
 import { createHash } from 'node:crypto';
-import { witnessLimitText, ZkraftError } from '../../common/core/index.ts';
-import { sha256Hex } from '../../common/node/index.ts';
+import { type ErrorCode, witnessLimitText, ZkraftError } from '../../common/core/index.ts';
+import { availableMemoryBytes, sha256Hex } from '../../common/node/index.ts';
 import { calculatorBytesOf, estimateCost } from '../artifacts/cost.ts';
 import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } from '../artifacts/manifest.ts';
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
+import { readWitness } from '../backends/proof-steps.ts';
 import { Scheduler } from '../backends/scheduler.ts';
 import { WasmBackend } from '../backends/wasm/backend.ts';
 import { TABLE_BYTES_MAX } from '../backends/wasm/host.ts';
-import { openR1cs, openZkey, readChunks, readRange, type VerificationKey, type ZkeyFile } from '../formats/index.ts';
+import {
+  openR1cs,
+  openZkey,
+  readChunks,
+  readR1csHeader,
+  readRange,
+  type VerificationKey,
+  type ZkeyFile,
+} from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { openFile, selectKernels } from '../node/index.ts';
 import { PooledProver, startThreads } from '../prover.ts';
-import { checkFoldedPoints, verifyCeremony } from '../setup/ceremony/index.ts';
-import { countConstraints, requireSameConstraints, requireSameSizes } from '../setup/same-circuit.ts';
+import { checkFoldedPoints, openKey, openPowers, verifyCeremony } from '../setup/ceremony/index.ts';
+import {
+  countConstraints,
+  requireSameConstraints,
+  requireSameHeader,
+  requireSameSizes,
+} from '../setup/same-circuit.ts';
 import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
 import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
-import { calculatorMemoryBytes } from '../witness/limits.ts';
+import { calculatorMemoryBytes, withCodeBytes } from '../witness/limits.ts';
 import { collectGarbage } from '../witness/node-host.ts';
-import { declaredBinding, deriveBinding } from './binding.ts';
+import { type Binding, declaredBinding, deriveBinding } from './binding.ts';
 import { countContributions, describeSetup, uncontributed } from './key-origin.ts';
 import { type CircuitNeeds, circuitNeeds, proofBytesOf, requireValidationMemory } from './needs.ts';
-import type { ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
+import type { PrecheckRequest, ValidatedCircuit, ValidationProgress, ValidationRequest } from './types.ts';
 
 /** Duration below which the sample proof is timed again, because the first run includes WebAssembly compilation. */
 const REPEAT_BELOW_MS = 3_000;
+/** Time limit of `precheckCircuit`, of which each call of the calculator gets half. */
+const PRECHECK_TIMEOUT_MS = 10_000;
+/** Errors of a calculator that may not occur on the validator's machine. */
+const LOCAL_ERRORS: readonly ErrorCode[] = ['witness_timeout', 'out_of_memory', 'backend_unavailable'];
 
 /** A circuit whose files have passed the checks that need no curve arithmetic on the whole key. */
 interface OpenedCircuit
@@ -59,15 +80,9 @@ export async function runValidation(request: ValidationRequest, report: Validati
   return { manifest: parseManifest(encodeManifest(circuit.manifest)), vkey: circuit.vkey, cost };
 }
 
-async function openCircuit(request: ValidationRequest, report: ValidationProgress): Promise<OpenedCircuit> {
-  const {
-    circuitId,
-    paths,
-    base,
-    sampleInput,
-    rewriteCalculators = true,
-    witnessWiresMax = Number.POSITIVE_INFINITY,
-  } = request;
+/** Makes the checks that read only the headers of the files, and compares the circuit's needs with the limits. */
+function checkHeaders(request: ValidationRequest) {
+  const { circuitId, paths, base, sampleInput, witnessWiresMax = Number.POSITIVE_INFINITY } = request;
   checkCircuitId(circuitId);
   const key = openZkey(openFile(paths.zkey, 'zkey'));
   const verificationKey = checkHeader(key);
@@ -78,8 +93,8 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
   }
   const contributions = countContributions(key);
   if (base) requireSameSizes(key, { wires: base.wires, publics: base.publicSignals.length }, base.circuitId);
-  const r1cs = paths.r1cs === undefined ? undefined : openR1cs(openFile(paths.r1cs, 'r1cs'));
-  if (r1cs) requireSameConstraints(key, r1cs);
+  const r1cs = paths.r1cs === undefined ? undefined : readR1csHeader(openFile(paths.r1cs, 'r1cs'));
+  if (r1cs) requireSameHeader(key, r1cs);
 
   const wasm = paths.wasm === undefined ? undefined : readRange(openFile(paths.wasm, 'wasm'));
   const size = wasm && { memoryBytes: calculatorMemoryBytes(wasm), fileBytes: wasm.length };
@@ -91,16 +106,76 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
     memoryBytes: (size?.memoryBytes ?? 0) + Math.floor(spareBytes / 2),
     timeoutMs: Math.min(Math.ceil(request.timeoutMs / 2), 30_000 + wires),
   };
+  if (paths.ptau !== undefined) openPowers(paths.ptau, openKey(paths.zkey).header.domainSize);
+  const { sampleWitness } = request;
+  if (sampleWitness) withSample(() => readWitness(sampleWitness, { key }).values.fill(0));
+  return { key, verificationKey, contributions, r1cs, wasm, size, needs, witnessLimits };
+}
+
+/** Compiles the calculator, if there is one, and compares it with the key, the signal names and the sample's shape. */
+function checkSignals(request: ValidationRequest, { key, r1cs, wasm, witnessLimits }: ReturnType<typeof checkHeaders>) {
+  const { circuitId, base, sampleInput, rewriteCalculators = true } = request;
+  const { publics } = key.header;
   const calculator = wasm && new WitnessCalculator(wasm, witnessLimits, { rewrite: rewriteCalculators });
   if (calculator) requireSameCircuit(calculator, key.header);
-  try {
-    if (sampleInput) calculator?.run(sampleInput);
-  } catch (error) {
-    throw sampleError(error);
+  if (sampleInput) withSample(() => calculator?.checkInput(sampleInput));
+  if (base) return { calculator, binding: base };
+  if (!calculator) return { calculator, binding: declaredBinding(publics, request) };
+  const binding = deriveBinding(calculator, publics, request);
+  const bound = publicInputPositions({ circuitId, ...binding }).size;
+  if (r1cs && r1cs.publicInputs !== bound) {
+    const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator`;
+    const remedy = 'use files from one compilation, and list every public input in public_inputs';
+    throw new ZkraftError('invalid_request', message, { field: 'public_inputs', remedy });
   }
+  return { calculator, binding };
+}
+
+/**
+ * Makes the checks of a validation that take seconds for a key of any size, on the calling thread, and throws as the
+ * validation would. If this machine lacks the time or the memory for the calculator, leaves the rest to the validator.
+ */
+export function precheckCircuit(given: PrecheckRequest, localBytes = availableMemoryBytes()): CircuitNeeds {
+  const { memoryBytesMax = Number.MAX_SAFE_INTEGER, sampleInput } = given;
+  const request = { ...given, memoryBytesMax, timeoutMs: PRECHECK_TIMEOUT_MS };
+  let needs: CircuitNeeds | undefined;
+  try {
+    const headers = checkHeaders(request);
+    needs = headers.needs;
+    const { key, size: { memoryBytes = 0, fileBytes = 0 } = {} } = headers;
+    // An instance touches little of its memory until it computes a witness.
+    if (withCodeBytes(0, fileBytes) > localBytes / 2) return needs;
+    const { calculator } = checkSignals(request, headers);
+    if (withCodeBytes(memoryBytes + 32 * key.header.wires, fileBytes) > localBytes / 2) return needs;
+    if (sampleInput) withSample(() => calculator?.run(sampleInput).values.fill(0));
+    return needs;
+  } catch (error) {
+    if (needs && LOCAL_ERRORS.includes(ZkraftError.from(error).code)) return needs;
+    throw explainForBase(error, request);
+  }
+}
+
+/** Adds to an error of a replacement key that the key was compared with the default version. */
+export function explainForBase(
+  thrown: unknown,
+  { base, circuitId }: Pick<ValidationRequest, 'base' | 'circuitId'>,
+): unknown {
+  const { code, message, details } = ZkraftError.from(thrown);
+  if (!base || code !== 'zkey_invalid' || details.conflict !== 'r1cs') return thrown;
+  const remedy = `if you have changed the circuit, run zkraft circuits add ${circuitId} --circom FILE --zkey FILE --ptau FILE`;
+  return new ZkraftError(code, `${message}. set-key checks the key against the default version`, { remedy });
+}
+
+async function openCircuit(request: ValidationRequest, report: ValidationProgress): Promise<OpenedCircuit> {
+  const { paths, base, sampleInput, rewriteCalculators = true } = request;
+  const headers = checkHeaders(request);
+  const { key, verificationKey, contributions, wasm, needs, witnessLimits } = headers;
+  const { calculator, binding } = checkSignals(request, headers);
+  if (paths.r1cs !== undefined) requireSameConstraints(key, openR1cs(openFile(paths.r1cs, 'r1cs')));
+  if (sampleInput) withSample(() => calculator?.run(sampleInput));
 
   const vkey = new TextEncoder().encode(`${JSON.stringify(verificationKey, null, 1)}\n`);
-  const described = base ? withoutSetupDetails(base) : describeNewCircuit(request, key, calculator);
+  const described = base ? withoutSetupDetails(base) : describeNewCircuit(request, key, binding);
   const manifest: CircuitManifest = {
     ...described,
     ...(await describeSetup(key, contributions, paths.ptau, (fraction) => report('files', fraction))),
@@ -110,12 +185,6 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
       vkey: { digest: sha256Hex(vkey), bytes: vkey.length },
     },
   };
-  const bound = publicInputPositions(manifest).size;
-  if (!base && calculator && r1cs && r1cs.publicInputs !== bound) {
-    const message = `the r1cs file has ${r1cs.publicInputs} public input values, but ${bound} were found in the witness calculator`;
-    const remedy = 'use files from one compilation, and list every public input in public_inputs';
-    throw new ZkraftError('invalid_request', message, { field: 'public_inputs', remedy });
-  }
   const rewrite = !calculator
     ? 'none'
     : calculator.isRewritten
@@ -155,7 +224,7 @@ const withoutSetupDetails = ({ createdAt: _at, ptauDigest: _digest, ptauFile: _f
   rest;
 
 /** Returns the manifest fields that remain the same when the key is replaced. */
-function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculator: WitnessCalculator | undefined) {
+function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, binding: Pick<CircuitManifest, keyof Binding>) {
   const { circuitId, owner, paths } = request;
   return {
     version: 1,
@@ -164,9 +233,7 @@ function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, calculato
     circuitType: 'custom',
     proofSystem: 'groth16',
     curve: 'bn254',
-    ...(calculator
-      ? deriveBinding(calculator, key.header.publics, request)
-      : declaredBinding(key.header.publics, request)),
+    ...binding,
     constraints: countConstraints(key),
     wires: key.header.wires,
     files: {
@@ -244,6 +311,14 @@ function boundInputs({ publicInputs = [] }: CircuitManifest, sample: CircuitInpu
   return publicInputs.flatMap(({ nameHash, position }) =>
     (given.get(nameHash) ?? []).map((value, i) => ({ position: position + i, value, isInput: true })),
   );
+}
+
+function withSample(use: () => unknown): void {
+  try {
+    use();
+  } catch (error) {
+    throw sampleError(error);
+  }
 }
 
 function sampleError(thrown: unknown): ZkraftError {

@@ -7,9 +7,12 @@
 import { ZkraftError } from '../../common/core/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { cloneableInput } from '../witness/input.ts';
+import { explainForBase } from './checks.ts';
 import type { ValidatedCircuit, ValidateOptions } from './types.ts';
 import type { validateUnderWatchdog } from './validation-process.ts';
 
+export { precheckCircuit } from './checks.ts';
+export { circuitNeeds } from './needs.ts';
 export type { ValidatedCircuit, ValidateOptions, ValidationStage } from './types.ts';
 
 /**
@@ -40,5 +43,5 @@ export function validateCircuit({ signal, onProgress, ...request }: ValidateOpti
         { remedy: 'raise circuits.validation_memory_bytes_max, or omit the ptau file or the sample input' },
       ),
     },
-  );
+  ).catch((thrown: unknown) => Promise.reject(explainForBase(thrown, request)));
 }

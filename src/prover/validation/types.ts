@@ -20,7 +20,7 @@ export interface ValidationRequest extends SignalNames {
   /** For a circuit without a calculator, a confidential .wtns file. Validation proves it to measure the cost. */
   readonly sampleWitness?: Uint8Array | undefined;
   /** Limit on the wires of a new circuit without a calculator. Default: none. */
-  readonly witnessWiresMax?: number;
+  readonly witnessWiresMax?: number | undefined;
   /** Limit on the resident memory of the child process. */
   readonly memoryBytesMax: number;
   /** Time limit for the entire validation. */
@@ -28,6 +28,11 @@ export interface ValidationRequest extends SignalNames {
   /** As in `ProverConfig`. */
   readonly rewriteCalculators?: boolean;
 }
+
+/** A request for `precheckCircuit`. Without `memoryBytesMax`, the validator's memory is not checked. */
+export type PrecheckRequest = Omit<ValidationRequest, 'memoryBytesMax' | 'timeoutMs'> & {
+  readonly memoryBytesMax?: number | undefined;
+};
 
 /** Receives the current stage and the completed fraction of that stage, from 0 to 1. */
 export type ValidationProgress = (stage: ValidationStage, fraction: number) => void;

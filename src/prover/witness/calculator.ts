@@ -192,6 +192,12 @@ export class PortableCalculator {
     });
   }
 
+  /** Makes the checks of `run` on the names, lengths and values of an input, but computes nothing. Throws `invalid_input`. */
+  checkInput(input: CircuitInput): void {
+    const signals = readSignals(input);
+    this.#withInstance((instance) => instance.checkLengths(signals));
+  }
+
   /**
    * Reads the inputs of a circuit with `publics` public signals from the calculator's input table, in position
    * order. Returns undefined if the table is not recognized.
@@ -371,7 +377,7 @@ class CalculatorInstance {
 
   /** Sets every input. The last input makes the calculator evaluate the circuit. */
   compute(signals: ReadonlyMap<string, readonly bigint[]>, options: RunOptions): void {
-    this.#checkLengths(signals);
+    this.checkLengths(signals);
     this.#onLog = options.onLog;
     let current = 'input';
     try {
@@ -424,7 +430,7 @@ class CalculatorInstance {
    * Validates the names, lengths and completeness of the inputs, to the extent that the calculator reports the expected
    * input sizes.
    */
-  #checkLengths(signals: ReadonlyMap<string, readonly bigint[]>): void {
+  checkLengths(signals: ReadonlyMap<string, readonly bigint[]>): void {
     const { getInputSignalSize, getInputSize } = this.#exports;
     let given = 0;
     for (const [name, { length }] of signals) {
