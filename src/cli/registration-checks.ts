@@ -22,7 +22,7 @@ export async function checkRegistration(
 ): Promise<LocalCircuit> {
   const { client, terminal, signal } = context;
   const { circuit_id: circuitId, sym, sample_input, sample_witness, public_inputs } = given;
-  const request = { circuit_id: circuitId, replaces_key: base !== undefined };
+  const request = { circuit_id: circuitId, timeout: given.timeout, replaces_key: base !== undefined };
   const { openFile, parseManifest, precheckCircuit } = await import('../prover/internal.ts');
   // Unpacking a large key takes minutes, so first report what does not depend on the files.
   await client.checkRegistration({ ...request, files: {} }, { signal });

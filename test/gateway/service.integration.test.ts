@@ -417,6 +417,7 @@ const ROUTES = [
   'post /api/v1/cluster/workers/{id}/release',
   'post /api/v1/cluster/workers/{id}/revoke',
   'post /api/v1/keys',
+  'post /api/v1/registration-checks',
   'post /api/v1/tasks/merkle',
   'post /api/v1/tasks/prove',
   'post /api/v1/tasks/transition',
