@@ -1,6 +1,6 @@
 /** Tests that `circuits add` and `circuits set-key` report mistakes before any upload, and what `zkraft info` says of a key. */
 import assert from 'node:assert/strict';
-import { truncateSync, writeFileSync } from 'node:fs';
+import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
@@ -81,6 +81,7 @@ before(async () => {
   const ceremony = await withPtau(files.r1cs);
   for (const [name, content] of Object.entries({
     'c.zkey': files.zkey,
+    'c.zkey.gz': gzipSync(files.zkey),
     'c.wasm': files.wasm,
     'c.r1cs': files.r1cs,
     'c.ptau': ceremony.ptau,
@@ -147,6 +148,12 @@ test('each mistake in the files or the request is reported without an upload', a
   await assert.rejects(check({}, reader), { code: 'forbidden', message: /circuits/ });
 });
 
+test('the checks return an unpacked key, and leave a sample witness unchanged', async () => {
+  const witness = encodeWtns({ wires: 4, values: Uint8Array.from({ length: 128 }, (_, i) => Number(i === 0)) });
+  const plain = await check({ zkey: at('c.zkey.gz'), wasm: undefined, sample_witness: Buffer.from(witness) });
+  assert.deepEqual([readFileSync(plain.zkey), plain.sample_witness], [Buffer.from(files.zkey), Buffer.from(witness)]);
+});
+
 test('a machine with too little memory leaves the sample, or the whole calculator, to the validator', async () => {
   const request = { circuitId: 'new', paths: { zkey: at('c.zkey'), wasm: at('c.wasm') } };
   const codeOnlyBytes = 20 * files.wasm.length;
@@ -157,11 +164,12 @@ test('a machine with too little memory leaves the sample, or the whole calculato
 
 test('every form of circuits add, and set-key, makes the checks', async () => {
   await exportCircuit(client, { circuit_id: 'product', out: at('export') });
+  writeResized('other.zkey', { wires: 5 });
   const cases = {
     'add new --zkey c.zkey --wasm other.wasm': 'circuit_wasm_invalid',
     'add new --from export --ptau small.ptau': 'ptau_unsuitable',
     'add merkle-x --circom absent.circom': 'invalid_request',
-    'set-key product --zkey long.zkey --ptau c.ptau': 'zkey_invalid',
+    'set-key product --zkey other.zkey --ptau c.ptau': 'zkey_invalid',
   };
   for (const [command, code] of Object.entries(cases)) {
     const args = ['circuits', ...command.split(' '), '--url', gateway.url];
@@ -239,7 +247,6 @@ test('workers that are too small cause only a warning', async () => {
 });
 
 test('zkraft info gives the needs of a packed key that a registration uses, and says why a key cannot be proved', async () => {
-  writeFileSync(at('c.zkey.gz'), gzipSync(files.zkey));
   const needs = (await zkraft(['info', 'c.zkey.gz', '--wasm', 'c.wasm', '--json'], {}, dir)).json();
   const { cost } = await client.getCircuit('product');
   assert.deepEqual(

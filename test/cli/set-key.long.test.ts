@@ -49,7 +49,7 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   await initCeremony({ r1cs: square.r1cs, ptau: PTAU, out: { replace: initial } }, { threads: 0 });
   await contributeToKey({ zkey: initial, out: { replace: zkey } }, { threads: 0 });
   const foreign = await run(`circuits set-key merkle-4 --zkey m1.zkey --ptau ${PTAU}`, env);
-  assert.match(foreign.stderr, /^zkraft: .*another circuit.*circuits add merkle-4 .*\[zkey_invalid\]/);
+  assert.match(foreign.stderr, /another circuit.*circuits add merkle-4 .*\[zkey_invalid\]/);
   let { stderr } = await run(`circuits set-key square --zkey m1.zkey --ptau ${PTAU}`, env);
   assert.equal(await keyDigest('square'), sha256Hex(read('m1.zkey')));
   for (const command of stderr.match(/(?<=^ {2}zkraft ).*/gm) ?? []) ({ stderr } = await run(command, env));

@@ -108,7 +108,7 @@ function checkHeaders(request: ValidationRequest) {
   };
   if (paths.ptau !== undefined) openPowers(paths.ptau, openKey(paths.zkey).header.domainSize);
   const { sampleWitness } = request;
-  if (sampleWitness) withSample(() => readWitness(sampleWitness, { key }).values.fill(0));
+  if (sampleWitness) withSample(() => readWitness(openFile(sampleWitness, 'sample_witness'), { key }).values.fill(0));
   return { key, verificationKey, contributions, r1cs, wasm, size, needs, witnessLimits };
 }
 
