@@ -191,6 +191,7 @@ export class Validators {
         ...((base ?? files.r1cs) !== undefined && { r1cs: pathOf('r1cs') }),
         ...(files.ptau !== undefined && { ptau: pathOf('ptau') }),
       },
+      zkeyDigest: files.zkey,
       ...(base && { base: base.manifest }),
       rewriteCalculators: this.#deps['zkp.rewrite_calculators'],
       ...(publicInputNames && { publicInputNames }),

@@ -181,7 +181,7 @@ async function openCircuit(request: ValidationRequest, report: ValidationProgres
     ...(await describeSetup(key, contributions, paths.ptau, (fraction) => report('files', fraction))),
     files: {
       ...described.files,
-      zkey: describeFile(paths.zkey, 'zkey'),
+      zkey: describeFile(paths.zkey, 'zkey', request.zkeyDigest),
       vkey: { digest: sha256Hex(vkey), bytes: vkey.length },
     },
   };
@@ -243,8 +243,9 @@ function describeNewCircuit(request: ValidationRequest, key: ZkeyFile, binding: 
   } as const;
 }
 
-function describeFile(path: string, field: string): ManifestFile {
+function describeFile(path: string, field: string, digest?: string): ManifestFile {
   const file = openFile(path, field);
+  if (digest !== undefined) return { digest, bytes: file.length };
   const hash = createHash('sha256');
   for (const chunk of readChunks(file, { offset: 0, length: file.length }, 2 ** 20)) hash.update(chunk);
   return { digest: hash.digest('hex'), bytes: file.length };

@@ -15,6 +15,8 @@ export interface ValidationRequest extends SignalNames {
     readonly r1cs?: string | undefined;
     readonly ptau?: string | undefined;
   };
+  /** SHA-256 of the zkey, if the caller has verified it. Otherwise, validation hashes the key. */
+  readonly zkeyDigest?: string | undefined;
   /** Manifest of the circuit version whose key is being replaced. Only the key files and setup fields change. */
   readonly base?: CircuitManifest | undefined;
   /** For a circuit without a calculator, a confidential .wtns file. Validation proves it to measure the cost. */
