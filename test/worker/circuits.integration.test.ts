@@ -1,6 +1,5 @@
 /** Tests downloading circuit files from the leader's `ArtifactSender` into a cache, and proving with a key on disk. */
 import assert from 'node:assert/strict';
-import { EventEmitter, once } from 'node:events';
 import { existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
