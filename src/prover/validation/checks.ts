@@ -10,8 +10,7 @@ import { checkCircuitId, encodeManifest, parseManifest, publicInputPositions } f
 import { type CircuitCost, type CircuitManifest, type ManifestFile, PUBLIC_SIGNALS_MAX } from '../artifacts/types.ts';
 import { readWitness } from '../backends/proof-steps.ts';
 import { Scheduler } from '../backends/scheduler.ts';
-import { WasmBackend } from '../backends/wasm/backend.ts';
-import { TABLE_BYTES_MAX } from '../backends/wasm/host.ts';
+import { TABLE_BYTES_MAX, WasmBackend } from '../backends/wasm/backend.ts';
 import {
   openR1cs,
   openZkey,

@@ -4,9 +4,14 @@
  */
 import { formatBytes, ZkraftError } from '../../common/core/index.ts';
 import { calculatorBytesOf } from '../artifacts/cost.ts';
-import { type KeyPlan, planKey, plannedBytes } from '../backends/wasm/groth16/index.ts';
-import { ADDRESS_SPACE_BYTES, TABLE_BYTES_MAX } from '../backends/wasm/host.ts';
-import { batchAreaBytes } from '../backends/wasm/incremental-prover.ts';
+import {
+  ADDRESS_SPACE_BYTES,
+  batchAreaBytes,
+  type KeyPlan,
+  planKey,
+  plannedBytes,
+  TABLE_BYTES_MAX,
+} from '../backends/wasm/backend.ts';
 import type { ZkeyFile } from '../formats/index.ts';
 import { kernelSizesOf } from '../kernels/index.ts';
 import { withCodeBytes } from '../witness/limits.ts';

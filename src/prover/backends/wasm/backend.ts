@@ -31,6 +31,10 @@ import { KernelMemories, type Space } from './memories.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 import { type LoadedCircuit, WasmThread } from './thread.ts';
 
+export { type KeyPlan, planKey, plannedBytes } from './groth16/index.ts';
+export { ADDRESS_SPACE_BYTES, TABLE_BYTES_MAX } from './host.ts';
+export { batchAreaBytes } from './incremental-prover.ts';
+
 export async function describe(settings: ProverSettings): Promise<string> {
   const { kernel, reasons } = await selectKernels(settings.kernel);
   return `kernels ${kernel.name}: ${reasons.join('; ')}`;
