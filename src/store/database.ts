@@ -5,7 +5,7 @@
  * the client side. A connection whose query times out is discarded.
  */
 import { type ClientBase, Pool, type PoolClient, Query, type QueryResult, type QueryResultRow } from 'pg';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { invariant, type Logger, ZkraftError } from '../common/index.ts';
 import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
 import { mapPgError } from './pg-errors.ts';
@@ -112,10 +112,12 @@ export class Database {
     const copy = new BinaryCopy(`COPY (${select}) TO STDOUT (FORMAT binary)`);
     try {
       await this.#pool.query(copy);
-      return copy.rowValues;
     } catch (error) {
       throw mapPgError(error, operation);
     }
+    // Missing rows would otherwise look like a corrupt file, which the caller may delete.
+    invariant(copy.isComplete, 'the driver must pass all data of a COPY to the query');
+    return copy.rowValues;
   }
 
   /** Returns a function that runs each statement with `query`, outside any transaction. */
@@ -193,6 +195,7 @@ export class Database {
 /** Collects the output of a binary `COPY` of one column. See "Binary Format" on the PostgreSQL manual's page for `COPY`. */
 class BinaryCopy extends Query {
   readonly rowValues: Buffer[] = [];
+  isComplete = false;
   #isFirst = true;
 
   /** Receives one row, or the trailer. The first message also has the header. The driver reuses the buffer. */
@@ -202,6 +205,7 @@ class BinaryCopy extends Query {
     this.#isFirst = false;
     // A row has the number of fields (2 bytes), and then the field's length (4 bytes). The trailer has -1 fields.
     if (row.readInt16BE(0) === 1) this.rowValues.push(Buffer.from(row.subarray(6)));
+    else this.isComplete = true;
   }
 }
 

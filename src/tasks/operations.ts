@@ -33,6 +33,7 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'download_failed',
   'storage_unavailable',
   'artifact_too_large',
+  'circuit_too_large',
   'disk_full',
   'preparation_timeout',
   'task_skipped',

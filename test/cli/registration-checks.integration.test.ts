@@ -16,7 +16,7 @@ import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts'
 import { ours, withPtau } from '../support/ceremonies.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
+import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { execute } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -160,6 +160,15 @@ test('a machine with too little memory leaves the sample, or the whole calculato
   precheckCircuit({ ...request, sampleInput: UNSATISFIABLE_INPUT }, codeOnlyBytes);
   assert.throws(() => precheckCircuit({ ...request, sampleInput: { a: 6 } }, codeOnlyBytes), { code: 'invalid_input' });
   precheckCircuit({ ...request, sampleInput: { a: 6 } }, codeOnlyBytes - 1);
+});
+
+test("a calculator that grows gets at most half of the client's memory, and is then left to the validator", async (t) => {
+  writeFileSync(at('growing.wasm'), (await hostileCircuit('memory')).wasm);
+  const instances = t.mock.method(WebAssembly, 'Instance');
+  const paths = { zkey: at('c.zkey'), wasm: at('growing.wasm') };
+  precheckCircuit({ circuitId: 'new', paths, sampleInput: TRIGGER_INPUT }, 128 * MIB);
+  const memory = instances.mock.calls.at(-1)?.result?.exports.memory as WebAssembly.Memory;
+  assert.equal(Math.floor(memory.buffer.byteLength / (16 * MIB)), 3);
 });
 
 test('every form of circuits add, and set-key, makes the checks', async () => {

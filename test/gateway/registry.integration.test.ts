@@ -5,12 +5,14 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, mock, test } from 'node:test';
 import { Client } from 'pg';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { publishKeys } from '../../src/dev/data-directory.ts';
+import { Validators } from '../../src/gateway/circuits/validators.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import {
   type ArtifactStore,
@@ -338,6 +340,14 @@ describe('validation of registrations', () => {
     assert.deepEqual([small.code, full.code, validate.mock.callCount()], ['disk_full', 'disk_full', 0]);
     assert.match(small.error, /needs 1,020 TiB .* has [\d.,]+ .iB free; .*TMPDIR/);
     assert.match(full.error, /needs 8 B .* has [\d.,]+ .iB free; .*TMPDIR/);
+  });
+
+  test('the copies of running and abandoned validations count as space for a later one', async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'zkraft-registration-'));
+    t.after(() => rmSync(directory, { recursive: true, force: true }));
+    writeFileSync(join(directory, 'zkey'), '');
+    truncateSync(join(directory, 'zkey'), 2 ** 43);
+    assert.ok(Number((await new Validators({} as never).capacity()).diskBytes) > 2 ** 43);
   });
 
   test('a validator reports the fraction of the files that it has copied', async (t) => {

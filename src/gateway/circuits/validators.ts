@@ -80,8 +80,11 @@ export class Validators {
     this.#loops = Array.from({ length: this.#deps.circuitLimits.validators }, () => this.#loop());
   }
 
+  /** Returns what a validation can get once the others have ended, and abandoned copies have been removed. */
   async capacity(): Promise<ValidationCapacity> {
-    const diskBytes = await freeDiskBytes(tmpdir()).catch(() => undefined);
+    const [freeBytes, copies] = [await freeTemporaryBytes(), await validationDirectories()];
+    const sizes = await Promise.all(copies.map(directoryBytes));
+    const diskBytes = freeBytes === undefined ? undefined : sizes.reduce((sum, bytes) => sum + bytes, freeBytes);
     return { memoryBytes: this.#deps['circuits.validation_memory_bytes_max'], diskBytes };
   }
 
@@ -167,7 +170,7 @@ export class Validators {
     const uploaded = Object.values(files).map((digest) => uploads.requireComplete(lease.by.actor, digest));
     attempt.fileBytes = validationDiskBytes(await Promise.all(uploaded), base?.manifest);
     await removeAbandonedDirectories();
-    const { diskBytes = attempt.fileBytes } = await this.capacity();
+    const diskBytes = (await freeTemporaryBytes()) ?? attempt.fileBytes;
     if (diskBytes < attempt.fileBytes) throw validationDiskFull(attempt.fileBytes, diskBytes);
     const directory = await mkdtemp(join(tmpdir(), DIRECTORY_PREFIX));
     attempt.directory = directory;
@@ -225,7 +228,7 @@ export class Validators {
     if (error.code === 'disk_full' && attempt.directory) {
       // The disk became full during the copy. The original message has a local path and no amounts.
       await rm(attempt.directory, { recursive: true, force: true });
-      error = validationDiskFull(attempt.fileBytes, (await this.capacity()).diskBytes ?? 0);
+      error = validationDiskFull(attempt.fileBytes, (await freeTemporaryBytes()) ?? 0);
     }
     if (!INFRASTRUCTURE_ERRORS.has(error.code)) {
       await registrations.fail(lease, error);
@@ -258,6 +261,13 @@ export const validationDiskFull = (neededBytes: number, freeBytes: number): Zkra
     },
   );
 
+const freeTemporaryBytes = (): Promise<number | undefined> => freeDiskBytes(tmpdir()).catch(() => undefined);
+
+async function validationDirectories(): Promise<string[]> {
+  const names = await readdir(tmpdir()).catch(() => []);
+  return names.filter((name) => name.startsWith(DIRECTORY_PREFIX)).map((name) => join(tmpdir(), name));
+}
+
 async function directoryBytes(directory: string): Promise<number> {
   const names = await readdir(directory).catch(() => []);
   const files = await Promise.all(names.map((name) => stat(join(directory, name)).catch(() => undefined)));
@@ -283,9 +293,7 @@ const attemptsExhausted = (cause: string): ZkraftError =>
  * validator regularly updates the modification time.
  */
 async function removeAbandonedDirectories(): Promise<void> {
-  for (const name of await readdir(tmpdir()).catch(() => [])) {
-    if (!name.startsWith(DIRECTORY_PREFIX)) continue;
-    const path = join(tmpdir(), name);
+  for (const path of await validationDirectories()) {
     try {
       const { mtimeMs, uid } = await stat(path);
       const isOurs = uid === (process.getuid?.() ?? uid);

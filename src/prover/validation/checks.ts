@@ -45,7 +45,12 @@ const REPEAT_BELOW_MS = 3_000;
 /** Time limit of `precheckCircuit`, of which each call of the calculator gets half. */
 const PRECHECK_TIMEOUT_MS = 10_000;
 /** Errors of a calculator that may not occur on the validator's machine. */
-const LOCAL_ERRORS: readonly ErrorCode[] = ['witness_timeout', 'out_of_memory', 'backend_unavailable'];
+const LOCAL_ERRORS: readonly ErrorCode[] = [
+  'witness_timeout',
+  'witness_memory_exceeded',
+  'out_of_memory',
+  'backend_unavailable',
+];
 
 /** A circuit whose files have passed the checks that need no curve arithmetic on the whole key. */
 interface OpenedCircuit
@@ -67,11 +72,11 @@ export async function runValidation(request: ValidationRequest, report: Validati
   report('files', 0);
   const circuit = await openCircuit(request, report);
   const cost = await loadAndProve(circuit, request, report);
-  // Free the prover's memory, because verifying the setup needs about as much.
-  if (r1cs !== undefined) collectGarbage();
-  // A validation uses one core, so that it leaves the others to the gateway.
-  const options = { threads: 0, onProgress: (_stage: string, fraction: number) => report('setup', fraction) };
   if (r1cs !== undefined) {
+    // Free the prover's memory, because verifying the setup needs about as much.
+    collectGarbage();
+    // A validation uses one core, so that it leaves the others to the gateway.
+    const options = { threads: 0, onProgress: (_stage: string, fraction: number) => report('setup', fraction) };
     await (ptau === undefined
       ? checkFoldedPoints({ zkey, r1cs }, options)
       : verifyCeremony({ zkey, r1cs, ptau }, options));
@@ -144,7 +149,9 @@ export function precheckCircuit(given: PrecheckRequest, localBytes = availableMe
     const { key, size: { memoryBytes = 0, fileBytes = 0 } = {} } = headers;
     // An instance touches little of its memory until it computes a witness.
     if (withCodeBytes(0, fileBytes) > localBytes / 2) return needs;
-    const { calculator } = checkSignals(request, headers);
+    const grownBytesMax = Math.min(headers.witnessLimits.memoryBytes, Math.max(memoryBytes, localBytes / 2));
+    const witnessLimits = { ...headers.witnessLimits, memoryBytes: grownBytesMax };
+    const { calculator } = checkSignals(request, { ...headers, witnessLimits });
     if (withCodeBytes(memoryBytes + 32 * key.header.wires, fileBytes) > localBytes / 2) return needs;
     if (sampleInput) withSample(() => calculator?.run(sampleInput).values.fill(0));
     return needs;

@@ -34,7 +34,11 @@ export const memoryExceeded = (memoryBytes: number, neededBytes?: number): Zkraf
   new ZkraftError(
     'witness_memory_exceeded',
     `the witness calculator needs ${neededBytes ? `${neededBytes} bytes, ` : ''}more than its limit of ${memoryBytes} bytes of memory`,
-    { field: 'wasm', remedy: 'check the circuit, or register it with a sample input that needs as much memory' },
+    {
+      field: 'wasm',
+      remedy:
+        'check the circuit, or register it with this input as the sample and enough circuits.validation_memory_bytes_max',
+    },
   );
 
 /** Returns the memory that a calculator declares, which holds all of its signals, or 0 if the file is malformed. */

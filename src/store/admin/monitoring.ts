@@ -147,7 +147,7 @@ export interface ServiceReport {
 export interface ValidationCapacity {
   /** The memory limit of one validation, or 0 if the gateway does not validate. */
   readonly memoryBytes: number;
-  /** Free space in the temporary directory, if it can be measured. */
+  /** Space in the temporary directory that is free or holds the files of validations, if it can be measured. */
   readonly diskBytes?: number | undefined;
 }
 
