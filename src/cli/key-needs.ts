@@ -69,10 +69,10 @@ export async function describeKey(zkey: string, wasm: string | undefined, contex
       Calculator: `${size(calculator.memoryBytes)} of memory${code ? '' : ' (an estimate; pass --wasm FILE for the real figure)'}`,
       Proving:
         needs &&
-        `${size(needs.provingBytes)} of memory, locally or on a worker: ${size(needs.keyBytes)} for the key and ${size(needs.proofBytes)} for each proof`,
+        `up to ${size(needs.provingBytes)} of memory, locally or on a worker: ${size(needs.keyBytes)} for the key and ${size(needs.proofBytes)} for each proof`,
       Validation:
         validation &&
-        `${size(validation.withoutSample)} of memory on a gateway; ${size(validation.withSample)} with a sample, ${size(validation.withPtau)} with a ptau file`,
+        `${size(validation.withoutSample)} of memory (circuits.validation_memory_bytes_max); ${size(validation.withSample)} with a sample, ${size(validation.withPtau)} with a ptau file`,
       Disk: `${size(fileBytes)} of storage quota, and as much in a gateway's TMPDIR and in each worker's cache (worker.cache_bytes_max)`,
       Ceremony: `its ptau file adds ${size(ptauBytes)} to the quota and to TMPDIR; the r1cs file adds its own size`,
     }),

@@ -53,7 +53,7 @@ export async function checkRegistration(
   const { worker_memory_bytes: offeredBytes = provingBytes } = limits ?? {};
   if (offeredBytes < provingBytes) {
     terminal.warn(
-      `a worker needs about ${formatBytes(provingBytes)} of memory for this circuit, but the largest offers ${formatBytes(offeredBytes)}, so its tasks will wait; add a larger worker or raise worker.memory_mb`,
+      `a worker needs about ${formatBytes(provingBytes)} of memory for this circuit, but the largest offers ${formatBytes(offeredBytes)}, so its tasks may wait; add a larger worker or raise worker.memory_mb`,
     );
   }
   return { ...given, ...paths, sym: undefined, signal_declarations: declarations };

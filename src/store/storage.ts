@@ -104,15 +104,15 @@ export async function requireRoom(run: Run, owner: string, files: readonly Plann
     [owner, files.map(({ bytes }) => bytes), files.map(({ digest }) => digest ?? null)],
   );
   const neededBytes = Number(row?.bytes);
-  const freeBytes = Math.max(0, bytesMax - (await storedBytes(run, owner)));
+  const usedBytes = await storedBytes(run, owner);
+  const freeBytes = Math.max(0, bytesMax - usedBytes);
   if (neededBytes <= freeBytes) return;
   throw new ZkraftError(
     'storage_quota_exceeded',
     `the files need ${formatBytes(neededBytes)} of storage, but only ${formatBytes(freeBytes)} of your quota of ${formatBytes(bytesMax)} is free`,
     {
       field: 'files',
-      remedy:
-        'delete finished tasks, trees, uploads or circuits (zkraft status shows what uses the space), or ask the operator to raise server.storage_bytes_max',
+      remedy: `${neededBytes < bytesMax ? 'delete finished tasks, trees, uploads or circuits (zkraft status shows what uses the space), or ' : ''}ask the operator to raise server.storage_bytes_max above ${usedBytes + neededBytes}`,
     },
   );
 }

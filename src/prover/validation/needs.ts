@@ -18,8 +18,8 @@ import { withCodeBytes } from '../witness/limits.ts';
 
 /** The largest domain of a registered circuit. The three vectors of the next size would fill WebAssembly's 4 GiB. */
 export const DOMAIN_SIZE_MAX = 2 ** 24;
-/** Memory of a validator before it opens a file, with a margin for garbage. */
-const VALIDATOR_BYTES = 120 * 2 ** 20;
+/** Memory of a validator whatever the circuit: about 110 MiB for Node.js and the kernels, and a margin for garbage. */
+const VALIDATOR_BYTES = 192 * 2 ** 20;
 
 export interface CalculatorSize {
   /** WebAssembly memory of one instance; see `calculatorMemoryBytes`. */
