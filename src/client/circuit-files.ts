@@ -299,11 +299,12 @@ async function readDescription(directory: string): Promise<ExportDescription> {
  */
 export async function readExport(
   directory: string,
-  { signal, onProgress, skipsDigests }: ExportOptions = {},
+  options: ExportOptions = {},
 ): Promise<{
   circuit: Pick<Circuit, 'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file'>;
   fields: Omit<NewCircuit, 'circuit_id'>;
 }> {
+  const { signal, onProgress, skipsDigests } = options;
   const {
     files,
     signal_declarations,
