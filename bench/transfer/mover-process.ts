@@ -1,5 +1,5 @@
 /** The process at one end of a transfer: a client, a validating gateway or a worker. Each runs the production code. */
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { ChannelCredentials } from '@grpc/grpc-js';
 import { NODE_FILES } from '../../src/client/circuit-files.ts';
 import { createClient } from '../../src/client/node.ts';
@@ -33,6 +33,7 @@ const methods = {
     await upload(new Transport(gateway), opened, await NODE_FILES.digest(opened, ignore), {}, ignore);
   },
   async copy({ store, file, target }: Transfer): Promise<void> {
+    mkdirSync(target);
     await (await openStore(store)).uploads.commit(ANONYMOUS_OWNER, file.digest, target);
   },
   export: ({ gateway, circuitId, file, target }: Transfer): Promise<void> =>

@@ -22,6 +22,7 @@ import {
   openDirectoryArtifacts,
   validateCircuit,
 } from '../../src/prover/internal.ts';
+import { Objects, type StoredObject } from '../../src/store/circuits/blobs/objects.ts';
 import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
 import { HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
@@ -299,6 +300,26 @@ describe('validation of registrations', () => {
     assert.deepEqual(directories.map(existsSync), [false, true]);
   });
 
+  test('an attempt continues the copy that a crashed gateway left on the host, and outlasts an outage', async (t) => {
+    const accepted = await alice.register('c', { zkey: 'a proving key' });
+    const { id, request } = await lease();
+    const directory = mkdtempSync(join(dir, `zkraft-registration-${id}-`));
+    truncateSync(join(directory, await store.uploads.commit(alice.owner, request.files.zkey, directory)), 2);
+    utimesSync(directory, 0, 0);
+    const { read } = Objects.prototype;
+    const offsets: number[] = [];
+    t.mock.method(Objects.prototype, 'read', async function* (this: Objects, object: StoredObject, offset = 0) {
+      if (object.bytes !== 13) return yield* read.call(this, object, offset);
+      offsets.push(offset);
+      for await (const chunk of read.call(this, object, offset)) yield chunk.subarray(0, 6);
+      if (offset + 6 < object.bytes) throw new ZkraftError('database_unavailable', 'injected');
+    });
+    await expireLeases();
+    await start();
+    await alice.version(accepted);
+    assert.deepEqual([offsets, existsSync(directory)], [[2, 8], false]);
+  });
+
   test('a validator that lost its lease changes nothing, and a registration fails after three lost leases', async () => {
     const { registrations } = store.artifacts;
     const accepted = await alice.register('c');
@@ -353,7 +374,7 @@ describe('validation of registrations', () => {
   test('a validator reports the fraction of the files that it has copied', async (t) => {
     const path = `/registrations/${(await alice.register('c')).json.registration_id}`;
     t.mock.method(store.uploads, 'commit', async (_owner: string, _digest: string, to: string, signal: AbortSignal) => {
-      writeFileSync(to, 'zk');
+      writeFileSync(join(to, 'zkey'), 'zk');
       await once(signal, 'abort');
       throw signal.reason;
     });

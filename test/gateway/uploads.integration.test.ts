@@ -1,7 +1,7 @@
 /** Tests uploads, cleanup, downloads and backup checks, with files in PostgreSQL and in a real S3 server. */
 import assert from 'node:assert/strict';
-import { randomBytes, randomUUID } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -10,6 +10,7 @@ import { Client } from 'pg';
 import { createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
 import { fromHex, sha256Hex, type ZkraftError } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { Objects } from '../../src/store/circuits/blobs/index.ts';
 import { type S3Options, UPLOAD_PART_BYTES } from '../../src/store/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { download } from '../../src/worker/download.ts';
@@ -23,7 +24,7 @@ import { upload } from '../support/uploads.ts';
 import { type JsonResponse, testGateway } from './support.ts';
 
 const dir = temporaryDirectory('test-uploads');
-const newPath = (): string => join(dir, randomUUID());
+const newDirectory = (): string => mkdtempSync(join(dir, 'copy-'));
 const content = randomBytes(300_000);
 const file = { digest: sha256Hex(content), bytes: content.length };
 const { digest } = file;
@@ -50,7 +51,8 @@ async function open(t: TestContext, s3?: S3Options, url?: string) {
     uploads,
     blobs,
     count: async (table: string) => (await database.query(`SELECT FROM ${table}`)).rowCount,
-    add: async (owner: string, bytes = content) => uploads.commit(owner, await upload(store, owner, bytes), newPath()),
+    add: async (owner: string, bytes = content) =>
+      uploads.commit(owner, await upload(store, owner, bytes), newDirectory()),
     /** Registers a circuit for the owner `alice`, with `content` as the circuit's only file. */
     async register() {
       const manifest = '{"circuitId":"c","owner":"alice"}';
@@ -110,8 +112,8 @@ function commonTests(s3: () => S3Options | undefined): void {
     await assert.rejects(uploads.requireComplete('alice', body.digest), { code: 'upload_incomplete' });
     await second.call('PUT', `${parts}/0`, large.subarray(0, started.part_bytes));
     assert.equal(await blobs.has(body.digest), false);
-    const path = newPath();
-    await uploads.commit('alice', body.digest, path);
+    const directory = newDirectory();
+    const path = join(directory, await uploads.commit('alice', body.digest, directory));
     assert.ok(readFileSync(path).equals(large));
     assert.equal((await first.call('PUT', `${parts}/1`, Buffer.alloc(5))).success, true);
     assert.deepEqual(await buffer(blobs.read(body.digest, large.length - 9)), large.subarray(-9));
@@ -122,17 +124,41 @@ function commonTests(s3: () => S3Options | undefined): void {
     const forge = async (): Promise<void> => {
       assert.deepEqual((await uploads.start('bob', file, Infinity)).missingParts, [0]);
       await upload({ uploads }, 'bob', Buffer.alloc(file.bytes), digest);
-      const path = newPath();
-      await assert.rejects(uploads.commit('bob', digest, path), { code: 'upload_digest_mismatch' });
-      assert.equal(existsSync(path), false);
+      const directory = newDirectory();
+      await assert.rejects(uploads.commit('bob', digest, directory), { code: 'upload_digest_mismatch' });
+      assert.deepEqual(readdirSync(directory), []);
     };
     await forge();
     assert.equal(await blobs.has(digest), false);
     await add('alice');
-    await assert.rejects(uploads.commit('bob', digest, newPath()), { code: 'upload_not_found' });
+    await assert.rejects(uploads.commit('bob', digest, newDirectory()), { code: 'upload_not_found' });
     await forge();
     await add('alice');
     assert.ok(content.equals(await blobs.get(digest)));
+  });
+
+  test('a commit completes an unfinished copy, and replaces a damaged one', async (t) => {
+    const { uploads } = await open(t, s3());
+    const directory = newDirectory();
+    const path = join(directory, await uploads.commit('alice', await upload({ uploads }, 'alice', content), directory));
+    const read = t.mock.method(Objects.prototype, 'read');
+    for (const unfinished of [content.subarray(0, 270_000), Buffer.alloc(5)]) {
+      writeFileSync(path, unfinished);
+      await uploads.commit('alice', digest, directory);
+      assert.ok(readFileSync(path).equals(content));
+    }
+    assert.deepEqual(
+      read.mock.calls.map((call) => call.arguments[1]),
+      [270_000, 5, 0],
+    );
+  });
+
+  test('the copy of an earlier upload does not verify a later one with the same digest', async (t) => {
+    const { uploads } = await open(t, s3());
+    const directory = newDirectory();
+    await uploads.remove('bob', await uploads.commit('bob', await upload({ uploads }, 'bob', content), directory));
+    await upload({ uploads }, 'bob', Buffer.alloc(file.bytes), digest);
+    await assert.rejects(uploads.commit('bob', digest, directory), { code: 'upload_digest_mismatch' });
   });
 
   test('the gateway limits concurrent part uploads per owner, and an interrupted part can be sent again [mutant:gateway-upload-parts]', async (t) => {
@@ -154,7 +180,7 @@ function commonTests(s3: () => S3Options | undefined): void {
     for (const write of writes) await assert.rejects(write, { code: 'invalid_request' });
     assert.deepEqual((await call('POST', '', file)).missing_parts, [0]);
     await call('PUT', path, content);
-    await uploads.commit('alice', digest, newPath());
+    await uploads.commit('alice', digest, newDirectory());
   });
 }
 
@@ -238,9 +264,10 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
 
   test('blobs in PostgreSQL stay readable after S3 is enabled, and a blob stored with put() is readable without S3', async (t) => {
     const without = await open(t);
-    const earlier = await without.add('alice', randomBytes(9));
+    const earlier = randomBytes(9);
+    await without.add('alice', earlier);
     const { add, blobs } = await open(t, s3.options, without.connectionString);
-    assert.equal((await blobs.get(earlier.digest)).length, 9);
+    assert.equal((await blobs.get(sha256Hex(earlier))).length, 9);
     await add('alice');
     await assert.rejects(without.blobs.get(digest), { code: 'storage_unavailable', field: 's3.bucket' });
     await blobs.put(content);
@@ -275,7 +302,7 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
       const { call } = await broken.serve();
       assert.equal((await call('PUT', `/${id}/parts/0`, Buffer.alloc(UPLOAD_PART_BYTES))).code, 'storage_unavailable');
     }
-    await uploads.commit('bob', await upload({ uploads }, 'bob', content), newPath());
+    await uploads.commit('bob', await upload({ uploads }, 'bob', content), newDirectory());
   });
 
   test('a worker resumes a download with a new URL when the previous URL has expired, and omits URLs from errors', async (t) => {
@@ -312,7 +339,11 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
     await add('alice');
     await register();
     const common = { raftDir: undefined, env: process.env };
-    const { dir: from, manifest } = await createBackup({ ...common, to: newPath(), database: { connectionString } });
+    const { dir: from, manifest } = await createBackup({
+      ...common,
+      to: newDirectory(),
+      database: { connectionString },
+    });
     const restore = async (options: Partial<RestoreBackupOptions>) => {
       const database = { connectionString: await postgres.createDatabase({ migrated: false }) };
       await restoreBackup({ ...common, from, only: undefined, database, forceNewCluster: false, ...options });

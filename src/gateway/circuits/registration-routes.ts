@@ -156,8 +156,6 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
 
   const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Wanted) => {
     const { request } = reply;
-    // Reject a digest that is given for two files. The storage quota counts the digest once, but a validator would
-    // write two temporary copies.
     const files = Object.entries(wanted.request.files);
     for (const [name, digest] of files) {
       const [other] = files.find(([otherName, otherDigest]) => otherName !== name && otherDigest === digest) ?? [];

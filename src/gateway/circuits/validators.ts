@@ -4,7 +4,7 @@
  * files.
  */
 
-import { mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises';
+import { lstat, mkdtemp, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -150,7 +150,7 @@ export class Validators {
       if (attempt.directory) {
         await utimes(attempt.directory, new Date(), new Date()).catch(() => {});
         const copiedBytes = await directoryBytes(attempt.directory);
-        if (attempt.stage === 'copying') attempt.progress = copiedBytes / attempt.fileBytes;
+        if (attempt.stage === 'copying') attempt.progress = Math.min(1, copiedBytes / attempt.fileBytes);
       }
       // Validation continues during a database outage. The store rejects the result if the lease was lost meanwhile.
       const isHeld = await registrations.renew(lease, LEASE_MS, attempt.stage, attempt.progress).catch(() => true);
@@ -169,31 +169,29 @@ export class Validators {
       : undefined;
     const uploaded = Object.values(files).map((digest) => uploads.requireComplete(lease.by.actor, digest));
     attempt.fileBytes = validationDiskBytes(await Promise.all(uploaded), base?.manifest);
-    await removeAbandonedDirectories();
-    const diskBytes = (await freeTemporaryBytes()) ?? attempt.fileBytes;
-    if (diskBytes < attempt.fileBytes) throw validationDiskFull(attempt.fileBytes, diskBytes);
-    const directory = await mkdtemp(join(tmpdir(), DIRECTORY_PREFIX));
+    const directory = await claimDirectory(lease.id);
     attempt.directory = directory;
+    await removeAbandonedDirectories();
+    const diskBytes = ((await freeTemporaryBytes()) ?? attempt.fileBytes) + (await directoryBytes(directory));
+    if (diskBytes < attempt.fileBytes) throw validationDiskFull(attempt.fileBytes, diskBytes);
 
-    const pathOf = (name: string): string => join(directory, name);
+    const paths: Record<string, string> = {};
     for (const [name, digest] of Object.entries(files))
-      await uploads.commit(lease.by.actor, digest, pathOf(name), signal);
+      paths[name] = join(directory, await uploads.commit(lease.by.actor, digest, directory, signal));
     if (base) {
       const { wasm, r1cs } = base.manifest.files;
       invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
-      if (wasm) await saveBlob(artifacts.blobs, wasm, pathOf('wasm'), signal);
-      await saveBlob(artifacts.blobs, r1cs, pathOf('r1cs'), signal);
+      for (const [name, file] of Object.entries({ ...(wasm && { wasm }), r1cs })) {
+        paths[name] = join(directory, name);
+        await saveBlob(artifacts.blobs, file, paths[name], signal);
+      }
     }
+    invariant(paths.zkey, 'every registration has a zkey file');
     const sample = JSON.parse((await lease.readSampleInput()) ?? 'null');
 
     const { manifest, vkey, cost } = await validate({
       ...circuit,
-      paths: {
-        zkey: pathOf('zkey'),
-        ...((base?.manifest.files ?? files).wasm !== undefined && { wasm: pathOf('wasm') }),
-        ...((base ?? files.r1cs) !== undefined && { r1cs: pathOf('r1cs') }),
-        ...(files.ptau !== undefined && { ptau: pathOf('ptau') }),
-      },
+      paths: { ...paths, zkey: paths.zkey },
       zkeyDigest: files.zkey,
       ...(base && { base: base.manifest }),
       rewriteCalculators: this.#deps['zkp.rewrite_calculators'],
@@ -226,7 +224,7 @@ export class Validators {
     }
     let error = ZkraftError.from(thrown);
     if (error.code === 'disk_full' && attempt.directory) {
-      // The disk became full during the copy. The original message has a local path and no amounts.
+      // If the disk became full during the copy, the original message has a local path and no amounts.
       await rm(attempt.directory, { recursive: true, force: true });
       error = validationDiskFull(attempt.fileBytes, (await freeTemporaryBytes()) ?? 0);
     }
@@ -263,9 +261,9 @@ export const validationDiskFull = (neededBytes: number, freeBytes: number): Zkra
 
 const freeTemporaryBytes = (): Promise<number | undefined> => freeDiskBytes(tmpdir()).catch(() => undefined);
 
-async function validationDirectories(): Promise<string[]> {
+async function validationDirectories(prefix = DIRECTORY_PREFIX): Promise<string[]> {
   const names = await readdir(tmpdir()).catch(() => []);
-  return names.filter((name) => name.startsWith(DIRECTORY_PREFIX)).map((name) => join(tmpdir(), name));
+  return names.filter((name) => name.startsWith(prefix)).map((name) => join(tmpdir(), name));
 }
 
 async function directoryBytes(directory: string): Promise<number> {
@@ -288,6 +286,32 @@ const attemptsExhausted = (cause: string): ZkraftError =>
     { remedy: 'check the logs, memory and temporary disk space of the gateways, and register the files again' },
   );
 
+/** Returns whether `path` is a directory, not a link, that belongs to the user of this process. */
+async function isOwnDirectory(path: string): Promise<boolean> {
+  const found = await lstat(path);
+  return found.isDirectory() && found.uid === (process.getuid?.() ?? found.uid);
+}
+
+/**
+ * Returns a new temporary directory, with the files that an earlier attempt at the registration has left on this host.
+ * The directory gets a new name, so that an attempt that has lost its lease but still runs cannot remove it.
+ */
+async function claimDirectory(registrationId: string): Promise<string> {
+  const prefix = `${DIRECTORY_PREFIX}${registrationId}-`;
+  const earlier = await validationDirectories(prefix);
+  const directory = await mkdtemp(join(tmpdir(), prefix));
+  for (const path of earlier) {
+    try {
+      if (!(await isOwnDirectory(path))) continue;
+      await utimes(path, new Date(), new Date());
+      await rename(path, directory);
+    } catch {
+      // The earlier directory was removed in the meantime, or another one has been claimed.
+    }
+  }
+  return directory;
+}
+
 /**
  * Removes the temporary directories that crashed gateways left behind. A directory in use is kept, because its
  * validator regularly updates the modification time.
@@ -295,9 +319,8 @@ const attemptsExhausted = (cause: string): ZkraftError =>
 async function removeAbandonedDirectories(): Promise<void> {
   for (const path of await validationDirectories()) {
     try {
-      const { mtimeMs, uid } = await stat(path);
-      const isOurs = uid === (process.getuid?.() ?? uid);
-      if (isOurs && Date.now() - mtimeMs >= LEASE_MS) await rm(path, { recursive: true });
+      const isAbandoned = Date.now() - (await stat(path)).mtimeMs >= LEASE_MS;
+      if (isAbandoned && (await isOwnDirectory(path))) await rm(path, { recursive: true });
     } catch {
       // Another validator removed the directory first.
     }

@@ -8,7 +8,6 @@
  */
 import { randomUUID } from 'node:crypto';
 import {
-  constants,
   type FileHandle,
   link,
   mkdir,
@@ -26,7 +25,6 @@ import { messageOf, systemCodeOf, ZkraftError } from '../../common/core/index.ts
 import {
   DIGEST_HEX,
   diskFailure,
-  fileChunks,
   freeDiskBytes,
   lockDir,
   slicedSha256Hex,
@@ -34,7 +32,7 @@ import {
 } from '../../common/node/index.ts';
 import { CacheSpaceError } from './cache-space.ts';
 import { CIRCUIT_ID, checkCircuitId, parseManifest } from './manifest.ts';
-import { collectChunks, verifyChunks } from './streams.ts';
+import { collectChunks, completeFile, openPartialFile, verifyChunks } from './streams.ts';
 import {
   type BlobStore,
   type ByteChunks,
@@ -86,27 +84,13 @@ async function writeTemporary(root: string, content: Uint8Array | ByteChunks): P
   return path;
 }
 
-/**
- * Adds the rest of `file` to the file at `path`, verifies all of it, and syncs it. Each write names its position, so a
- * process that cannot see the lock's holder, as in another container, only repeats the same bytes.
- */
-async function completeFile(path: string, file: ManifestFile, rest: (offset: number) => ByteChunks): Promise<void> {
-  const handle = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
+/** Completes and syncs the file at `path`, if its disk has the space. */
+async function completePartial(path: string, file: ManifestFile, rest: (offset: number) => ByteChunks): Promise<void> {
+  const handle = await openPartialFile(path);
   try {
-    const { size } = await handle.stat();
-    const availableBytes = size + (await freeDiskBytes(dirname(path)));
+    const availableBytes = (await handle.stat()).size + (await freeDiskBytes(dirname(path)));
     if (availableBytes < file.bytes) throw new CacheSpaceError('disk_full', file.bytes, availableBytes);
-    let [offset, isStored] = [0, true];
-    const chunks = async function* () {
-      if (size > 0) yield* fileChunks(handle);
-      isStored = false;
-      if (offset < file.bytes) yield* rest(offset);
-    };
-    for await (const chunk of verifyChunks(file, chunks())) {
-      for (let at = 0; !isStored && at < chunk.length; )
-        at += (await handle.write(chunk, at, chunk.length - at, offset + at)).bytesWritten;
-      offset += chunk.length;
-    }
+    await completeFile(handle, file, rest);
     await handle.sync();
   } finally {
     await handle.close();
@@ -161,7 +145,7 @@ class DirectoryBlobs implements LocalBlobStore {
     try {
       // Another worker that shares the directory may be writing the partial blob.
       if (lock === undefined) return await this.write(file, rest(0));
-      await completeFile(partial, file, rest);
+      await completePartial(partial, file, rest);
       await ((await this.has(file.digest)) ? rm(partial, { force: true }) : rename(partial, path));
       await syncDirectory(dir);
     } catch (error) {

@@ -4,6 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
 import { formatBytes, fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
@@ -156,18 +157,22 @@ export class UploadStore {
   }
 
   /**
-   * Verifies the digest of an upload, while copying it to `toPath` if that is given, and then makes the upload a blob.
-   * This method is idempotent. The blob exists as long as the upload or a row of `circuit_files` refers to the blob. If
-   * the digest is wrong, discards the upload and rejects with `upload_digest_mismatch`.
+   * Verifies the digest of an upload, and then makes the upload a blob. This method is idempotent. The blob exists as
+   * long as the upload or a row of `circuit_files` refers to the blob. If the digest is wrong, discards the upload and
+   * rejects with `upload_digest_mismatch`.
+   *
+   * With `directory`, the verification also writes a copy there, or completes an unfinished one. Returns the upload's ID,
+   * which is the name of that copy.
    */
-  async commit(owner: string, digest: string, toPath?: string, signal?: AbortSignal): Promise<ManifestFile> {
+  async commit(owner: string, digest: string, directory?: string, signal?: AbortSignal): Promise<string> {
     const upload = await this.#findComplete(owner, digest);
     const { id, bytes, s3Key, s3UploadId, etags } = upload;
     try {
       if (s3Key !== null && s3UploadId !== null) await this.#objects.bucket.completeUpload(s3Key, s3UploadId, etags);
-      const source = { read: () => this.#objects.read(upload) };
-      if (toPath === undefined) await verifyBlob(source, { digest, bytes });
-      else await saveBlob(source, { digest, bytes }, toPath, signal);
+      const source = { read: (_: string, offset?: number) => this.#objects.read(upload, offset) };
+      if (directory === undefined) await verifyBlob(source, { digest, bytes });
+      // If the digest named the copy, its bytes would vouch for a later upload with that digest and other content.
+      else await saveBlob(source, { digest, bytes }, join(directory, id), signal);
     } catch (error) {
       const code = systemCodeOf(error);
       if (code !== 'artifact_corrupt' && code !== 'artifact_not_found') throw error;
@@ -190,7 +195,7 @@ export class UploadStore {
       );
       await run('UPDATE uploads SET blob_digest = digest WHERE id = $1', [id]);
     });
-    return { digest, bytes };
+    return id;
   }
 
   /** Deletes some expired uploads and unreferenced blobs. Returns whether more may remain. */
