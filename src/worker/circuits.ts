@@ -51,6 +51,9 @@ const SCANNED_BYTES_MAX = 64 * 1024;
 /** Size up to which a file is kept in memory if it cannot be written to the cache. */
 const UNCACHED_BYTES_MAX = 32 * 2 ** 20;
 
+/** Size from which the download of a registered circuit's key waits for `afterPreload`. */
+const LARGE_BYTES = 64 * 2 ** 20;
+
 /** Load errors that a corrupt cache can cause, and that a new download may therefore fix. */
 const CACHE_ERROR_CODES: ReadonlySet<string> = new Set(['artifact_corrupt', 'artifact_not_found']);
 
@@ -69,6 +72,8 @@ export interface CircuitsOptions {
   readonly random: () => number;
   readonly logger: Logger;
   readonly onFetched: (bytes: number) => void;
+  /** Resolves when large downloads may start. They would slow the preloading for which small tasks wait. */
+  readonly afterPreload?: Promise<unknown>;
 }
 
 interface Description extends PinnedCircuit {
@@ -244,13 +249,15 @@ export class Circuits {
 
   async #load(description: Description, { stop: { signal }, fetched }: Load): Promise<CircuitArtifacts> {
     signal.throwIfAborted();
-    const { artifacts, loadCircuit } = this.#options;
+    const { artifacts, loadCircuit, afterPreload } = this.#options;
     const { blobs } = artifacts;
     const { digest, manifest, manifestBytes } = description;
     const uncached = new Map([[digest, manifestBytes]]);
     const fetchAndLoad = async (): Promise<CircuitArtifacts> => {
       // A download verifies the key, so only a key that was already in the cache has to be hashed by the load.
       const isKeyVerified = !(await blobs.has(manifest.files.zkey.digest));
+      const isLargeDownload = isKeyVerified && manifest.files.zkey.bytes >= LARGE_BYTES;
+      if (afterPreload && isLargeDownload && manifest.owner !== undefined) await untilAborted(afterPreload, signal);
       for (const file of provingFiles(manifest)) {
         const content = await this.#fetchShared(file, signal);
         fetched.add(file.digest);

@@ -1,4 +1,5 @@
 /** Worker lifecycle: creates and connects the components, starts them, and drains them on shutdown. */
+import { once } from 'node:events';
 import { hostname } from 'node:os';
 import { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
@@ -41,6 +42,8 @@ const HOST_NAME_CHARS_MAX = 128;
 const SLOTS_SURPLUS_MAX = 0.5;
 /** Time after which the worker reports ready even if it has not finished preloading keys. */
 const PRELOAD_MS_MAX = 120_000;
+/** Time after which large downloads start even if the worker has not finished preloading keys. */
+const PRELOAD_ALONE_MS = 10_000;
 /** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
 const DELIVERY_MS_MAX = 60_000;
 
@@ -98,6 +101,7 @@ class RunningWorker implements Worker {
   readonly #reporter: Reporter;
   readonly #abort = new AbortController();
   readonly #stopPreloading = new AbortController();
+  readonly #allowLargeDownloads = new AbortController();
   readonly #http: HttpServer | undefined;
   /** Number of assignments that the threads prove at once. */
   readonly #concurrency: number;
@@ -209,6 +213,7 @@ class RunningWorker implements Worker {
       loadCircuit: options.loadCircuit ?? loadCircuit,
       connected,
       onFetched: (bytes) => metrics.add('worker_artifact_fetched_bytes_total', {}, bytes),
+      afterPreload: once(this.#allowLargeDownloads.signal, 'abort'),
     });
     this.#reporter = new Reporter({
       ...shared,
@@ -349,9 +354,12 @@ class RunningWorker implements Worker {
     if (circuitsMax > 0) {
       const options = { circuitsMax, bytesMax: memoryBytes / 2, circuits: this.#circuits, prover, leader };
       const cancelTimeout = this.#clock.after(PRELOAD_MS_MAX, () => stop.abort());
+      const cancelRelease = this.#clock.after(PRELOAD_ALONE_MS, () => this.#allowLargeDownloads.abort());
       await preloadKeys({ ...options, logger: this.#logger }, stop.signal);
       cancelTimeout();
+      cancelRelease();
     }
+    this.#allowLargeDownloads.abort();
     this.#isPreloaded = true;
     if (this.#closing === undefined) this.#sample();
   }

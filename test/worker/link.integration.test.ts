@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Metadata, status } from '@grpc/grpc-js';
-import { fromHex, ZkraftError } from '../../src/common/index.ts';
-import type { Lease, RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
+import { fromHex, sha256Hex, toHex, ZkraftError } from '../../src/common/index.ts';
+import type { FetchArtifactRequest, Lease, RegisterWorkerRequest } from '../../src/common/rpc/index.ts';
+import { encodeManifest, parseManifest } from '../../src/prover/internal.ts';
 import type { Prover } from '../../src/prover/types.ts';
 import { type Clock, systemClock } from '../../src/worker/clock.ts';
+import { FakeClock } from '../support/fake-clock.ts';
 import { type FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
 import {
   assignmentFor,
@@ -332,6 +334,32 @@ describe('readiness', () => {
     await started.ready;
     assert.deepEqual(await readiness(), [200, 'ok', true]);
   });
+
+  for (const end of ['has ended', 'has lasted 10 s'])
+    it(`a large download starts when the preloading ${end}, and a small one at once`, async () => {
+      const leader = await leaderWith(circuit);
+      leader.heartbeatIntervalMs = 60_000;
+      const [clock, { open, wait }] = [new FakeClock(), gate()];
+      const { loaded } = await preloading(leader, { preloadCircuits: 1, concurrency: 2, clock }, wait);
+      await leader.until(() => loaded.length === 1 && leader.streams === 1, 'the key is loading');
+      const [isLargeFetched, isSmallFetched] = [2 ** 26, 2 ** 26 - 1].map((bytes) => {
+        const zkey = { digest: sha256Hex(Buffer.from(`${bytes}`)), bytes };
+        const base = parseManifest(circuit.blobs.get(circuit.digest) as Uint8Array);
+        const manifest = encodeManifest({ ...base, owner: `${bytes}`, files: { ...base.files, zkey } });
+        const digest = sha256Hex(manifest);
+        leader.blobs.set(digest, manifest);
+        leader.assign(assignmentFor('w1', { ...circuit, digest }));
+        return () =>
+          leader.of<FetchArtifactRequest>('fetchArtifact').some((call) => toHex(call.digest) === zkey.digest);
+      }) as [() => boolean, () => boolean];
+      await leader.until(isSmallFetched, 'the small key is requested');
+      await clock.advance(9_999, 50);
+      assert.equal(isLargeFetched(), false);
+      if (end === 'has ended') open();
+      else await clock.advance(1);
+      await leader.until(isLargeFetched, 'the large key is requested');
+      open();
+    });
 
   it('a worker preloads cached circuits first, and skips keys that are too large or cannot be loaded', async () => {
     const [large, missing, small, beyondLimit] = [
