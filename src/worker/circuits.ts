@@ -178,6 +178,7 @@ export class Circuits {
     const wanted = { digest };
     this.#wanted.add(wanted);
     try {
+      await this.#yieldToPreload(description, signal);
       this.#stopUnwantedLoads();
       await this.#disk.reserve(description.files, signal, description.manifest.owner);
       signal.throwIfAborted();
@@ -199,6 +200,12 @@ export class Circuits {
   close(): void {
     this.#stop.abort(new ZkraftError('shutting_down', 'the worker is stopping'));
     for (const { stop } of this.#loads) stop.abort(this.#stop.signal.reason);
+  }
+
+  async #yieldToPreload({ manifest: { owner, files } }: Description, signal: AbortSignal): Promise<void> {
+    const { afterPreload, artifacts } = this.#options;
+    if (afterPreload === undefined || owner === undefined || files.zkey.bytes < LARGE_BYTES) return;
+    if (!(await artifacts.blobs.has(files.zkey.digest))) await untilAborted(afterPreload, signal);
   }
 
   /** Stops the loads that no task waits for, if they could take bandwidth or disk space from one that a task needs. */
@@ -249,15 +256,13 @@ export class Circuits {
 
   async #load(description: Description, { stop: { signal }, fetched }: Load): Promise<CircuitArtifacts> {
     signal.throwIfAborted();
-    const { artifacts, loadCircuit, afterPreload } = this.#options;
+    const { artifacts, loadCircuit } = this.#options;
     const { blobs } = artifacts;
     const { digest, manifest, manifestBytes } = description;
     const uncached = new Map([[digest, manifestBytes]]);
     const fetchAndLoad = async (): Promise<CircuitArtifacts> => {
       // A download verifies the key, so only a key that was already in the cache has to be hashed by the load.
       const isKeyVerified = !(await blobs.has(manifest.files.zkey.digest));
-      const isLargeDownload = isKeyVerified && manifest.files.zkey.bytes >= LARGE_BYTES;
-      if (afterPreload && isLargeDownload && manifest.owner !== undefined) await untilAborted(afterPreload, signal);
       for (const file of provingFiles(manifest)) {
         const content = await this.#fetchShared(file, signal);
         fetched.add(file.digest);
