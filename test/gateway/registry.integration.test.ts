@@ -5,7 +5,16 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, mock, test } from 'node:test';
@@ -317,7 +326,18 @@ describe('validation of registrations', () => {
     await expireLeases();
     await start();
     await alice.version(accepted);
-    assert.deepEqual([offsets, existsSync(directory)], [[2, 8], false]);
+    assert.deepEqual([offsets, readdirSync(directory)], [[2, 8], []]);
+  });
+
+  test("an attempt does not take a copy from another user's directory", { skip: !process.getuid }, async (t) => {
+    const accepted = await alice.register('c');
+    const directory = mkdtempSync(join(dir, `zkraft-registration-${(await lease()).id}-`));
+    writeFileSync(join(directory, 'planted'), '');
+    t.mock.method(process as { getuid(): number }, 'getuid', () => 54_321);
+    await expireLeases();
+    await start();
+    await alice.version(accepted);
+    assert.deepEqual(readdirSync(directory), ['planted']);
   });
 
   test('a validator that lost its lease changes nothing, and a registration fails after three lost leases', async () => {

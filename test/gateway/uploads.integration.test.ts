@@ -1,7 +1,7 @@
 /** Tests uploads, cleanup, downloads and backup checks, with files in PostgreSQL and in a real S3 server. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -124,9 +124,7 @@ function commonTests(s3: () => S3Options | undefined): void {
     const forge = async (): Promise<void> => {
       assert.deepEqual((await uploads.start('bob', file, Infinity)).missingParts, [0]);
       await upload({ uploads }, 'bob', Buffer.alloc(file.bytes), digest);
-      const directory = newDirectory();
-      await assert.rejects(uploads.commit('bob', digest, directory), { code: 'upload_digest_mismatch' });
-      assert.deepEqual(readdirSync(directory), []);
+      await assert.rejects(uploads.commit('bob', digest, newDirectory()), { code: 'upload_digest_mismatch' });
     };
     await forge();
     assert.equal(await blobs.has(digest), false);

@@ -156,6 +156,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
 
   const register = async (reply: FastifyReply, fieldPrefix: string, wanted: Wanted) => {
     const { request } = reply;
+    // No file is valid in two roles, and the validator's error would not show the mistake.
     const files = Object.entries(wanted.request.files);
     for (const [name, digest] of files) {
       const [other] = files.find(([otherName, otherDigest]) => otherName !== name && otherDigest === digest) ?? [];

@@ -4,11 +4,20 @@
  * files.
  */
 
+import type { Stats } from 'node:fs';
 import { lstat, mkdtemp, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ErrorCode, formatBytes, freeDiskBytes, invariant, type Logger, ZkraftError } from '../../common/index.ts';
+import {
+  backoffMs,
+  type ErrorCode,
+  formatBytes,
+  freeDiskBytes,
+  invariant,
+  type Logger,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import { type CircuitManifest, encodeManifest, saveBlob, validateCircuit } from '../../prover/internal.ts';
 import type { NetworkArtifacts, RegistrationLease, UploadStore, ValidationCapacity } from '../../store/index.ts';
@@ -23,15 +32,16 @@ const RENEW_MS = 1_000;
 const POLL_MS = 3_000;
 const ATTEMPTS_MAX = 3;
 const DIRECTORY_PREFIX = 'zkraft-registration-';
+/** Consecutive retries of a copy that receive no data. They last almost two minutes, enough for a database failover. */
+const COPY_RETRIES = { max: 15, initialMs: 250, capMs: 10_000 };
+const OUTAGES: ReadonlySet<ErrorCode> = new Set(['database_unavailable', 'storage_unavailable', 'overloaded']);
 
 /**
  * Errors that do not indicate a problem with the uploaded files. The error messages may contain local paths, so the
  * messages are logged but not returned to the client.
  */
 const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
-  'database_unavailable',
-  'storage_unavailable',
-  'overloaded',
+  ...OUTAGES,
   'file_not_found',
   'prover_crashed',
   'internal',
@@ -169,21 +179,26 @@ export class Validators {
       : undefined;
     const uploaded = Object.values(files).map((digest) => uploads.requireComplete(lease.by.actor, digest));
     attempt.fileBytes = validationDiskBytes(await Promise.all(uploaded), base?.manifest);
-    const directory = await claimDirectory(lease.id);
+    const directory = await mkdtemp(join(tmpdir(), `${DIRECTORY_PREFIX}${lease.id}-`));
     attempt.directory = directory;
+    await takeEarlierCopies(lease.id, directory);
     await removeAbandonedDirectories();
     const diskBytes = ((await freeTemporaryBytes()) ?? attempt.fileBytes) + (await directoryBytes(directory));
     if (diskBytes < attempt.fileBytes) throw validationDiskFull(attempt.fileBytes, diskBytes);
 
     const paths: Record<string, string> = {};
-    for (const [name, digest] of Object.entries(files))
-      paths[name] = join(directory, await uploads.commit(lease.by.actor, digest, directory, signal));
+    for (const [name, digest] of Object.entries(files)) {
+      const id = await this.#resume(attempt, directory, () =>
+        uploads.commit(lease.by.actor, digest, directory, signal),
+      );
+      paths[name] = join(directory, id);
+    }
     if (base) {
       const { wasm, r1cs } = base.manifest.files;
       invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
       for (const [name, file] of Object.entries({ ...(wasm && { wasm }), r1cs })) {
         paths[name] = join(directory, name);
-        await saveBlob(artifacts.blobs, file, paths[name], signal);
+        await this.#resume(attempt, directory, () => saveBlob(artifacts.blobs, file, join(directory, name), signal));
       }
     }
     invariant(paths.zkey, 'every registration has a zkey file');
@@ -213,6 +228,23 @@ export class Validators {
     return (await artifacts.registrations.complete(lease, { ...circuit, digest, manifest }, bestCost))
       ? 'ready'
       : 'interrupted';
+  }
+
+  /** Calls `copy`, which continues an unfinished file in `directory`, until no outage interrupts it. */
+  async #resume<T>({ lease, stop: { signal } }: Attempt, directory: string, copy: () => Promise<T>): Promise<T> {
+    for (let [retry, copiedBytes] = [0, 0]; ; retry++) {
+      try {
+        return await copy();
+      } catch (thrown) {
+        const { code, message: reason } = ZkraftError.from(thrown);
+        const bytes = await directoryBytes(directory);
+        if (bytes > copiedBytes) [retry, copiedBytes] = [0, bytes];
+        // Before the first byte, nothing can be lost, and the cause may be a wrong setting.
+        if (!OUTAGES.has(code) || bytes === 0 || retry === COPY_RETRIES.max) throw thrown;
+        this.#deps.logger.warn({ ...logFields(lease), code, reason, bytes }, 'a copy was interrupted; resuming');
+      }
+      await sleep(backoffMs(retry, COPY_RETRIES), undefined, { signal });
+    }
   }
 
   async #recordFailure(attempt: Attempt, thrown: unknown): Promise<Outcome> {
@@ -286,30 +318,23 @@ const attemptsExhausted = (cause: string): ZkraftError =>
     { remedy: 'check the logs, memory and temporary disk space of the gateways, and register the files again' },
   );
 
-/** Returns whether `path` is a directory, not a link, that belongs to the user of this process. */
-async function isOwnDirectory(path: string): Promise<boolean> {
-  const found = await lstat(path);
-  return found.isDirectory() && found.uid === (process.getuid?.() ?? found.uid);
-}
+const isOurs = ({ uid }: Stats): boolean => uid === (process.getuid?.() ?? uid);
 
-/**
- * Returns a new temporary directory, with the files that an earlier attempt at the registration has left on this host.
- * The directory gets a new name, so that an attempt that has lost its lease but still runs cannot remove it.
- */
-async function claimDirectory(registrationId: string): Promise<string> {
-  const prefix = `${DIRECTORY_PREFIX}${registrationId}-`;
-  const earlier = await validationDirectories(prefix);
-  const directory = await mkdtemp(join(tmpdir(), prefix));
-  for (const path of earlier) {
-    try {
-      if (!(await isOwnDirectory(path))) continue;
-      await utimes(path, new Date(), new Date());
-      await rename(path, directory);
-    } catch {
-      // The earlier directory was removed in the meantime, or another one has been claimed.
+/** Moves the files that earlier attempts at a registration have left on this host into `directory`. */
+async function takeEarlierCopies(registrationId: string, directory: string): Promise<void> {
+  for (const earlier of await validationDirectories(`${DIRECTORY_PREFIX}${registrationId}-`)) {
+    const found = await lstat(earlier).catch(() => undefined);
+    if (!found || !isOurs(found)) continue;
+    for (const name of await readdir(earlier).catch(() => [])) {
+      const path = join(directory, name);
+      const moved = await rename(join(earlier, name), path).then(
+        () => lstat(path),
+        () => undefined,
+      );
+      // If the earlier attempt has just removed its directory, another user can have created one with that name.
+      if (moved && !isOurs(moved)) await rm(path, { recursive: true });
     }
   }
-  return directory;
 }
 
 /**
@@ -319,8 +344,8 @@ async function claimDirectory(registrationId: string): Promise<string> {
 async function removeAbandonedDirectories(): Promise<void> {
   for (const path of await validationDirectories()) {
     try {
-      const isAbandoned = Date.now() - (await stat(path)).mtimeMs >= LEASE_MS;
-      if (isAbandoned && (await isOwnDirectory(path))) await rm(path, { recursive: true });
+      const found = await stat(path);
+      if (isOurs(found) && Date.now() - found.mtimeMs >= LEASE_MS) await rm(path, { recursive: true });
     } catch {
       // Another validator removed the directory first.
     }

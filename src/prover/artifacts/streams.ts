@@ -1,15 +1,11 @@
 /** Verifies, splits, collects and saves streams of blob content. */
 import { createHash } from 'node:crypto';
-import { constants, type FileHandle, open, rm } from 'node:fs/promises';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
+import { constants, type FileHandle, open } from 'node:fs/promises';
+import { systemCodeOf, ZkraftError } from '../../common/core/index.ts';
 import { diskFailure, fileChunks } from '../../common/node/index.ts';
 import { type BlobStore, type ByteChunks, CHUNK_BYTES, type ManifestFile } from './types.ts';
 
 const MEMORY_BYTES_MAX = 2 ** 31 - 1;
-/** The retries of an interrupted read. They last almost two minutes, which is enough for a database failover. */
-const READ_RETRIES = { max: 15, initialMs: 250, capMs: 10_000 };
-const INTERRUPTIONS: ReadonlySet<unknown> = new Set(['database_unavailable', 'storage_unavailable', 'overloaded']);
 
 /**
  * Yields `chunks`, but never more than `file.bytes` bytes. Throws `artifact_corrupt` if the size or digest is wrong, so
@@ -101,8 +97,8 @@ export async function completeFile(
 
 /**
  * Streams a blob to a local file and verifies the content. If the file exists, it is taken as an unfinished copy, and
- * only the rest is read. A read that a storage outage interrupts also resumes. On failure, removes the file and rejects
- * with `artifact_corrupt`, `disk_full`, `storage_unavailable`, an error of `blobs.read`, or `signal.reason`.
+ * only the rest is read. On failure, keeps the file and rejects with `artifact_corrupt`, `disk_full`,
+ * `storage_unavailable`, an error of `blobs.read`, or `signal.reason`.
  */
 export async function saveBlob(
   blobs: Pick<BlobStore, 'read'>,
@@ -110,40 +106,22 @@ export async function saveBlob(
   path: string,
   signal?: AbortSignal,
 ): Promise<void> {
-  let handle: FileHandle | undefined;
-  const rest = (offset: number) => resumingRead(blobs, file.digest, offset, signal);
   try {
-    handle = await openPartialFile(path);
-    const isResumed = (await handle.stat()).size > 0;
+    const handle = await openPartialFile(path);
+    const complete = () => completeFile(handle, file, (offset) => blobs.read(file.digest, offset), signal);
     try {
-      await completeFile(handle, file, rest, signal);
-    } catch (thrown) {
-      // A crash may have damaged the unfinished copy, so only a new copy can show that the blob is corrupt.
-      if (!isResumed || systemCodeOf(thrown) !== 'artifact_corrupt') throw thrown;
-      await handle.truncate();
-      await completeFile(handle, file, rest, signal);
+      const isResumed = (await handle.stat()).size > 0;
+      await complete().catch(async (thrown) => {
+        // A crash may have damaged the unfinished copy, so only a new copy can show that the blob is corrupt.
+        if (!isResumed || systemCodeOf(thrown) !== 'artifact_corrupt') throw thrown;
+        await handle.truncate();
+        await complete();
+      });
+    } finally {
+      await handle.close();
     }
-    await handle.close();
   } catch (thrown) {
-    await handle?.close().catch(() => {});
-    await rm(path, { force: true }).catch(() => {});
     signal?.throwIfAborted();
     throw diskFailure(thrown, path, 'storage_unavailable');
-  }
-}
-
-async function* resumingRead(blobs: Pick<BlobStore, 'read'>, digest: string, from: number, signal?: AbortSignal) {
-  for (let [offset, retry] = [from, 0]; ; retry++) {
-    try {
-      for await (const chunk of blobs.read(digest, offset)) {
-        [offset, retry] = [offset + chunk.length, 0];
-        yield chunk;
-      }
-      return;
-    } catch (thrown) {
-      // Before the first byte, nothing can be lost, and the cause may be a wrong setting.
-      if (offset === 0 || retry === READ_RETRIES.max || !INTERRUPTIONS.has(systemCodeOf(thrown))) throw thrown;
-    }
-    await sleep(backoffMs(retry, READ_RETRIES), undefined, { signal });
   }
 }
