@@ -72,7 +72,9 @@ describe('registered circuits', () => {
       (await run('circuits show product')).stdout,
       /^Calculator +runs with zkraft's field routines, except/m,
     );
-    const id = /Uploading the zkey file\nValidating \(registration (\S+)\)/.exec(stderr)?.[1];
+    const id = /Uploading the zkey file\nValidating \(registration (\S+)\)\nwaiting for a validator\n/.exec(
+      stderr,
+    )?.[1];
     firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
     assert.ok(stdout.includes(firstVersion));
   });

@@ -484,6 +484,16 @@ export const circuits = commandGroup(
   ['$0 circuits ls', 'List the circuits'],
 );
 
+const VALIDATION_STAGES: Readonly<Record<string, string>> = {
+  pending: 'waiting for a validator',
+  starting: 'copying the files',
+  copying: 'copying the files',
+  files: 'checking the files',
+  key: 'loading the key',
+  sample: 'proving the sample',
+  setup: 'verifying the key',
+};
+
 /** Runs an upload and its validation, with a note and a progress bar for each step, and prints the new version. */
 async function register(
   { client, terminal, signal }: GatewayContext,
@@ -491,7 +501,7 @@ async function register(
   start: (options: RegisterOptions) => Promise<Circuit>,
 ): Promise<Circuit> {
   const before = await defaultVersion(client, id, signal);
-  let current: { title: string; progress: Progress; isValidating: boolean } | undefined;
+  let current: { title: string; progress: Omit<Progress, 'count'>; isValidating: boolean } | undefined;
   const circuit = await start({
     signal,
     onProgress({ phase, step, fraction, registrationId }) {
@@ -502,9 +512,11 @@ async function register(
       if (current?.title !== title) {
         current?.progress.stop();
         terminal.note(title);
-        current = { title, progress: terminal.progress(''), isValidating };
+        // A validation can take many minutes, so a log also gets its stages. JSON output remains one document.
+        const progress = isValidating && !terminal.json ? terminal.stages('') : terminal.progress('');
+        current = { title, progress, isValidating };
       }
-      current.progress.update(fraction, isValidating ? step : phase);
+      current.progress.update(fraction, isValidating ? (VALIDATION_STAGES[step] ?? step) : phase);
     },
   }).catch((cause: unknown) => {
     if (!signal.aborted || current?.isValidating) throw cause;
