@@ -63,7 +63,8 @@ export interface Narrow extends Value {
 /** An instruction on vectors of two 64-bit lanes. */
 export type Instruction =
   | { readonly op: 'constant'; readonly bits: bigint }
-  | { readonly op: 'load'; readonly pointer: string; readonly offset: number }
+  /** `load` reads a vector, and `splat` reads one f64 into all lanes. */
+  | { readonly op: 'load' | 'splat'; readonly pointer: string; readonly offset: number }
   | { readonly op: 'store'; readonly pointer: string; readonly offset: number; readonly args: readonly number[] }
   | {
       readonly op: 'shift';
@@ -74,6 +75,23 @@ export type Instruction =
   | { readonly op: 'apply'; readonly code: string; readonly args: readonly number[] }
   /** A WebAssembly text template. `{0}` and `{1}` expand to `args`. */
   | { readonly op: 'text'; readonly text: string; readonly args: readonly number[]; readonly effect: boolean };
+
+export const operandsOf = (instruction: Instruction): readonly number[] =>
+  'args' in instruction ? instruction.args : [];
+
+/** Returns the indices of the instructions that have side effects, and of all instructions that they depend on. */
+export function liveness(instructions: readonly Instruction[]): Set<number> {
+  const live = new Set<number>();
+  const pending = instructions.flatMap((instruction, node) =>
+    instruction.op === 'store' || (instruction.op === 'text' && instruction.effect) ? [node] : [],
+  );
+  for (let node = pending.pop(); node !== undefined; node = pending.pop()) {
+    if (live.has(node)) continue;
+    live.add(node);
+    pending.push(...operandsOf(instructions[node] as Instruction));
+  }
+  return live;
+}
 
 const abs = (x: bigint): bigint => (x < 0n ? -x : x);
 const floorShift = (x: bigint, by: bigint): bigint => x >> by;
@@ -143,8 +161,7 @@ export class IrBuilder {
    * Loads the f64 at address `pointer` + `offset` bytes into all lanes. The value's magnitude must be at most `max`.
    */
   loadSplat(pointer: string, offset: number, max: bigint): Float {
-    const text = `(v128.load64_splat offset=${offset} (local.get $${pointer}))`;
-    return this.#float(this.#push({ op: 'text', text, args: [], effect: false }), max, 1n);
+    return this.#float(this.#push({ op: 'splat', pointer, offset }), max, 1n);
   }
 
   /**

@@ -38,41 +38,47 @@ export function nttKernels<E>(options: NttOptions<E>): string[] {
  */
 type Form = 'loose' | 'tight';
 const INPUT_SIZE: Readonly<Record<Form, Size>> = { loose: 'reduced', tight: 'wide' };
-const FORMS = ['loose', 'tight'] as const;
+export const FORMS = ['loose', 'tight'] as const;
+
+function store<E>(F: Arithmetic<E>, form: Form, pointer: string, value: E): void {
+  if (form === 'loose') F.store(pointer, F.loosen(value), 'wide');
+  else F.store(pointer, F.reduce(value), 'reduced');
+}
+
+/** Emits a DIF butterfly on the packs at the addresses `x` and `y`, with the twiddle factor at address `w`. */
+export function difButterfly<E>(F: Arithmetic<E>, form: Form, twiddle: 'shared' | 'perLane'): void {
+  const [x, y] = [F.load('x', INPUT_SIZE[form]), F.load('y', INPUT_SIZE[form])];
+  const difference = F.carry(F.lazySub(x, y));
+  store(F, form, 'x', F.lazyAdd(x, y));
+  store(F, form, 'y', F.mulByTwiddle(difference, 'w', twiddle));
+}
+
+/** Like `difButterfly`, for a DIT butterfly. */
+export function ditButterfly<E>(F: Arithmetic<E>, form: Form, twiddle: 'shared' | 'perLane'): void {
+  const y = F.load('y', INPUT_SIZE[form]);
+  const product = F.mulByTwiddle(form === 'loose' ? y : F.carry(y), 'w', twiddle);
+  const x = F.load('x', INPUT_SIZE[form]);
+  store(F, form, 'x', F.lazyAdd(x, product));
+  store(F, form, 'y', F.lazySub(x, product));
+}
+
+/** Emits the butterfly for a twiddle factor of 1, with which DIF and DIT are identical. */
+export function sumButterfly<E>(F: Arithmetic<E>, form: Form): void {
+  const [x, y] = [F.load('x', INPUT_SIZE[form]), F.load('y', INPUT_SIZE[form])];
+  store(F, form, 'x', F.lazyAdd(x, y));
+  store(F, form, 'y', F.lazySub(x, y));
+}
 
 function butterflies<E>({ modulus, representation, target, pool }: NttOptions<E>): string[] {
-  type Field = Arithmetic<E>;
-  const kernel = (name: string, parameters: readonly string[], body: (F: Field) => void): string =>
+  const kernel = (name: string, parameters: readonly string[], body: (F: Arithmetic<E>) => void): string =>
     kernelFunction(`fr_ntt_${name}`, parameters, target, pool, (ir) => body(representation.arithmetic(ir, modulus)));
-  const store = (F: Field, form: Form, pointer: string, value: E): void => {
-    if (form === 'loose') F.store(pointer, F.loosen(value), 'wide');
-    else F.store(pointer, F.reduce(value), 'reduced');
-  };
-  const difButterfly = (form: Form, twiddle: 'shared' | 'perLane') => (F: Field) => {
-    const [x, y] = [F.load('x', INPUT_SIZE[form]), F.load('y', INPUT_SIZE[form])];
-    const difference = F.carry(F.lazySub(x, y));
-    store(F, form, 'x', F.lazyAdd(x, y));
-    store(F, form, 'y', F.mulByTwiddle(difference, 'w', twiddle));
-  };
-  const ditButterfly = (form: Form, twiddle: 'shared' | 'perLane') => (F: Field) => {
-    const y = F.load('y', INPUT_SIZE[form]);
-    const product = F.mulByTwiddle(form === 'loose' ? y : F.carry(y), 'w', twiddle);
-    const x = F.load('x', INPUT_SIZE[form]);
-    store(F, form, 'x', F.lazyAdd(x, product));
-    store(F, form, 'y', F.lazySub(x, product));
-  };
   return FORMS.flatMap((form) => [
-    kernel(`dif_${form}`, ['x', 'y', 'w'], difButterfly(form, 'shared')),
-    kernel(`dit_${form}`, ['x', 'y', 'w'], ditButterfly(form, 'shared')),
-    // With a twiddle factor of 1, the DIF and DIT butterflies are identical.
-    kernel(`sum_${form}`, ['x', 'y'], (F) => {
-      const [x, y] = [F.load('x', INPUT_SIZE[form]), F.load('y', INPUT_SIZE[form])];
-      store(F, form, 'x', F.lazyAdd(x, y));
-      store(F, form, 'y', F.lazySub(x, y));
-    }),
+    kernel(`dif_${form}`, ['x', 'y', 'w'], (F) => difButterfly(F, form, 'shared')),
+    kernel(`dit_${form}`, ['x', 'y', 'w'], (F) => ditButterfly(F, form, 'shared')),
+    kernel(`sum_${form}`, ['x', 'y'], (F) => sumButterfly(F, form)),
   ]).concat([
-    kernel('dif_per_lane', ['x', 'y', 'w'], difButterfly('tight', 'perLane')),
-    kernel('dit_per_lane', ['x', 'y', 'w'], ditButterfly('tight', 'perLane')),
+    kernel('dif_per_lane', ['x', 'y', 'w'], (F) => difButterfly(F, 'tight', 'perLane')),
+    kernel('dit_per_lane', ['x', 'y', 'w'], (F) => ditButterfly(F, 'tight', 'perLane')),
     // Sets x = x * t, then t = t * r, so t steps through a geometric progression. Each parameter is a pack address.
     kernel('scale', ['x', 't', 'r'], (F) => {
       const t = F.load('t', 'stored');

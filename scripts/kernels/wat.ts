@@ -5,8 +5,7 @@
  * - Constants are loaded from memory, because V8 needs three instructions to build a v128.const.
  * - Each result is made to depend on the previous result; see `after`.
  */
-import type { Instruction } from './ir.ts';
-import { IrBuilder } from './ir.ts';
+import { type Instruction, IrBuilder, liveness, operandsOf } from './ir.ts';
 
 export interface Target {
   /** Whether to enforce the instruction order and keep frequently used constants in registers. */
@@ -113,7 +112,7 @@ function render(
       return;
     }
     if (target.isOrdered && instruction.op !== 'load') {
-      if (previous !== undefined && !instruction.args.includes(previous)) text = after(value(previous), text);
+      if (previous !== undefined && !operandsOf(instruction).includes(previous)) text = after(value(previous), text);
       previous = node;
     }
     assign(local(node), text);
@@ -127,6 +126,8 @@ function expression(instruction: Instruction, value: (node: number) => string): 
   switch (instruction.op) {
     case 'load':
       return `(v128.load offset=${instruction.offset} (local.get $${instruction.pointer}))`;
+    case 'splat':
+      return `(v128.load64_splat offset=${instruction.offset} (local.get $${instruction.pointer}))`;
     case 'store':
       return `(v128.store offset=${instruction.offset} (local.get $${instruction.pointer}) ${value(
         instruction.args[0] as number,
@@ -140,19 +141,4 @@ function expression(instruction: Instruction, value: (node: number) => string): 
     case 'constant':
       throw new Error('a constant must be emitted as an operand, not as an instruction');
   }
-}
-
-/** Returns the indices of the instructions that have side effects, and of all instructions that they depend on. */
-function liveness(instructions: readonly Instruction[]): Set<number> {
-  const live = new Set<number>();
-  const pending = instructions.flatMap((instruction, node) =>
-    instruction.op === 'store' || (instruction.op === 'text' && instruction.effect) ? [node] : [],
-  );
-  for (let node = pending.pop(); node !== undefined; node = pending.pop()) {
-    if (live.has(node)) continue;
-    live.add(node);
-    const instruction = instructions[node];
-    if (instruction !== undefined && 'args' in instruction) pending.push(...instruction.args);
-  }
-  return live;
 }

@@ -35,7 +35,7 @@ import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
-import { openFile, selectKernels } from './node/index.ts';
+import { openFile, selectProvingKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
 import { throwIfAborted } from './threads/errors.ts';
 import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
@@ -113,7 +113,7 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   const { hasSpareThread = false } = config;
   const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
-  const kernels = module.usesKernels === false ? undefined : await selectKernels(config.kernel);
+  const kernels = module.usesKernels === false ? undefined : await selectProvingKernels(config.kernel);
   const threads = await start(
     count,
     queueMax,

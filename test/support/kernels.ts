@@ -7,7 +7,7 @@ import {
   type KernelTier,
   RESERVED_BYTES,
 } from '../../src/prover/kernels/index.ts';
-import { type KernelChoice, loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
+import { canUseAvx2, type KernelChoice, loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
 
 /**
  * Messages that explain which kernel module was selected. `selectKernels` also enables relaxed SIMD on engines that
@@ -21,6 +21,9 @@ const { reasons } = await selectKernels('auto');
  * be skipped instead of failing.
  */
 export const IS_FUSED = reasons.includes('multiply-add: fused');
+
+/** The reason to skip the tests of the `avx2` tier on this machine, or false. */
+export const AVX2_SKIP = !canUseAvx2() && 'the avx2 tier needs linux-x64, a CPU with AVX2 and FMA, and a C compiler';
 
 /** The kernel modules that this engine can run. */
 export const KERNEL_NAMES: readonly KernelTier[] = IS_FUSED ? ['fma2', 'int2'] : ['int2'];

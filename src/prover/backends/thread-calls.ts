@@ -5,7 +5,6 @@
  */
 
 import { invariant } from '../../common/core/index.ts';
-import { instantiateKernelsSync } from '../kernels/index.ts';
 import { Verifier } from '../pairing/verifier.ts';
 import type { SharedValues } from '../threads/calls.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
@@ -23,13 +22,13 @@ const callsWithoutKernels = (witnesses: WitnessProvider) => ({
   ...snarkjsCalls(witnesses),
 });
 
-async function callsWithKernels({ kernel }: WasmThreadData, witnesses: WitnessProvider, shared: SharedValues) {
-  const finisher = new ProofFinisher(await Verifier.create(kernel));
+async function callsWithKernels(data: WasmThreadData, witnesses: WitnessProvider, shared: SharedValues) {
+  const finisher = new ProofFinisher(await Verifier.create(data.kernel));
   const instances = new WeakMap<WebAssembly.Memory, WasmThread>();
   const inMemory = (id: number): WasmThread => {
     const memory = shared.get(id) as WebAssembly.Memory | undefined;
     invariant(memory !== undefined, 'a call must not refer to a memory that has been replaced');
-    const thread = instances.get(memory) ?? new WasmThread(instantiateKernelsSync(kernel, memory), finisher.verifier);
+    const thread = instances.get(memory) ?? new WasmThread(data, memory, finisher.verifier);
     instances.set(memory, thread);
     return thread;
   };

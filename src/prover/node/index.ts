@@ -1,4 +1,5 @@
 /** What the formats and the kernels need from Node.js: files on disk, and the kernel modules with their V8 flag. */
+export { canUseAvx2, loadAddon, withAddon } from './avx2.ts';
 export { openFile } from './disk-files.ts';
 export {
   KERNEL_CHOICES,
@@ -6,4 +7,5 @@ export {
   loadKernelModule,
   type SelectedKernels,
   selectKernels,
+  selectProvingKernels,
 } from './kernel-tiers.ts';

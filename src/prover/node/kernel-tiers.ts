@@ -1,10 +1,14 @@
 /**
- * Selects the kernel tier for this process. A tier is a variant of the WebAssembly field arithmetic:
+ * Selects the kernel tier for this process. A tier is a variant of the field arithmetic:
  *
  *   fma2   Two f64 lanes. Requires relaxed SIMD (enabled by a run-time flag on Node 20) with a fused multiply-add.
  *   int2   Two integer lanes. Requires only standard SIMD.
  *
- * The selected module has passed the known-answer tests.
+ * These two are WebAssembly modules. The third tier runs only on request, and only in a prover's threads:
+ *
+ *   avx2   `fma2`, with its busiest kernels replaced by a native addon with four lanes (see avx2.ts).
+ *
+ * The selected tier has passed the known-answer tests.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -20,12 +24,18 @@ import {
   type KernelTier,
   requireKnownAnswers,
 } from '../kernels/core.ts';
+import { findFailingKernel } from '../kernels/known-answers.ts';
+import { addonPath, avx2Unavailable, loadAddon, withAddon } from './avx2.ts';
 
-export const KERNEL_CHOICES = ['auto', 'fma2', 'int2'] as const;
+export const KERNEL_CHOICES = ['auto', 'fma2', 'int2', 'avx2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
 
 export interface SelectedKernels {
+  readonly tier: Exclude<KernelChoice, 'auto'>;
+  /** The WebAssembly module, which is `fma2` in the `avx2` tier. */
   readonly kernel: KernelModule;
+  /** The path of the addon that the proving threads load in the `avx2` tier. */
+  readonly addon?: string;
   /** Human-readable log of the selection steps. */
   readonly reasons: readonly string[];
 }
@@ -33,20 +43,39 @@ export interface SelectedKernels {
 const selections = new Map<KernelChoice, Promise<SelectedKernels>>();
 
 /**
- * Selects and compiles the kernels, and caches the result for each `choice`. Rejects with `config_invalid` for an
- * unknown choice, and with `backend_unavailable` if the tier is unsupported or fails its known-answer tests.
+ * Selects and compiles a WebAssembly module, for any work other than proving. Treats `avx2` as `auto`, and never loads
+ * the addon. Rejects as `selectProvingKernels` does.
  */
-export async function selectKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
+export const selectKernels = (choice: KernelChoice = 'auto'): Promise<SelectedKernels> =>
+  selectProvingKernels(choice === 'avx2' ? 'auto' : choice);
+
+/**
+ * Selects the tier of a prover, and caches the result for each `choice`. Rejects with `config_invalid` for an unknown
+ * choice, and with `backend_unavailable` if the tier is unsupported or fails its known-answer tests.
+ */
+export async function selectProvingKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
   if (!KERNEL_CHOICES.includes(choice)) {
     const text = `kernel is "${choice}"; it must be one of ${KERNEL_CHOICES.join(', ')}`;
     throw new ZkraftError('config_invalid', text, { field: 'kernel' });
   }
   let selection = selections.get(choice);
   if (selection === undefined) {
-    selection = select(choice);
+    selection = choice === 'avx2' ? selectAvx2(addonPath()) : select(choice);
     selections.set(choice, selection);
   }
   return await selection;
+}
+
+/** Selects the `avx2` tier with the addon at `path`. */
+export async function selectAvx2(path: string): Promise<SelectedKernels> {
+  const addon = loadAddon(path);
+  const { kernel, reasons } = await selectKernels();
+  if (kernel.name !== 'fma2') throw avx2Unavailable(`it needs fma2: ${reasons.join('; ')}`);
+  const reference = await instantiateKernels(kernel, createKernelMemory());
+  const native = withAddon(reference, addon);
+  const failing = findFailingKernel(native);
+  if (failing !== undefined) throw avx2Unavailable(`the addon returned a wrong result for ${failing}`);
+  return { tier: 'avx2', kernel, addon: path, reasons: [...reasons, 'avx2: known-answer tests passed'] };
 }
 
 async function select(choice: KernelChoice): Promise<SelectedKernels> {
@@ -54,7 +83,7 @@ async function select(choice: KernelChoice): Promise<SelectedKernels> {
   const log = (reason: string): void => {
     reasons.push(reason);
   };
-  const chosen = (kernel: KernelModule): SelectedKernels => ({ kernel, reasons });
+  const chosen = (kernel: KernelModule): SelectedKernels => ({ tier: kernel.name, kernel, reasons });
   if (choice === 'int2') return chosen(await probeModule('int2', log));
   if (enableRelaxedSimd(log)) {
     const found = await probeModule('fma2', log).catch((error: unknown) => {

@@ -5,7 +5,7 @@
  * previous one (batch-run.ts).
  */
 import { invariant } from '../../../common/core/index.ts';
-import { selectKernels } from '../../node/index.ts';
+import { selectKernels, selectProvingKernels } from '../../node/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
@@ -36,8 +36,8 @@ export { ADDRESS_SPACE_BYTES, TABLE_BYTES_MAX } from './host.ts';
 export { batchAreaBytes } from './incremental-prover.ts';
 
 export async function describe(settings: ProverSettings): Promise<string> {
-  const { kernel, reasons } = await selectKernels(settings.kernel);
-  return `kernels ${kernel.name}: ${reasons.join('; ')}`;
+  const { tier, reasons } = await selectProvingKernels(settings.kernel);
+  return `kernels ${tier}: ${reasons.join('; ')}`;
 }
 
 export async function create({

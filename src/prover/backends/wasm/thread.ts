@@ -3,7 +3,8 @@
  * the addresses of its data, so the thread keeps no state for proving keys.
  */
 import type { Groth16Proof, VerificationKey, Witness } from '../../formats/index.ts';
-import { instantiateKernels, type KernelModule, type Kernels } from '../../kernels/index.ts';
+import { instantiateKernelsSync, type Kernels } from '../../kernels/index.ts';
+import { loadAddon, type SelectedKernels, withAddon } from '../../node/index.ts';
 import { Verifier } from '../../pairing/verifier.ts';
 import { handleCall } from '../../threads/calls.ts';
 import type { BadProof, UncheckedClaim } from '../../types.ts';
@@ -21,9 +22,7 @@ import { type IncrementalProof, IncrementalProver } from './incremental-prover.t
 import type { PrepareRunner } from './loaded-key.ts';
 
 /** The data that each thread receives at startup. */
-export interface WasmThreadData {
-  readonly kernel: KernelModule;
-}
+export type WasmThreadData = Pick<SelectedKernels, 'kernel' | 'addon'>;
 
 /** A circuit whose proving key has been loaded into the shared memory. */
 export interface LoadedCircuit extends SharedCircuit {
@@ -65,14 +64,15 @@ export class WasmThread extends ProofFinisher {
   readonly runner: PrepareRunner = { concurrency: 1, run: (call) => handleCall(this.prepareCalls, call) };
 
   static async create(data: WasmThreadData & Pick<Kernels, 'memory'>): Promise<WasmThread> {
-    const kernels = await instantiateKernels(data.kernel, data.memory);
-    return new WasmThread(kernels, await Verifier.create(data.kernel));
+    return new WasmThread(data, data.memory, await Verifier.create(data.kernel));
   }
 
-  constructor(kernels: Kernels, verifier: Verifier) {
+  /** The addon of the `avx2` tier works only on `memory`. The verifier has its own memory, and stays in WebAssembly. */
+  constructor({ kernel, addon }: WasmThreadData, memory: WebAssembly.Memory, verifier: Verifier) {
     super(verifier);
-    this.kernels = kernels;
-    this.prepareCalls = prepareCalls(kernels, verifier);
+    const kernels = instantiateKernelsSync(kernel, memory);
+    this.kernels = addon === undefined ? kernels : withAddon(kernels, loadAddon(addon));
+    this.prepareCalls = prepareCalls(this.kernels, verifier);
   }
 
   /** Returns an unverified proof, computed in the proof area at address `areaAt`. */

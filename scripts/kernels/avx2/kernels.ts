@@ -1,0 +1,142 @@
+/**
+ * Generates the arithmetic of the `avx2` tier: the formulas of the `fma2` module, on four lanes. The representation and
+ * its bounds are the same, so both tiers can work on the same data. addon.c has the loops that call these kernels.
+ */
+import { Q, R } from '../../../src/common/core/index.ts';
+import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../../src/prover/kernels/layout-constants.ts';
+import type { Size } from '../arithmetic.ts';
+import { type Element, FmaArithmetic, fmaRepresentation } from '../fma-arithmetic.ts';
+import { type Float, IrBuilder } from '../ir.ts';
+import { difButterfly, ditButterfly, FORMS, sumButterfly } from '../ntt-kernels.ts';
+import { Assembly } from './assembly.ts';
+
+const { packBytes, montgomeryR, pattern } = fmaRepresentation();
+
+class QuadIrBuilder extends IrBuilder {
+  /** The caller gathers twiddle factors that differ between lanes, so that each limb is one vector. */
+  override loadStrided(pointer: string, offset: number, _stride: number, max: bigint): Float {
+    return this.load(pointer, 2 * offset, max);
+  }
+}
+
+type Kernel = (name: string, parameters: readonly string[], body: (F: FmaArithmetic) => void) => void;
+
+/** Returns the contents of the assembly file and of the C header. Throws InexactError if a bound does not hold. */
+export function generateAvx2(): { readonly assembly: string; readonly header: string } {
+  const assembly = new Assembly();
+  const over =
+    (modulus: bigint): Kernel =>
+    (name, parameters, body) => {
+      const ir = new QuadIrBuilder();
+      body(new FmaArithmetic(ir, modulus));
+      assembly.add(name, parameters, ir.instructions);
+    };
+  pointKernels(over(Q));
+  nttKernels(over(R));
+  const constants = {
+    PACK_BYTES: packBytes,
+    TWIDDLE_BYTES,
+    POINT_SCRATCH_PACKS,
+    KERNEL_STACK_BYTES: assembly.stackBytes,
+  };
+  const header = [
+    ...Object.entries(constants).map(([name, value]) => `#define ${name} ${value}`),
+    `#define FQ_ONE ${pattern(montgomeryR, Q).map((bits) => `0x${bits.toString(16)}`)}`,
+    '#pragma GCC visibility push(hidden)',
+    ...assembly.declarations,
+    '#pragma GCC visibility pop',
+    '',
+  ];
+  return { assembly: assembly.text, header: header.join('\n') };
+}
+
+/**
+ * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-batches.ts. Every parameter
+ * addresses one quad, or in Fq2 two consecutive quads. Each Fq2 kernel computes one component of its result.
+ */
+function pointKernels(kernel: Kernel): void {
+  /** Generates `name(z, ...inputs)`, which sets z to `formula` of the inputs. */
+  const formula = <Name extends string>(
+    name: string,
+    inputs: Readonly<Record<Name, Size>>,
+    size: Size,
+    body: (F: FmaArithmetic, at: (input: Name, part?: number) => Element) => Element,
+  ): void =>
+    kernel(name, ['z', ...Object.keys(inputs)], (F) => {
+      const result = body(F, (input, part = 0) => F.load(input, inputs[input], part * packBytes));
+      F.store('z', size === 'reduced' ? F.reduce(result) : result, size);
+    });
+  const [stored, reduced] = ['stored', 'reduced'] as const;
+
+  formula('fq_mul', { a: stored, b: stored }, stored, (F, at) => F.mul(at('a'), at('b')));
+  formula('fq_mulsub', { a: stored, b: reduced, c: reduced }, stored, (F, at) =>
+    F.mul(at('a'), F.lazySub(at('b'), at('c'))),
+  );
+  formula('g1_abscissa', { slope: stored, x1: reduced, x2: reduced }, reduced, (F, at) =>
+    F.lazySub(F.lazySub(F.square(at('slope')), at('x1')), at('x2')),
+  );
+  formula('g1_ordinate', { slope: stored, x1: reduced, x3: reduced, y1: reduced }, reduced, (F, at) =>
+    F.lazySub(F.mul(at('slope'), F.lazySub(at('x1'), at('x3'))), at('y1')),
+  );
+
+  formula('g2_norm', { x2: reduced, x1: reduced }, reduced, (F, at) =>
+    F.sumOfSquares([0, 1].map((part) => F.carry(F.lazySub(at('x2', part), at('x1', part))))),
+  );
+  for (const part of [0, 1]) {
+    /** Returns this component of a * (b - c) in Fq2. */
+    const mulSub = (F: FmaArithmetic, ...[a, b, c]: ((part: number) => Element)[]): Element => {
+      const difference = (from: typeof b, to: typeof b, i: number) =>
+        F.carry(F.lazySub(from?.(i) ?? [], to?.(i) ?? []));
+      return F.sumOfProducts([
+        [a?.(0) ?? [], difference(b, c, part)],
+        [a?.(1) ?? [], part === 0 ? difference(c, b, 1) : difference(b, c, 0)],
+      ]);
+    };
+    formula(`g2_slope${part}`, { inverse: stored, y2: reduced, y1: reduced }, reduced, (F, at) =>
+      mulSub(
+        F,
+        (i) => at('inverse', i),
+        (i) => at('y2', i),
+        (i) => at('y1', i),
+      ),
+    );
+    formula(`g2_abscissa${part}`, { slope: reduced, x1: reduced, x2: reduced }, reduced, (F, at) => {
+      const [s, t] = [at('slope', 0), at('slope', 1)];
+      const square = part === 0 ? F.mul(F.lazyAdd(s, t), F.carry(F.lazySub(s, t))) : F.mul(F.lazyAdd(s, s), t);
+      return F.lazySub(F.lazySub(square, at('x1', part)), at('x2', part));
+    });
+    formula(`g2_ordinate${part}`, { slope: reduced, x1: reduced, x3: reduced, y1: reduced }, reduced, (F, at) =>
+      F.lazySub(
+        mulSub(
+          F,
+          (i) => at('slope', i),
+          (i) => at('x1', i),
+          (i) => at('x3', i),
+        ),
+        at('y1', part),
+      ),
+    );
+  }
+}
+
+function nttKernels(kernel: Kernel): void {
+  const butterfly = ['x0', 'x1', 'y0', 'y1', 'w'];
+  for (const form of FORMS) {
+    kernel(`sum_${form}`, butterfly, (F) => sumButterfly(F, form));
+    for (const [suffix, twiddle] of [
+      ['', 'shared'],
+      ['_per_lane', 'perLane'],
+    ] as const) {
+      kernel(`dif_${form}${suffix}`, butterfly, (F) => difButterfly(F, form, twiddle));
+      kernel(`dit_${form}${suffix}`, butterfly, (F) => ditButterfly(F, form, twiddle));
+    }
+  }
+  kernel('fr_mul', ['z0', 'z1', 'x0', 'x1', 'y0', 'y1'], (F) =>
+    F.store('z', F.mul(F.load('x', 'stored'), F.load('y', 'stored')), 'stored'),
+  );
+  // The steps of `fr_ntt_scale_row`: x = x * t for the term t of a geometric progression, and z = t * r.
+  kernel('fr_scale', ['x0', 'x1', 't'], (F) => F.store('x', F.mul(F.load('x', 'wide'), F.load('t', 'stored')), 'wide'));
+  kernel('fr_step', ['z', 't', 'r'], (F) =>
+    F.store('z', F.mul(F.load('t', 'stored'), F.load('r', 'stored')), 'stored'),
+  );
+}
