@@ -71,7 +71,7 @@ export class ProofHarness {
     await selectKernels('auto');
     const kernel = await loadKernelModule(name);
     const host = await WasmHost.create({
-      selected: { kernel, reasons: [] },
+      selected: { tier: name, kernel, reasons: [] },
       circuitsMax: 1,
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });

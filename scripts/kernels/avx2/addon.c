@@ -63,6 +63,10 @@ INLINE void join_packs(Quad to, const char *low, const char *high) {
   UNROLLED for (int i = 0; i < LIMBS; i++) to[i] = _mm256_loadu2_m128d((double *)high + 2 * i, (double *)low + 2 * i);
 }
 
+INLINE void swap_packs(Quad to, const Quad from) {
+  UNROLLED for (int i = 0; i < LIMBS; i++) to[i] = _mm256_permute2f128_pd(from[i], from[i], 1);
+}
+
 INLINE void store_low_pack(char *to, const Quad from) {
   UNROLLED for (int i = 0; i < LIMBS; i++) _mm_storeu_pd((double *)to + 2 * i, _mm256_castpd256_pd128(from[i]));
 }
@@ -75,10 +79,10 @@ INLINE void store_low_pack(char *to, const Quad from) {
  * of products, so that consecutive multiplications do not wait for each other.
  */
 enum {
-  /* `backward` runs each step for this many quads in turn, so that the step's code stays in the CPU's cache. */
-  GROUP = 8,
-  /* Distance in additions at which `forward` asks the CPU to fetch the points. */
-  PREFETCH = 24,
+  /* `backward` runs each step for this many quads in turn, so that consecutive kernels are independent. */
+  GROUP = 4,
+  /* Both passes ask the CPU for the points this many quads before they use them. */
+  PREFETCH = 4,
 };
 
 typedef struct {
@@ -121,16 +125,19 @@ INLINE bool find_points(char *points[4], __m256d *signs, Memory memory, const Ba
   return true;
 }
 
-/* A prefetch cannot fault and changes no data, so its address needs no check. */
-INLINE void prefetch(Memory memory, uint32_t reference, int bytes) {
-  uintptr_t point = (uintptr_t)memory.base + (uint32_t)(reference << 4);
-  UNROLLED for (int offset = 0; offset < bytes; offset += 64) __builtin_prefetch((void *)(point + offset));
+/* Prefetches the points of quad i, if it is complete. A prefetch cannot fault, so its address needs no check. */
+INLINE void prefetch(Memory memory, const Batch *batch, int64_t i, int parts) {
+  if (i < 0 || 4 * (uint64_t)i + 4 > batch->additions) return;
+  UNROLLED for (int k = 0; k < 8; k++) {
+    uintptr_t point = (uintptr_t)memory.base + (uint32_t)((k < 4 ? batch->targets : batch->operands)[4 * i + k % 4] << 4);
+    UNROLLED for (int line = 0; line < 2 * parts; line++) __builtin_prefetch((void *)(point + 64 * line));
+  }
 }
 
 /* Sets `total` to the product of both chains, and `swapped` to the same with its two packs exchanged. */
 INLINE void multiply_chains(Quad total, Quad swapped, const Batch *batch) {
   fq_mul(total, batch->prefix[batch->quads], batch->prefix[batch->quads + 1]);
-  UNROLLED for (int i = 0; i < LIMBS; i++) swapped[i] = _mm256_permute2f128_pd(total[i], total[i], 1);
+  swap_packs(swapped, total);
 }
 
 INLINE bool forward(Memory memory, const uint64_t *args, int parts) {
@@ -141,12 +148,7 @@ INLINE bool forward(Memory memory, const uint64_t *args, int parts) {
   UNROLLED for (int i = 0; i < LIMBS; i++) prefix[0][i] = prefix[1][i] = (__m256d)_mm256_set1_epi64x(one[i]);
   __m256d x1[2 * LIMBS], x2[2 * LIMBS], signs;
   for (int64_t i = 0; i < batch.quads; i++) {
-    if (4 * i + PREFETCH + 4 <= batch.additions) {
-      UNROLLED for (int lane = 0; lane < 4; lane++) {
-        prefetch(memory, batch.targets[4 * i + PREFETCH + lane], parts * PACK_BYTES);
-        prefetch(memory, batch.operands[4 * i + PREFETCH + lane], parts * PACK_BYTES);
-      }
-    }
+    prefetch(memory, &batch, i + PREFETCH, parts);
     char *points[4];
     if (!find_points(points, &signs, memory, &batch, batch.targets, i, parts)) return false;
     gather(x1, points, parts == 1 ? LIMBS + 1 : 2 * LIMBS);
@@ -187,6 +189,7 @@ INLINE bool backward(Memory memory, const uint64_t *args, int parts) {
 #define EACH for (int64_t i = end - 1; a = &group[i & (GROUP - 1)], i >= 0 && i >= end - GROUP; i--)
   for (int64_t end = batch.quads; end > 0; end -= GROUP) {
     EACH {
+      prefetch(memory, &batch, i - PREFETCH, parts);
       char *operands[4];
       __m256d signs;
       if (!find_points(a->targets, &signs, memory, &batch, batch.targets, i, parts)) return false;
@@ -220,8 +223,8 @@ INLINE bool backward(Memory memory, const uint64_t *args, int parts) {
 }
 
 /*
- * NTT stages, as in scripts/kernels/ntt-kernels.ts. A step processes two packs, so the caller leaves an odd number of
- * packs, tiles or butterflies to WebAssembly.
+ * NTT stages, as in scripts/kernels/ntt-kernels.ts. A step processes two packs. If only one is left, `next` is 0, and
+ * both halves of the vectors compute the same result.
  */
 typedef void Butterfly(const void *x0, const void *x1, const void *y0, const void *y1, const void *w);
 
@@ -231,14 +234,17 @@ INLINE bool row(Memory memory, Butterfly *butterfly, uint64_t xAt, uint64_t yAt,
   RANGE(x, xAt, packs * PACK_BYTES);
   RANGE(y, yAt, packs * PACK_BYTES);
   RANGE(w, wAt, TWIDDLE_BYTES);
-  for (; packs >= 2; packs -= 2, x += QUAD_BYTES, y += QUAD_BYTES) butterfly(x, x + PACK_BYTES, y, y + PACK_BYTES, w);
+  for (uint64_t i = 0; i < packs; i += 2, x += QUAD_BYTES, y += QUAD_BYTES) {
+    uint64_t next = i + 1 < packs ? PACK_BYTES : 0;
+    butterfly(x, x + next, y, y + next, w);
+  }
   return true;
 }
 
 /* `first` is the butterfly for the first twiddle factor. */
 INLINE bool stage(Memory memory, const uint64_t *args, Butterfly *first, Butterfly *shared, Butterfly *per_lane) {
   uint64_t half = args[2], blocks = args[3], distance = half * PACK_BYTES;
-  // With these limits the size cannot overflow, and every iteration has work to do.
+  // With these limits the size cannot overflow, and the memory's size bounds the number of iterations.
   if (half == 0 || half * blocks > UINT32_MAX) return false;
   RANGE(x, args[0], 2 * blocks * distance);
   RANGE(w, args[1], half * TWIDDLE_BYTES);
@@ -248,10 +254,12 @@ INLINE bool stage(Memory memory, const uint64_t *args, Butterfly *first, Butterf
       (j == 0 ? first : shared)(x, x + 2 * distance, x + distance, x + 3 * distance, w + j * TWIDDLE_BYTES);
   }
   // A remaining block takes two factors at a time.
-  for (; blocks == 1 && half >= 2; half -= 2, x += QUAD_BYTES, w += 2 * TWIDDLE_BYTES) {
+  for (uint64_t j = 0; blocks == 1 && j < half; j += 2, x += QUAD_BYTES, w += 2 * TWIDDLE_BYTES) {
+    uint64_t next = j + 1 < half ? PACK_BYTES : 0;
+    char *second = next ? w + TWIDDLE_BYTES : w;
     __m256d factors[TWIDDLE_LIMBS];
-    gather(factors, (char *[]){w, w, w + TWIDDLE_BYTES, w + TWIDDLE_BYTES}, TWIDDLE_LIMBS);
-    per_lane(x, x + PACK_BYTES, x + distance, x + distance + PACK_BYTES, factors);
+    gather(factors, (char *[]){w, w, second, second}, TWIDDLE_LIMBS);
+    per_lane(x, x + next, x + distance, x + distance + next, factors);
   }
   return true;
 }
@@ -270,13 +278,16 @@ INLINE bool cross(Memory memory, const uint64_t *args, Butterfly *per_lane) {
   uint64_t tiles = args[2];
   RANGE(x, args[0], tiles * QUAD_BYTES);
   RANGE(w, args[1], tiles * 2 * TWIDDLE_BYTES);
-  for (; tiles >= 2; tiles -= 2, x += 2 * QUAD_BYTES, w += 4 * TWIDDLE_BYTES) {
+  for (uint64_t i = 0; i < tiles; i += 2, x += 2 * QUAD_BYTES, w += 4 * TWIDDLE_BYTES) {
+    uint64_t next = i + 1 < tiles ? QUAD_BYTES : 0;
+    char *second = next ? w + 2 * TWIDDLE_BYTES : w;
     __m256d factors[TWIDDLE_LIMBS];
-    gather(factors, (char *[]){w, w + TWIDDLE_BYTES, w + 2 * TWIDDLE_BYTES, w + 3 * TWIDDLE_BYTES}, TWIDDLE_LIMBS);
-    char *next = x + QUAD_BYTES;
-    transpose(x), transpose(next);
-    per_lane(x, next, x + PACK_BYTES, next + PACK_BYTES, factors);
-    transpose(x), transpose(next);
+    gather(factors, (char *[]){w, w + TWIDDLE_BYTES, second, second + TWIDDLE_BYTES}, TWIDDLE_LIMBS);
+    transpose(x);
+    if (next) transpose(x + next);
+    per_lane(x, x + next, x + PACK_BYTES, x + PACK_BYTES + next, factors);
+    transpose(x);
+    if (next) transpose(x + next);
   }
   return true;
 }
@@ -286,7 +297,7 @@ INLINE bool scale_row(Memory memory, const uint64_t *args) {
   RANGE(x, args[0], packs * PACK_BYTES);
   RANGE(start, args[1], PACK_BYTES);
   RANGE(ratio, args[2], PACK_BYTES);
-  // Two consecutive terms of the progression advance by the square of the ratio.
+  // Two consecutive terms of the progression advance by the square of the ratio. One product gives both new values.
   Quad terms, step, second;
   join_packs(terms, start, ratio);
   join_packs(step, ratio, ratio);
@@ -299,6 +310,10 @@ INLINE bool scale_row(Memory memory, const uint64_t *args) {
     fr_scale(x, x + PACK_BYTES, terms);
     fr_step(terms, terms, step);
   }
+  if (packs == 1) {
+    fr_scale(x, second, terms);
+    swap_packs(terms, terms);
+  }
   store_low_pack(start, terms);
   return true;
 }
@@ -308,8 +323,10 @@ INLINE bool products(Memory memory, const uint64_t *args) {
   RANGE(z, args[0], bytes);
   RANGE(x, args[1], bytes);
   RANGE(y, args[2], bytes);
-  for (uint64_t i = 0; i + QUAD_BYTES <= bytes; i += QUAD_BYTES)
-    fr_mul(z + i, z + i + PACK_BYTES, x + i, x + i + PACK_BYTES, y + i, y + i + PACK_BYTES);
+  for (uint64_t i = 0; i < bytes; i += QUAD_BYTES) {
+    uint64_t next = i + PACK_BYTES < bytes ? PACK_BYTES : 0;
+    fr_mul(z + i, z + i + next, x + i, x + i + next, y + i, y + i + next);
+  }
   return true;
 }
 

@@ -50,6 +50,23 @@ export function generateAvx2(): { readonly assembly: string; readonly header: st
   return { assembly: assembly.text, header: header.join('\n') };
 }
 
+/** Loads an input of a kernel, or one component of an input in Fq2. */
+type Loader<Name> = (input: Name, part?: number) => Element;
+
+/** Returns component `part` of a * (b - c) in Fq2, with one Montgomery reduction. */
+function mulSub<Name>(
+  F: FmaArithmetic,
+  at: Loader<Name>,
+  part: number,
+  [a, b, c]: readonly [Name, Name, Name],
+): Element {
+  const difference = (from: Name, to: Name, i: number): Element => F.carry(F.lazySub(at(from, i), at(to, i)));
+  return F.sumOfProducts([
+    [at(a, 0), difference(b, c, part)],
+    [at(a, 1), part === 0 ? difference(c, b, 1) : difference(b, c, 0)],
+  ]);
+}
+
 /**
  * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-batches.ts. Every parameter
  * addresses one quad, or in Fq2 two consecutive quads. Each Fq2 kernel computes one component of its result.
@@ -60,7 +77,7 @@ function pointKernels(kernel: Kernel): void {
     name: string,
     inputs: Readonly<Record<Name, Size>>,
     size: Size,
-    body: (F: FmaArithmetic, at: (input: Name, part?: number) => Element) => Element,
+    body: (F: FmaArithmetic, at: Loader<Name>) => Element,
   ): void =>
     kernel(name, ['z', ...Object.keys(inputs)], (F) => {
       const result = body(F, (input, part = 0) => F.load(input, inputs[input], part * packBytes));
@@ -83,22 +100,8 @@ function pointKernels(kernel: Kernel): void {
     F.sumOfSquares([0, 1].map((part) => F.carry(F.lazySub(at('x2', part), at('x1', part))))),
   );
   for (const part of [0, 1]) {
-    /** Returns this component of a * (b - c) in Fq2. */
-    const mulSub = (F: FmaArithmetic, ...[a, b, c]: ((part: number) => Element)[]): Element => {
-      const difference = (from: typeof b, to: typeof b, i: number) =>
-        F.carry(F.lazySub(from?.(i) ?? [], to?.(i) ?? []));
-      return F.sumOfProducts([
-        [a?.(0) ?? [], difference(b, c, part)],
-        [a?.(1) ?? [], part === 0 ? difference(c, b, 1) : difference(b, c, 0)],
-      ]);
-    };
     formula(`g2_slope${part}`, { inverse: stored, y2: reduced, y1: reduced }, reduced, (F, at) =>
-      mulSub(
-        F,
-        (i) => at('inverse', i),
-        (i) => at('y2', i),
-        (i) => at('y1', i),
-      ),
+      mulSub(F, at, part, ['inverse', 'y2', 'y1']),
     );
     formula(`g2_abscissa${part}`, { slope: reduced, x1: reduced, x2: reduced }, reduced, (F, at) => {
       const [s, t] = [at('slope', 0), at('slope', 1)];
@@ -106,15 +109,7 @@ function pointKernels(kernel: Kernel): void {
       return F.lazySub(F.lazySub(square, at('x1', part)), at('x2', part));
     });
     formula(`g2_ordinate${part}`, { slope: reduced, x1: reduced, x3: reduced, y1: reduced }, reduced, (F, at) =>
-      F.lazySub(
-        mulSub(
-          F,
-          (i) => at('slope', i),
-          (i) => at('x1', i),
-          (i) => at('x3', i),
-        ),
-        at('y1', part),
-      ),
+      F.lazySub(mulSub(F, at, part, ['slope', 'x1', 'x3']), at('y1', part)),
     );
   }
 }

@@ -127,8 +127,8 @@ export interface KernelExports extends PairingExports {
   readonly fr_ntt_sum_row_loose: (x: number, y: number, n: number) => void;
   readonly fr_ntt_sum_row_tight: (x: number, y: number, n: number) => void;
   /**
-   * Runs one NTT stage (see `Stage` for the parameters). The decimation-in-frequency (`dif`) variants assume that the
-   * first twiddle factor is 1; the decimation-in-time (`dit`) variants read that factor from memory.
+   * Runs one NTT stage (see `Stage` for the parameters). The decimation-in-frequency (`dif`) variants require that
+   * the first twiddle factor is 1, and may skip its product.
    */
   readonly fr_ntt_dif_stage_loose: Stage;
   readonly fr_ntt_dif_stage_tight: Stage;

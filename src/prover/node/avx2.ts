@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { messageOf, ZkraftError } from '../../common/core/index.ts';
-import type { KernelExports, Kernels } from '../kernels/core.ts';
+import { findFailingKernel, type KernelExports, type Kernels, RESERVED_BYTES } from '../kernels/index.ts';
 
 /** A function of the addon. It throws a RangeError if it would access anything outside `memory`. */
 type Native = (memory: Uint8Array, ...args: number[]) => void;
@@ -54,20 +54,17 @@ export function loadAddon(path: string): Addon {
 /** Returns the `fma2` instance `kernels` with the addon's kernels in place of their WebAssembly versions. */
 export function withAddon(kernels: Kernels, addon: Addon): Kernels {
   const { memory, exports: wasm, packBytes } = kernels;
-  let view = new Uint8Array(memory.buffer);
+  let { buffer } = memory;
+  let view = new Uint8Array(buffer);
+  /** Returns a view of the whole memory, which any thread may have grown. */
   const bytes = (): Uint8Array => {
-    const { buffer } = memory;
-    if (view.buffer !== buffer) view = new Uint8Array(buffer);
+    const current = memory.buffer;
+    if (current !== buffer) [buffer, view] = [current, new Uint8Array(current)];
     return view;
   };
   const exports: Record<string, unknown> = { ...wasm };
   for (const [name, native] of Object.entries(addon)) {
-    const fallback = wasm[name as keyof KernelExports] as ((...args: number[]) => void) | undefined;
-    if (fallback === undefined) continue;
-    // The addon takes two packs at a time. Odd counts occur only in tiny domains and at the ends of a thread's share.
-    const [isStage, isThird] = [/_stage_/.test(name), /_sum_|_cross/.test(name)];
-    exports[name] = (a: number, b: number, c: number, d: number): void =>
-      (isStage ? c * d : isThird ? c : d) % 2 === 0 ? native(bytes(), a, b, c, d) : fallback(a, b, c, d);
+    if (name in wasm) exports[name] = (a: number, b: number, c: number, d: number) => native(bytes(), a, b, c, d);
   }
   for (const group of ['g1', 'g2']) {
     const [forward, backward] = [addon[`${group}_forward`], addon[`${group}_backward`]] as [Native, Native];
@@ -79,4 +76,53 @@ export function withAddon(kernels: Kernels, addon: Addon): Kernels {
     };
   }
   return { ...kernels, exports: exports as unknown as KernelExports };
+}
+
+/**
+ * Returns the name of a kernel of `native` that gives a wrong result, if any. `wasm` is the same instance without the
+ * addon, and its memory must not be in use. The known-answer tests have few point additions and no NTT, so every kernel
+ * of the addon is also compared with its WebAssembly version.
+ */
+export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string | undefined {
+  const { memory, packBytes, cellBytes, exports: reference } = wasm;
+  const pack = (i: number): number => RESERVED_BYTES + i * packBytes;
+  const [x, y, w] = [pack(0), pack(12), pack(24)];
+  const [targets, operands, result, work] = [pack(48), pack(49), pack(50), pack(52)];
+  const resultOf = ({ exports }: Kernels, name: keyof KernelExports, args: readonly number[]): string => {
+    // Any small limbs form field elements and twiddle factors. The addition formulas do not need points on a curve.
+    const limbs = new Float64Array(memory.buffer, x, (targets - x) / 8);
+    for (let i = 0; i < limbs.length; i++)
+      limbs[i] = Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n));
+    const [list, stride] = [new Int32Array(memory.buffer), (2 * packBytes) / 16];
+    for (let i = 0; i < 6; i++) {
+      list[targets / 4 + i] = x / 16 + i * stride;
+      list[operands / 4 + i] = (y / 16 + i * stride) | (i << 31);
+    }
+    (exports[name] as (...args: number[]) => void)(...args);
+    return Array.from({ length: 24 }, (_, i) => {
+      if (name.startsWith('fr')) reference.fr_write(result, 32, pack(i));
+      else {
+        reference.fq_gather(work, targets + 8 * (i % 3), (i % 4) * cellBytes);
+        reference.fq_write(result, 32, work);
+      }
+      return new Uint32Array(memory.buffer, result, 16).join();
+    }).join();
+  };
+  const calls: (readonly [keyof KernelExports, ...number[]])[] = [
+    ['g1_accumulate', targets, operands, 6, work],
+    ['g2_accumulate', targets, operands, 6, work],
+    ['fr_mul_n', x, x, y, 3],
+    ['fr_ntt_scale_row', x, y, w, 3],
+    ['fr_ntt_dif_cross', x, w, 3, work],
+    ['fr_ntt_dit_cross', x, w, 3, work],
+    ...(['loose', 'tight'] as const).flatMap((form): typeof calls => [
+      [`fr_ntt_sum_row_${form}`, x, y, 3],
+      [`fr_ntt_dif_row_${form}`, x, y, w, 3],
+      [`fr_ntt_dit_row_${form}`, x, y, w, 3],
+      [`fr_ntt_dif_stage_${form}`, x, w, 3, 2],
+      [`fr_ntt_dit_stage_${form}`, x, w, 3, 3],
+    ]),
+  ];
+  const failing = calls.find(([name, ...args]) => resultOf(native, name, args) !== resultOf(wasm, name, args));
+  return failing?.[0] ?? findFailingKernel(native);
 }

@@ -24,8 +24,7 @@ import {
   type KernelTier,
   requireKnownAnswers,
 } from '../kernels/core.ts';
-import { findFailingKernel } from '../kernels/known-answers.ts';
-import { addonPath, avx2Unavailable, loadAddon, withAddon } from './avx2.ts';
+import { addonPath, avx2Unavailable, findFailingNativeKernel, loadAddon, withAddon } from './avx2.ts';
 
 export const KERNEL_CHOICES = ['auto', 'fma2', 'int2', 'avx2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
@@ -71,9 +70,8 @@ export async function selectAvx2(path: string): Promise<SelectedKernels> {
   const addon = loadAddon(path);
   const { kernel, reasons } = await selectKernels();
   if (kernel.name !== 'fma2') throw avx2Unavailable(`it needs fma2: ${reasons.join('; ')}`);
-  const reference = await instantiateKernels(kernel, createKernelMemory());
-  const native = withAddon(reference, addon);
-  const failing = findFailingKernel(native);
+  const wasm = await instantiateKernels(kernel, createKernelMemory());
+  const failing = findFailingNativeKernel(withAddon(wasm, addon), wasm);
   if (failing !== undefined) throw avx2Unavailable(`the addon returned a wrong result for ${failing}`);
   return { tier: 'avx2', kernel, addon: path, reasons: [...reasons, 'avx2: known-answer tests passed'] };
 }
