@@ -24,6 +24,7 @@ import {
 import { circuitFromFiles, createProver } from '../../src/prover/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
+import { AVX2_SKIP } from '../support/kernels.ts';
 import { scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
@@ -45,11 +46,14 @@ const B2 = openZkey(standardKey).ranges.b2;
 const directory = temporaryDirectory('corrupt-keys');
 const cacheDir = join(directory, 'cache');
 const warnings: string[] = [];
-const resident = await createProver({ threads: 0, cacheDir, onWarning: (message) => warnings.push(message) });
-const streaming = await createProver({ threads: 0, cacheDir, tableBytesMax: 0 });
-after(async () => {
-  await Promise.all([resident.close(), streaming.close(), closeSnarkjs()]);
-});
+/** A prover that keeps a key's points in memory, and one that streams them, in the default tier and then in `avx2`. */
+const provers = await Promise.all(
+  (AVX2_SKIP ? (['auto'] as const) : (['auto', 'avx2'] as const)).flatMap((kernel) => [
+    createProver({ kernel, threads: 0, cacheDir, onWarning: (message) => warnings.push(message) }),
+    createProver({ kernel, threads: 0, cacheDir, tableBytesMax: 0 }),
+  ]),
+);
+after(() => Promise.all([...provers.map((prover) => prover.close()), closeSnarkjs()]));
 
 const entryName = (zkey: Uint8Array): string =>
   `${createHash('sha256').update(readRange(zkey, B2)).digest('hex')}.in-g2`;
@@ -75,7 +79,11 @@ let attempts = 0;
  * Loads `zkey` and proves with it. Returns the error code if that fails. Otherwise, verifies the proof with snarkjs and
  * returns `valid` or `invalid`.
  */
-async function outcomeOf(zkey: Uint8Array, cache: keyof typeof CACHES, prover = resident): Promise<string> {
+async function outcomeOf(
+  zkey: Uint8Array,
+  cache: keyof typeof CACHES,
+  prover = provers[0] ?? assert.fail(),
+): Promise<string> {
   rmSync(cacheDir, { recursive: true, force: true });
   CACHES[cache](zkey);
   // A new path makes the prover load the key again.
@@ -105,7 +113,7 @@ it('the prover generates a valid proof from an intact key whether the key check 
 it('the prover refuses to load a key with a point outside G2, and proof verification fails if a forged cache entry bypasses that check', async () => {
   const zkey = Uint8Array.from(standardKey);
   zkey.set(g2ToMontgomery([twistPointOutsideG2()]), B2.offset);
-  for (const prover of [resident, streaming]) {
+  for (const prover of provers) {
     assert.equal(await outcomeOf(zkey, 'warm', prover), 'key_refused');
     assert.deepEqual(readdirSync(cacheDir), [entryName(standardKey)]);
     assert.equal(await outcomeOf(zkey, 'forged', prover), 'wtns_invalid');
@@ -145,10 +153,10 @@ for (const [id, range] of locateSections(foldedKey, ZKEY_FORMAT)) {
     const key = name === 'folded points' ? foldedKey : standardKey;
     const itemBytes = { coefficients: COEFFICIENT_BYTES, 'B2 points': G2_BYTES }[name] ?? G1_BYTES;
     const caches = ['empty', 'warm', 'garbage', 'forged'] as const;
-    for (let run = 0; run < scaled(5, 60); run++) {
+    for (let run = 0; run < scaled(5, 30 * provers.length); run++) {
       const damage = DAMAGES[run % DAMAGES.length] ?? assert.fail();
       const cache = caches[(id + run) % caches.length] ?? assert.fail();
-      const prover = random.below(2) === 0 ? resident : streaming;
+      const prover = provers[random.below(provers.length)];
       const outcome = await outcomeOf(corrupt(key, range, itemBytes, damage, random), cache, prover);
       assert.match(
         outcome,

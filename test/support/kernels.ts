@@ -1,4 +1,4 @@
-/** Test instances of every WebAssembly kernel module that the running JavaScript engine supports. */
+/** Test instances of every kernel tier that this machine and the running JavaScript engine support. */
 import { readInteger, writeInteger } from '../../src/common/index.ts';
 import {
   createKernelMemory,
@@ -7,7 +7,16 @@ import {
   type KernelTier,
   RESERVED_BYTES,
 } from '../../src/prover/kernels/index.ts';
-import { canUseAvx2, type KernelChoice, loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
+import { addonPath } from '../../src/prover/node/avx2.ts';
+import {
+  canUseAvx2,
+  type KernelChoice,
+  loadAddon,
+  loadKernelModule,
+  type SelectedKernels,
+  selectKernels,
+  withAddon,
+} from '../../src/prover/node/index.ts';
 
 /**
  * Messages that explain which kernel module was selected. `selectKernels` also enables relaxed SIMD on engines that
@@ -27,15 +36,27 @@ export const AVX2_SKIP = !canUseAvx2() && 'the avx2 tier needs linux-x64, a CPU 
 
 /** The kernel modules that this engine can run. */
 export const KERNEL_NAMES: readonly KernelTier[] = IS_FUSED ? ['fma2', 'int2'] : ['int2'];
-export type KernelName = KernelTier;
 
-/** Instantiates a module with a new memory of at least `bytes` bytes. */
-export async function testKernels(name: KernelName, bytes: number): Promise<Kernels> {
-  return instantiateKernels(await loadKernelModule(name), createKernelMemory(Math.ceil(bytes / 65_536)));
+export type TierName = SelectedKernels['tier'];
+
+/** The tiers with which this machine can prove. */
+export const TIER_NAMES: readonly TierName[] = AVX2_SKIP ? KERNEL_NAMES : [...KERNEL_NAMES, 'avx2'];
+
+/** Loads a tier without its known-answer tests, so that a faulty kernel fails the test that uses it. */
+export async function loadTier(tier: TierName): Promise<SelectedKernels> {
+  if (tier === 'avx2') return { ...(await loadTier('fma2')), tier, addon: addonPath() };
+  return { tier, kernel: await loadKernelModule(tier), reasons: [] };
 }
 
-export async function allKernels(): Promise<readonly Kernels[]> {
-  return await Promise.all(KERNEL_NAMES.map(async (name) => await testKernels(name, 1 << 20)));
+/** Instantiates a tier with a new memory of at least `bytes` bytes. */
+export async function testKernels(name: TierName, bytes: number): Promise<Kernels> {
+  const { kernel, addon } = await loadTier(name);
+  const kernels = await instantiateKernels(kernel, createKernelMemory(Math.ceil(bytes / 65_536)));
+  return addon === undefined ? kernels : withAddon(kernels, loadAddon(addon));
+}
+
+export async function allKernels(names: readonly TierName[] = KERNEL_NAMES): Promise<readonly Kernels[]> {
+  return await Promise.all(names.map(async (name) => await testKernels(name, 1 << 20)));
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Gives tests the `wasm` backend without the checks of `Prover`. */
 import { publicSignalsOf, WasmHost, WasmThread } from '../../src/prover/backends/wasm/index.ts';
 import type { BinaryFile, Witness } from '../../src/prover/formats/index.ts';
-import { selectKernels } from '../../src/prover/node/index.ts';
+import { type KernelChoice, selectProvingKernels } from '../../src/prover/node/index.ts';
 import type { ProofClaim } from '../../src/prover/types.ts';
 import { keyRequest } from './key-request.ts';
 
@@ -10,8 +10,8 @@ interface UncheckedProver extends Pick<WasmThread, 'verify'> {
   prove(key: { readonly digest: string; readonly zkey: BinaryFile }, witness: Witness): Promise<ProofClaim>;
 }
 
-export async function uncheckedProver(): Promise<UncheckedProver> {
-  const host = await WasmHost.create({ selected: await selectKernels('auto'), circuitsMax: 2 });
+export async function uncheckedProver(kernel?: KernelChoice): Promise<UncheckedProver> {
+  const host = await WasmHost.create({ selected: await selectProvingKernels(kernel), circuitsMax: 2 });
   const thread = await WasmThread.create(host.threadData);
   return {
     verify: (...args) => thread.verify(...args),

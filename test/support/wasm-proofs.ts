@@ -1,4 +1,4 @@
-/** A harness that computes complete proofs on the test thread, with one kernel module and given blinding factors. */
+/** A harness that computes complete proofs on the test thread, with one kernel tier and given blinding factors. */
 
 import assert from 'node:assert/strict';
 import { viewOf, writeInteger } from '../../src/common/index.ts';
@@ -24,9 +24,9 @@ import {
   writeWitness,
 } from '../../src/prover/backends/wasm/index.ts';
 import { type BinaryFile, type Groth16Proof, parseWtns, type Witness } from '../../src/prover/formats/index.ts';
-import { loadKernelModule, selectKernels } from '../../src/prover/node/index.ts';
+import { selectKernels } from '../../src/prover/node/index.ts';
 import { Verifier } from '../../src/prover/pairing/verifier.ts';
-import type { KernelName } from './kernels.ts';
+import { loadTier, type TierName } from './kernels.ts';
 import { keyRequest } from './key-request.ts';
 import { allParts } from './msm-parts.ts';
 import type { Blinding } from './reference-prover.ts';
@@ -60,21 +60,23 @@ export class ProofHarness {
   readonly #circuit: PreparedCircuit;
   readonly #witness: Witness;
 
-  /** Prepares `zkey` with the kernel module `name`. `wtns` is the witness that `prove` and `proveInParts` use. */
+  /**
+   * Prepares `zkey` with the kernel tier `name`. `wtns` is the witness that `prove` and `proveInParts` use. The key and
+   * the proofs are placed after `unusedBytes` of the memory.
+   */
   static async create(
-    name: KernelName,
+    name: TierName,
     zkey: BinaryFile,
     wtns: Uint8Array,
     tables: TableKind = 'precomputed',
+    unusedBytes = 0,
   ): Promise<ProofHarness> {
-    // Selecting kernels enables relaxed SIMD, which the fma modules need in order to compile.
-    await selectKernels('auto');
-    const kernel = await loadKernelModule(name);
     const host = await WasmHost.create({
-      selected: { tier: name, kernel, reasons: [] },
+      selected: await loadTier(name),
       circuitsMax: 1,
       tableBytesMax: tables === 'streamed' ? 0 : undefined,
     });
+    host.allocate(unusedBytes);
     const thread = await WasmThread.create(host.threadData);
     const key = await host.use(keyRequest(name, zkey), thread.runner).ready;
     if (tables === 'precomputed') await key.precomputeAll();
@@ -112,7 +114,7 @@ export class ProofHarness {
 
   /** Creates a prover that computes each proof incrementally from the previous one. */
   incremental(): { prove(wtns: Uint8Array, blinding: Blinding): IncrementalProof; readonly at: number; end(): void } {
-    const { kernels } = this.#host;
+    const { kernels } = this.#thread;
     const area = this.#host.allocate(batchAreaBytes(this.#circuit));
     const prover = new IncrementalProver(kernels, this.#circuit, area.at);
     prover.reset();
@@ -129,7 +131,7 @@ export class ProofHarness {
   }
 
   #proveFrom(witness: Witness, blinding: Blinding): Groth16Proof {
-    const { kernels } = this.#host;
+    const { kernels } = this.#thread;
     const area = this.#host.allocate(this.#circuit.proof.bytes);
     try {
       return proveGroth16(kernels, this.#circuit, witness, area.at, fixedBlinding(blinding));
@@ -140,7 +142,7 @@ export class ProofHarness {
 
   /** Simulates a multi-threaded proof. `split` is either a list of MSM parts or a thread count. */
   proveInParts(blinding: Blinding, split: number | readonly MsmPart[]): Groth16Proof {
-    const { kernels } = this.#host;
+    const { kernels } = this.#thread;
     const circuit = this.#circuit;
     return this.#withScratch(circuit.proof.bytes, (at) => {
       writeWitness(kernels, circuit, this.#witness, at);

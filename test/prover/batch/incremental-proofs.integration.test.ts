@@ -8,7 +8,7 @@ import { R } from '../../../src/common/index.ts';
 import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
-import { KERNEL_NAMES } from '../../support/kernels.ts';
+import { TIER_NAMES } from '../../support/kernels.ts';
 import { type LeafCircuit, leafBatches, leafCircuit } from '../../support/leaf-batches.ts';
 import { type Blinding, proveGroth16Reference } from '../../support/reference-prover.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
@@ -54,9 +54,9 @@ describe('incremental proofs of a custom circuit', () => {
   });
 });
 
-for (const name of KERNEL_NAMES) {
+for (const name of TIER_NAMES) {
   it(`incrementally computed Merkle proofs equal proofs computed from scratch (${name} kernels)`, async () => {
-    for (const { name: label, circuit } of FULL_SIZE || name === KERNEL_NAMES[0] ? circuits : circuits.slice(0, 1)) {
+    for (const { name: label, circuit } of FULL_SIZE || name === TIER_NAMES[0] ? circuits : circuits.slice(0, 1)) {
       const fixture = await ProofHarness.create(name, circuit.zkey, circuit.witness(0));
       const leaves = label === 'a single leaf' ? 1 : 4;
       // Cache the proofs that are computed from scratch. These proofs depend only on the witness and the blinding

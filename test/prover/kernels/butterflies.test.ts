@@ -7,10 +7,11 @@
  * rows.
  */
 import assert from 'node:assert/strict';
-import { before, describe, it } from 'node:test';
+import { it } from 'node:test';
 import { Fr } from '../../../src/prover/bn254/index.ts';
-import { type Kernels, TWIDDLE_BYTES } from '../../../src/prover/kernels/index.ts';
-import { allKernels, TestMemory } from '../../support/kernels.ts';
+import { type KernelExports, type Kernels, RESERVED_BYTES, TWIDDLE_BYTES } from '../../../src/prover/kernels/index.ts';
+import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
+import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 const HALF = 2n ** 50n;
@@ -20,13 +21,6 @@ const BOUNDS = {
   wide: [2n * LIMB, (HALF * 16n) / 10n],
 } as const;
 type Size = keyof typeof BOUNDS;
-
-let modules: readonly Kernels[];
-before(async () => {
-  // Skip the integer kernels (int2). Their elements all have the same limb bounds, and the NTT tests cover their
-  // butterflies.
-  modules = (await allKernels()).filter(({ name }) => name !== 'int2');
-});
 
 const random = new SeededRandom(23);
 
@@ -55,103 +49,90 @@ function rowsOfFactor(factor: bigint): bigint[][] {
 const numberOf = (element: readonly bigint[]): bigint =>
   element.reduce((sum, limb, i) => sum + limb * 2n ** BigInt(51 * i), 0n);
 
-class Operands {
-  readonly #kernels: Kernels;
-  readonly #view: DataView;
-  readonly x: number;
-  readonly y: number;
-  readonly w: number;
+/** An element of the array under test: the index of its pack, and its lane. */
+type Position = readonly [pack: number, lane: number];
 
-  constructor(kernels: Kernels) {
-    const memory = new TestMemory(kernels);
-    this.#kernels = kernels;
-    [this.x, this.y] = [memory.allocate(kernels.packBytes), memory.allocate(kernels.packBytes)];
-    this.w = memory.allocate(TWIDDLE_BYTES);
-    this.#view = new DataView(kernels.memory.buffer);
+/** One call of a kernel, and the butterflies that it must apply: two elements and the index of a twiddle factor. */
+interface Call {
+  readonly name: keyof KernelExports;
+  readonly args: readonly number[];
+  readonly butterflies: readonly (readonly [Position, Position, number])[];
+}
+
+const PACK_BYTES = 80;
+const [PACKS, TWIDDLES] = [19, 6];
+const X = RESERVED_BYTES;
+const W = X + PACKS * PACK_BYTES;
+const WORK = W + TWIDDLES * TWIDDLE_BYTES;
+
+const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i);
+
+/** Returns the butterflies on both lanes of the packs x and y. */
+const inLanes = (x: number, y: number, twiddle: number): Call['butterflies'] =>
+  range(2).map((lane) => [[x, lane], [y, lane], twiddle]);
+
+/** Returns calls of every kernel. The counts are odd, because the `avx2` tier takes two packs or blocks at a time. */
+function callsOf(form: 'loose' | 'tight'): Call[] {
+  const y = X + 3 * PACK_BYTES;
+  const row = range(3).flatMap((i) => inLanes(i, 3 + i, 0));
+  const stage = range(9).flatMap((i) => inLanes(i + 3 * Math.floor(i / 3), i + 3 * Math.floor(i / 3) + 3, i % 3));
+  const cross = range(6).map((i) => [[i, 0], [i, 1], i] as const);
+  return [
+    { name: `fr_ntt_sum_row_${form}`, args: [X, y, 3], butterflies: row },
+    ...(['dif', 'dit'] as const).flatMap((kind): Call[] => [
+      { name: `fr_ntt_${kind}_row_${form}`, args: [X, y, W, 3], butterflies: row },
+      { name: `fr_ntt_${kind}_stage_${form}`, args: [X, W, 3, 3], butterflies: stage },
+      ...(form === 'tight'
+        ? [{ name: `fr_ntt_${kind}_cross` as const, args: [X, W, 3, WORK], butterflies: cross }]
+        : []),
+    ]),
+  ];
+}
+
+const DIGIT_INVERSE = Fr.inverse(2n ** 51n);
+
+function check({ memory, exports }: Kernels, { name, args, butterflies }: Call, form: 'loose' | 'tight'): void {
+  const [inputSize, outputSize] = form === 'loose' ? (['reduced', 'wide'] as const) : (['wide', 'reduced'] as const);
+  const floats = new Float64Array(memory.buffer);
+  const indexOf = ([pack, lane]: Position, limb: number): number => (X + pack * PACK_BYTES) / 8 + 2 * limb + lane;
+  const read = (at: Position): bigint[] => range(5).map((limb) => BigInt(floats[indexOf(at, limb)] as number));
+  const positions = range(2 * PACKS).map((i): Position => [i >> 1, i & 1]);
+  for (const at of positions) for (const [i, limb] of limbs(inputSize).entries()) floats[indexOf(at, i)] = Number(limb);
+  const twiddles = range(TWIDDLES).map((i) => {
+    if (/_sum_/.test(name) || (/dif_stage/.test(name) && i === 0)) return rowsOfFactor(1n);
+    if (/dit_.*loose/.test(name)) return range(5).map(() => limbs('reduced'));
+    return rowsOfFactor(random.bigintBelow(Fr.modulus));
+  });
+  for (const [i, rows] of twiddles.entries()) floats.set(rows.flat().map(Number), (W + i * TWIDDLE_BYTES) / 8);
+
+  const expected = new Map(positions.map((at) => [`${at}`, numberOf(read(at))]));
+  for (const [first, second, twiddle] of butterflies) {
+    const [x, y, rows] = [read(first), read(second), twiddles[twiddle] as bigint[][]];
+    const times = (element: readonly bigint[]): bigint =>
+      element.reduce((sum, limb, i) => sum + limb * numberOf(rows[i] as bigint[]), 0n) * DIGIT_INVERSE;
+    const isDif = /_dif_/.test(name);
+    expected.set(`${first}`, numberOf(x) + (isDif ? numberOf(y) : times(y)));
+    expected.set(`${second}`, isDif ? times(x) - times(y) : numberOf(x) - times(y));
   }
-
-  put(at: number, lanes: readonly (readonly bigint[])[]): void {
-    lanes.forEach((element, lane) => {
-      element.forEach((limb, i) => {
-        this.#view.setFloat64(at + 8 * (i * lanes.length + lane), Number(limb), true);
-      });
-    });
-  }
-
-  putTwiddle(rows: readonly (readonly bigint[])[]): void {
-    rows.flat().forEach((limb, i) => {
-      this.#view.setFloat64(this.w + 8 * i, Number(limb), true);
-    });
-  }
-
-  /** Reads each lane's value, and asserts that the value's limbs are within `BOUNDS[size]`. */
-  get(at: number, size: Size): bigint[] {
-    const { lanes } = this.#kernels;
-    return Array.from({ length: lanes }, (_, lane) => {
-      const element = Array.from({ length: 5 }, (_, i) => {
-        const limb = BigInt(this.#view.getFloat64(at + 8 * (i * lanes + lane), true));
-        const max = BOUNDS[size][i === 4 ? 1 : 0];
-        assert.ok(limb <= max && -limb <= max, `limb ${i} is ${limb}, which exceeds the bound ${max}`);
-        return limb;
-      });
-      return Fr.create(numberOf(element));
-    });
+  (exports[name] as (...args: number[]) => void)(...args);
+  assert.deepEqual(
+    positions.map((at) => Fr.create(numberOf(read(at)))),
+    [...expected.values()].map((value) => Fr.create(value)),
+    name,
+  );
+  for (const at of butterflies.flatMap((butterfly) => [butterfly[0], butterfly[1]])) {
+    for (const [i, limb] of read(at).entries()) {
+      const max = BOUNDS[outputSize][i === 4 ? 1 : 0];
+      assert.ok(limb <= max && -limb <= max, `${name}: limb ${i} is ${limb}, which exceeds the bound ${max}`);
+    }
   }
 }
 
-describe('NTT butterflies', () => {
-  it('the f64 NTT butterfly kernels give exact results within their output bounds when input limbs have extreme values', () => {
-    const digitInverse = Fr.inverse(2n ** 51n);
-    for (const kernels of modules) {
-      const operands = new Operands(kernels);
-      const { x, y, w } = operands;
-      const kernel = kernels.exports;
-      for (let round = 0; round < 400; round++) {
-        for (const [inputSize, outputSize] of [
-          ['reduced', 'wide'],
-          ['wide', 'reduced'],
-        ] as const) {
-          const form = inputSize === 'reduced' ? 'loose' : 'tight';
-          const factorRows = rowsOfFactor(random.bigintBelow(Fr.modulus));
-          let rows = form === 'loose' ? Array.from({ length: 5 }, () => limbs('reduced')) : factorRows;
-          const [xs, ys] = [0, 1].map(() => Array.from({ length: kernels.lanes }, () => limbs(inputSize))) as [
-            bigint[][],
-            bigint[][],
-          ];
-          const times = (element: readonly bigint[]): bigint =>
-            Fr.mul(Fr.create(element.reduce((sum, l, i) => sum + l * numberOf(rows[i] as bigint[]), 0n)), digitInverse);
-          const minus = (a: readonly bigint[], b: readonly bigint[]): bigint[] => a.map((l, i) => l - (b[i] as bigint));
-          const run = (call: () => void, expected: (a: bigint[], b: bigint[]) => readonly [bigint, bigint]): void => {
-            operands.put(x, xs);
-            operands.put(y, ys);
-            operands.putTwiddle(rows);
-            call();
-            const results = xs.map((a, lane) => expected(a, ys[lane] as bigint[]));
-            assert.deepEqual(
-              operands.get(x, outputSize),
-              results.map(([first]) => first),
-            );
-            assert.deepEqual(
-              operands.get(y, outputSize),
-              results.map(([, second]) => second),
-            );
-          };
-          const [va, sum] = [numberOf, (a: bigint[], b: bigint[]) => Fr.create(numberOf(a) + numberOf(b))];
-          run(
-            () => kernel[`fr_ntt_sum_row_${form}`](x, y, 1),
-            (a, b) => [sum(a, b), Fr.create(va(a) - va(b))],
-          );
-          run(
-            () => kernel[`fr_ntt_dit_row_${form}`](x, y, w, 1),
-            (a, b) => [Fr.create(va(a) + times(b)), Fr.create(va(a) - times(b))],
-          );
-          rows = factorRows;
-          run(
-            () => kernel[`fr_ntt_dif_row_${form}`](x, y, w, 1),
-            (a, b) => [sum(a, b), times(minus(a, b))],
-          );
-        }
-      }
-    }
+// The elements of `int2` all have the same limb bounds, and the NTT tests cover its butterflies.
+for (const tier of TIER_NAMES.filter((name) => name !== 'int2')) {
+  it(`the NTT kernels of ${tier} give exact results within their output bounds when input limbs have extreme values`, async () => {
+    const kernels = await testKernels(tier, 1 << 20);
+    for (let round = 0; round < scaled(25, 2000); round++)
+      for (const form of ['loose', 'tight'] as const) for (const call of callsOf(form)) check(kernels, call, form);
   });
-});
+}

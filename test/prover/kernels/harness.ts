@@ -65,7 +65,7 @@ const floatLimbValue = (bits: bigint): bigint => BigInt(floatOf(bits));
 const residue = (x: bigint, p: bigint): bigint => ((x % p) + p) % p;
 
 /** Returns a Mulberry32 generator, which is fast enough for millions of operands. */
-function mulberry32(seed: number): (below: number) => number {
+export function mulberry32(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {
     state = (state + 0x6d2b79f5) >>> 0;

@@ -10,8 +10,8 @@ import { fmaRepresentation } from '../../../scripts/kernels/fma-arithmetic.ts';
 import { intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
 import { ConstantPool, type Target } from '../../../scripts/kernels/wat.ts';
 import { Q } from '../../../src/common/index.ts';
-import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { IS_FUSED, type KernelName, testKernels } from '../../support/kernels.ts';
+import type { Kernels, KernelTier } from '../../../src/prover/kernels/index.ts';
+import { IS_FUSED, testKernels } from '../../support/kernels.ts';
 import { scaled } from '../../support/scale.ts';
 import { fuzzKernels } from './harness.ts';
 
@@ -21,7 +21,7 @@ const ZERO = '(v128.const i64x2 0x0 0x0)';
 const DIGITS = '0x3cc0000000000000';
 const TARGET: Target = { isOrdered: true };
 
-const REPRESENTATIONS: Partial<Record<KernelName, (pool: ConstantPool) => string[]>> = {
+const REPRESENTATIONS: Partial<Record<KernelTier, (pool: ConstantPool) => string[]>> = {
   fma2: (pool) =>
     primeFieldKernels({
       name: 'fq',
@@ -90,7 +90,7 @@ async function instantiate(name: string, text: string, memory: WebAssembly.Memor
   return exports[name];
 }
 
-for (const [module, generate] of Object.entries(REPRESENTATIONS) as [KernelName, (pool: ConstantPool) => string[]][]) {
+for (const [module, generate] of Object.entries(REPRESENTATIONS) as [KernelTier, (pool: ConstantPool) => string[]][]) {
   describe(`mutated ${module} kernels`, {
     skip: !IS_FUSED && module !== 'int2',
   }, () => {

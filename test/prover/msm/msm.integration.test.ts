@@ -16,7 +16,7 @@ import {
   widestShape,
 } from '../../../src/prover/msm/index.ts';
 import { magnitudeBits } from '../../../src/prover/msm/recode.ts';
-import { KERNEL_NAMES, testKernels } from '../../support/kernels.ts';
+import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { Bump, expectedMsm, naiveMsm, tableOf, writeScalars } from './fixtures.ts';
 
@@ -53,7 +53,7 @@ const random = new SeededRandom(71);
 const randomScalars = (n: number): bigint[] => Array.from({ length: n }, () => random.bigintBelow(R));
 const smallLogarithms = (n: number): number[] => Array.from({ length: n }, () => 1 + random.below(400));
 
-for (const name of KERNEL_NAMES) {
+for (const name of TIER_NAMES) {
   describe(`MSM with ${name} kernels`, () => {
     let kernels: Kernels;
     before(async () => {
@@ -77,9 +77,9 @@ for (const name of KERNEL_NAMES) {
         }
       });
 
-      // The batching of point additions and the handling of a full addition queue are the same for every kernel module,
-      // so only one module needs a large input.
-      const n = name === 'fma2' && group === 'g1' ? 1000 : 120;
+      // The batching of point additions and the handling of a full addition queue are the same for every tier, so only
+      // the fast ones get a large input.
+      const n = name !== 'int2' && group === 'g1' ? 1000 : 120;
       const scalarsOf: readonly (readonly [string, (i: number) => bigint])[] = [
         ['random', () => random.bigintBelow(R)],
         ['equal', () => R / 3n],

@@ -15,12 +15,12 @@ import {
   reversedBits,
   writeDomain,
 } from '../../../src/prover/polynomials/ntt.ts';
-import { allKernels, TestMemory } from '../../support/kernels.ts';
+import { allKernels, TestMemory, TIER_NAMES } from '../../support/kernels.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 let modules: readonly Kernels[];
 before(async () => {
-  modules = await allKernels();
+  modules = await allKernels(TIER_NAMES);
 });
 
 /** Computes the NTT by definition: output j is the sum over i of x_i * w^(i * j). */

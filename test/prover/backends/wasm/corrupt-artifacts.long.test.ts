@@ -21,6 +21,7 @@ import { type CircuitArtifacts, createProver, type ProveResult, type Prover } fr
 import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
 import { cachedCompile, cachedSetup } from '../../../support/compiled-circuits.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
+import { AVX2_SKIP } from '../../../support/kernels.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { uncheckedProver } from '../../../support/unchecked-prover.ts';
 
@@ -126,132 +127,134 @@ describe('corrupt circuit artifacts', () => {
     return [...rows.values()].every(([a, b, c]) => Fr.mul(a, b) === c);
   };
 
-  describe('the wasm backend', () => {
-    let prover: Prover;
-    before(async () => {
-      prover = await createProver({ threads: 1, circuitsMax: 2 });
-    });
-    after(() => prover.close());
+  for (const kernel of ['auto', 'avx2'] as const) {
+    describe(`the wasm backend with the kernel ${kernel}`, { skip: kernel === 'avx2' && AVX2_SKIP }, () => {
+      let prover: Prover;
+      before(async () => {
+        prover = await createProver({ kernel, threads: 1, circuitsMax: 2 });
+      });
+      after(() => prover.close());
 
-    /** Proves without validating the files, as if they had been corrupted after validation. */
-    const attempt = async (circuit: CircuitArtifacts, label: string, mayTimeOut = false): Promise<Outcome> => {
-      let result: ProveResult;
-      try {
-        const timeoutMs = mayTimeOut ? ENDLESS_TIMEOUT_MS : ATTEMPT_TIMEOUT_MS;
-        result = await prover.prove(circuit, INPUT, { timeoutMs });
-      } catch (thrown) {
-        assert.ok(thrown instanceof ZkraftError, `${label}: ${thrown}`);
-        // These codes indicate a crash, a hang or an unhandled error.
-        const bugs = ['prover_crashed', 'internal', ...(mayTimeOut ? [] : ['prover_timeout'])];
-        assert.ok(!bugs.includes(thrown.code), `${label}: ${thrown.stack}`);
-        assert.ok(thrown.message.length > 10, label);
-        return 'rejected';
-      }
-      const { proof, publicSignals } = result;
-      assert.ok(
-        verifyGroth16Reference(originalKey, proof, publicSignals),
-        `${label}: the prover returned an invalid proof`,
-      );
-      return 'proved';
-    };
-
-    /** Proves with ATTEMPTS corrupt copies of a file, cycling through the kinds of corruption. */
-    const attempts = async (
-      bytes: Uint8Array,
-      change: (bytes: Uint8Array) => CircuitArtifacts,
-      mayTimeOut = false,
-    ): Promise<Record<Outcome, number>> => {
-      const counts = { rejected: 0, proved: 0 };
-      for (let i = 0; i < ATTEMPTS; i++) {
-        const [name, mutate] = CORRUPTIONS[i % CORRUPTIONS.length] as (typeof CORRUPTIONS)[number];
-        counts[await attempt(change(mutate(bytes)), `attempt ${i}, ${name}`, mayTimeOut)]++;
-      }
-      return counts;
-    };
-
-    it('the prover produces a valid proof from the uncorrupted circuit files', async () => {
-      assert.equal(await attempt(artifacts({}), 'untouched'), 'proved');
-    });
-
-    it(`for each of ${ATTEMPTS} corrupt proving keys, the prover either throws a ZkraftError or returns a valid proof`, async (t) => {
-      const counts = await attempts(zkey, (changed) => artifacts({ zkey: changed }));
-      t.diagnostic(`proving keys: ${counts.rejected} rejected, ${counts.proved} proved`);
-      assert.ok(counts.rejected > ATTEMPTS / 2, `${counts.rejected} rejected`);
-      assert.equal(await attempt(artifacts({}), 'untouched, afterwards'), 'proved');
-    });
-
-    it('if one C point of the proving key is replaced, the prover either returns a valid proof or fails, depending on the point', async () => {
-      // Cover both the standard C points and the folded C points.
-      const plain = withoutFolded(zkey);
-      for (const [key, points] of [
-        [plain, parseZkey(plain).sections.c],
-        [zkey, foldedPointsOf(parseZkey(zkey))?.c as Uint8Array],
-      ] as const) {
-        const outcomes: Outcome[] = [];
-        for (let at = 0; at < points.length; at += 64) {
-          const changed = copyOf(key);
-          // Substitute another valid curve point.
-          changed.set(parseZkey(key).sections.h.subarray(0, 64), points.byteOffset - key.byteOffset + at);
-          outcomes.push(await attempt(artifacts({ zkey: changed }), `C[${at / 64}]`));
-        }
-        const proved = outcomes.filter((outcome) => outcome === 'proved').length;
-        assert.ok(proved >= 1 && proved < outcomes.length, `${proved} of ${outcomes.length} proved`);
-      }
-    });
-
-    it(`${ATTEMPTS} corrupt witnesses are each rejected, or give a proof that verifies if and only if the constraints hold`, async (t) => {
-      const { prove, verify } = await uncheckedProver();
-      const wtns = encodeWtns(new WitnessCalculator(wasm).run(INPUT));
-      const honest = parseWtns(wtns);
-      const key = { digest: sha256Hex(zkey), zkey };
-      const counts = { rejected: 0, 'not verified': 0, verified: 0 };
-      const tryOne = async (bytes: Uint8Array, label: string): Promise<void> => {
-        let witness: Witness;
+      /** Proves without validating the files, as if they had been corrupted after validation. */
+      const attempt = async (circuit: CircuitArtifacts, label: string, mayTimeOut = false): Promise<Outcome> => {
+        let result: ProveResult;
         try {
-          witness = parseWtns(bytes);
+          const timeoutMs = mayTimeOut ? ENDLESS_TIMEOUT_MS : ATTEMPT_TIMEOUT_MS;
+          result = await prover.prove(circuit, INPUT, { timeoutMs });
         } catch (thrown) {
-          assert.ok(thrown instanceof ZkraftError && thrown.code === 'wtns_invalid', `${label}: ${thrown}`);
-          counts.rejected++;
-          return;
+          assert.ok(thrown instanceof ZkraftError, `${label}: ${thrown}`);
+          // These codes indicate a crash, a hang or an unhandled error.
+          const bugs = ['prover_crashed', 'internal', ...(mayTimeOut ? [] : ['prover_timeout'])];
+          assert.ok(!bugs.includes(thrown.code), `${label}: ${thrown.stack}`);
+          assert.ok(thrown.message.length > 10, label);
+          return 'rejected';
         }
-        const satisfied = satisfies(witness);
-        const { proof, publicSignals } = await prove(key, witness).catch((thrown: unknown) => {
-          // After parsing succeeds, a wrong wire count is the only valid reason to reject a witness.
-          assert.ok(thrown instanceof ZkraftError && witness.wires !== honest.wires, `${label}: ${thrown}`);
-          return { proof: undefined, publicSignals: [] };
-        });
-        if (proof === undefined) {
-          counts.rejected++;
-          return;
-        }
-        const verified = await verify(originalKey, proof, publicSignals);
-        assert.equal(verified, satisfied, label);
-        counts[verified ? 'verified' : 'not verified']++;
+        const { proof, publicSignals } = result;
+        assert.ok(
+          verifyGroth16Reference(originalKey, proof, publicSignals),
+          `${label}: the prover returned an invalid proof`,
+        );
+        return 'proved';
       };
-      for (let i = 0; i < ATTEMPTS; i++) {
-        const [name, mutate] = CORRUPTIONS[i % CORRUPTIONS.length] as (typeof CORRUPTIONS)[number];
-        await tryOne(mutate(wtns), `witness ${i}, ${name}`);
-      }
-      // Change each wire except the constant wire to another canonical value. The parser cannot detect this change.
-      for (let wire = 1; wire < honest.wires; wire++) {
-        const changed = copyOf(wtns);
-        const at = wtns.length - honest.values.length + wire * 32;
-        changed[at] = (changed[at] ?? 0) ^ 1;
-        await tryOne(changed, `wire ${wire}`);
-      }
-      t.diagnostic(
-        `witnesses: ${Object.entries(counts)
-          .map(([label, count]) => `${count} ${label}`)
-          .join(', ')}`,
-      );
-      assert.ok(counts.rejected > 20 && counts['not verified'] > 20 && counts.verified > 0);
-    });
 
-    it(`for each of ${ATTEMPTS} corrupt witness calculators, the prover either throws a ZkraftError or returns a valid proof`, async (t) => {
-      const counts = await attempts(wasm, (changed) => artifacts({ wasm: changed }), true);
-      t.diagnostic(`witness calculators: ${counts.rejected} rejected, ${counts.proved} proved`);
-      assert.ok(counts.rejected > 0 && counts.rejected + counts.proved === ATTEMPTS);
-      assert.equal(await attempt(artifacts({}), 'untouched, afterwards'), 'proved');
+      /** Proves with ATTEMPTS corrupt copies of a file, cycling through the kinds of corruption. */
+      const attempts = async (
+        bytes: Uint8Array,
+        change: (bytes: Uint8Array) => CircuitArtifacts,
+        mayTimeOut = false,
+      ): Promise<Record<Outcome, number>> => {
+        const counts = { rejected: 0, proved: 0 };
+        for (let i = 0; i < ATTEMPTS; i++) {
+          const [name, mutate] = CORRUPTIONS[i % CORRUPTIONS.length] as (typeof CORRUPTIONS)[number];
+          counts[await attempt(change(mutate(bytes)), `attempt ${i}, ${name}`, mayTimeOut)]++;
+        }
+        return counts;
+      };
+
+      it('the prover produces a valid proof from the uncorrupted circuit files', async () => {
+        assert.equal(await attempt(artifacts({}), 'untouched'), 'proved');
+      });
+
+      it(`for each of ${ATTEMPTS} corrupt proving keys, the prover either throws a ZkraftError or returns a valid proof`, async (t) => {
+        const counts = await attempts(zkey, (changed) => artifacts({ zkey: changed }));
+        t.diagnostic(`proving keys: ${counts.rejected} rejected, ${counts.proved} proved`);
+        assert.ok(counts.rejected > ATTEMPTS / 2, `${counts.rejected} rejected`);
+        assert.equal(await attempt(artifacts({}), 'untouched, afterwards'), 'proved');
+      });
+
+      it('if one C point of the proving key is replaced, the prover either returns a valid proof or fails, depending on the point', async () => {
+        // Cover both the standard C points and the folded C points.
+        const plain = withoutFolded(zkey);
+        for (const [key, points] of [
+          [plain, parseZkey(plain).sections.c],
+          [zkey, foldedPointsOf(parseZkey(zkey))?.c as Uint8Array],
+        ] as const) {
+          const outcomes: Outcome[] = [];
+          for (let at = 0; at < points.length; at += 64) {
+            const changed = copyOf(key);
+            // Substitute another valid curve point.
+            changed.set(parseZkey(key).sections.h.subarray(0, 64), points.byteOffset - key.byteOffset + at);
+            outcomes.push(await attempt(artifacts({ zkey: changed }), `C[${at / 64}]`));
+          }
+          const proved = outcomes.filter((outcome) => outcome === 'proved').length;
+          assert.ok(proved >= 1 && proved < outcomes.length, `${proved} of ${outcomes.length} proved`);
+        }
+      });
+
+      it(`${ATTEMPTS} corrupt witnesses are each rejected, or give a proof that verifies if and only if the constraints hold`, async (t) => {
+        const { prove, verify } = await uncheckedProver(kernel);
+        const wtns = encodeWtns(new WitnessCalculator(wasm).run(INPUT));
+        const honest = parseWtns(wtns);
+        const key = { digest: sha256Hex(zkey), zkey };
+        const counts = { rejected: 0, 'not verified': 0, verified: 0 };
+        const tryOne = async (bytes: Uint8Array, label: string): Promise<void> => {
+          let witness: Witness;
+          try {
+            witness = parseWtns(bytes);
+          } catch (thrown) {
+            assert.ok(thrown instanceof ZkraftError && thrown.code === 'wtns_invalid', `${label}: ${thrown}`);
+            counts.rejected++;
+            return;
+          }
+          const satisfied = satisfies(witness);
+          const { proof, publicSignals } = await prove(key, witness).catch((thrown: unknown) => {
+            // After parsing succeeds, a wrong wire count is the only valid reason to reject a witness.
+            assert.ok(thrown instanceof ZkraftError && witness.wires !== honest.wires, `${label}: ${thrown}`);
+            return { proof: undefined, publicSignals: [] };
+          });
+          if (proof === undefined) {
+            counts.rejected++;
+            return;
+          }
+          const verified = await verify(originalKey, proof, publicSignals);
+          assert.equal(verified, satisfied, label);
+          counts[verified ? 'verified' : 'not verified']++;
+        };
+        for (let i = 0; i < ATTEMPTS; i++) {
+          const [name, mutate] = CORRUPTIONS[i % CORRUPTIONS.length] as (typeof CORRUPTIONS)[number];
+          await tryOne(mutate(wtns), `witness ${i}, ${name}`);
+        }
+        // Change each wire except the constant wire to another canonical value. The parser cannot detect this change.
+        for (let wire = 1; wire < honest.wires; wire++) {
+          const changed = copyOf(wtns);
+          const at = wtns.length - honest.values.length + wire * 32;
+          changed[at] = (changed[at] ?? 0) ^ 1;
+          await tryOne(changed, `wire ${wire}`);
+        }
+        t.diagnostic(
+          `witnesses: ${Object.entries(counts)
+            .map(([label, count]) => `${count} ${label}`)
+            .join(', ')}`,
+        );
+        assert.ok(counts.rejected > 20 && counts['not verified'] > 20 && counts.verified > 0);
+      });
+
+      it(`for each of ${ATTEMPTS} corrupt witness calculators, the prover either throws a ZkraftError or returns a valid proof`, async (t) => {
+        const counts = await attempts(wasm, (changed) => artifacts({ wasm: changed }), true);
+        t.diagnostic(`witness calculators: ${counts.rejected} rejected, ${counts.proved} proved`);
+        assert.ok(counts.rejected > 0 && counts.rejected + counts.proved === ATTEMPTS);
+        assert.equal(await attempt(artifacts({}), 'untouched, afterwards'), 'proved');
+      });
     });
-  });
+  }
 });

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { R } from '../../../../src/common/index.ts';
 import { parseWtns, parseZkey } from '../../../../src/prover/formats/index.ts';
-import { KERNEL_NAMES } from '../../../support/kernels.ts';
+import { TIER_NAMES } from '../../../support/kernels.ts';
 import { merkleCase, type ProofCase } from '../../../support/proof-cases.ts';
 import { proveGroth16Reference } from '../../../support/reference-prover.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
@@ -32,7 +32,7 @@ describe(`proofs at depth ${DEPTH} with fixed blinding`, () => {
     assert.equal(JSON.stringify(proof), expected);
   });
 
-  for (const name of KERNEL_NAMES) {
+  for (const name of TIER_NAMES) {
     it(`the ${name} kernels produce a valid proof that is byte-identical to the reference proof, whether or not the MSMs are split`, async () => {
       const harness = await ProofHarness.create(name, deep.zkey, deep.wtns);
       const proof = harness.prove(blinding);

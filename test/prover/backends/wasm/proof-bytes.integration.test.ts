@@ -8,7 +8,7 @@ import { R } from '../../../../src/common/index.ts';
 import { MSM_NAMES, type MsmPart } from '../../../../src/prover/backends/wasm/index.ts';
 import { parseWtns, parseZkey } from '../../../../src/prover/formats/index.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
-import { KERNEL_NAMES } from '../../../support/kernels.ts';
+import { TIER_NAMES } from '../../../support/kernels.ts';
 import {
   ceremonyCase,
   chainCase,
@@ -105,7 +105,7 @@ describe('expected proofs', () => {
 
 const TABLE_KINDS = ['plain', 'precomputed', 'streamed'] as const;
 
-for (const [m, name] of KERNEL_NAMES.entries()) {
+for (const [m, name] of TIER_NAMES.entries()) {
   for (const [k, tables] of TABLE_KINDS.entries()) {
     describe(`proofs with ${name} kernels, ${tables} tables and fixed blinding`, () => {
       let subjects: readonly (Expected & { readonly harness: ProofHarness })[];

@@ -21,7 +21,7 @@ import type { Kernels } from '../../../../src/prover/kernels/index.ts';
 import { coefficientSection, domainSizeOf } from '../../../../src/prover/setup/qap.ts';
 import { chainCircuit } from '../../../support/chain-circuit.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
-import { allKernels, TestMemory } from '../../../support/kernels.ts';
+import { allKernels, TestMemory, TIER_NAMES } from '../../../support/kernels.ts';
 import { lagrangeAt } from '../../../support/lagrange.ts';
 import { merkleCase } from '../../../support/proof-cases.ts';
 import { scaled } from '../../../support/scale.ts';
@@ -29,7 +29,7 @@ import { SeededRandom } from '../../../support/seeded-random.ts';
 
 let modules: readonly Kernels[];
 before(async () => {
-  modules = await allKernels();
+  modules = await allKernels(TIER_NAMES);
 });
 
 type Coefficient = readonly [matrix: number, row: number, wire: number, value: bigint];
@@ -208,7 +208,7 @@ describe('computeHScalars', () => {
       (_, i): Coefficient => [i % 2, random.below(domainSize), i % 13, BigInt(i)],
     );
     const testCase = { domainSize, coefficients: section(terms), witness: randomWitness(13) };
-    for (const kernels of scaled(modules.slice(-1), modules)) {
+    for (const kernels of scaled(modules.slice(-2), modules)) {
       for (const folded of [false, true]) {
         const expected = hScalars(kernels, testCase, domainSize, folded).join();
         for (const rows of [2, 128])

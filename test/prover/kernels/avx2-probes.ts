@@ -1,0 +1,55 @@
+/** Builds changed copies of the `avx2` addon for tests. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { buildAddon } from '../../../scripts/kernels/avx2/build.ts';
+import type { Kernels } from '../../../src/prover/kernels/index.ts';
+import { type Addon, loadAddon, withAddon } from '../../../src/prover/node/avx2.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { type FuzzReport, fuzzKernels } from './harness.ts';
+
+const directory = temporaryDirectory('avx2');
+
+type Change = readonly [text: string, replacement: string];
+
+/** Builds the addon after replacing the first occurrence of each text in its C source, and returns its path. */
+export function buildChanged(...changes: readonly Change[]): string {
+  const path = join(mkdtempSync(join(directory, 'addon-')), 'avx2.node');
+  buildAddon(path, (source) =>
+    changes.reduce((changed, [text, replacement]) => {
+      assert.ok(changed.includes(text), `addon.c does not contain ${text}`);
+      return changed.replace(text, () => replacement);
+    }, source),
+  );
+  return path;
+}
+
+/** Loads a copy of the addon that has the exports of avx2-probes.c, and the further `changes`. */
+export function loadWithProbes(...changes: readonly Change[]): Addon {
+  const probes = readFileSync(new URL('avx2-probes.c', import.meta.url), 'utf8').replace(/\\\n$/, '');
+  return loadAddon(buildChanged(['#define EXPORTS(X)', probes], ...changes));
+}
+
+/** The names in field-cases.ts of the formulas that the addon's kernels compute, in the order of avx2-probes.c. */
+const KERNELS = [
+  ...['fq_mul', 'fq_mulsub', 'fq_sqrsub2', 'fq_mulsubsub'],
+  ...['fq2_mulsub', 'fq2_sqrsub2', 'fq2_mulsubsub', 'fr_mul'],
+];
+
+/** Like `fuzzKernels`, for the generated kernels of `addon`. `wasm` is an `fma2` instance. */
+export function fuzzAddon(addon: Addon, wasm: Kernels, cases: number, seed: number): FuzzReport {
+  const bytes = new Uint8Array(wasm.memory.buffer);
+  const probes = KERNELS.map((name, i) => {
+    // The calls alternate between the halves of the vectors.
+    let calls = 0;
+    return [name, (z: number) => addon.probe?.(bytes, i, z, calls++ % 2)];
+  });
+  const { fr_mul_n } = withAddon(wasm, addon).exports;
+  const fuzz = (exports: object) =>
+    fuzzKernels({ ...wasm, exports: { ...wasm.exports, ...exports } }, cases, seed, (name) => name in exports);
+  const [quads, packs] = [
+    fuzz(Object.fromEntries(probes)),
+    fuzz({ fr_mul: (z: number, x: number, y: number) => fr_mul_n(z, x, y, 1) }),
+  ];
+  return { checked: quads.checked, failures: [...quads.failures, ...packs.failures] };
+}

@@ -1,0 +1,114 @@
+/** Tests what only native code can get wrong. The tests of the MSM, the NTT and the proofs run on every tier. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { before, describe, it } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
+import { type Addon, addonPath, loadAddon } from '../../../src/prover/node/avx2.ts';
+import { selectAvx2 } from '../../../src/prover/node/kernel-tiers.ts';
+import { AVX2_SKIP, testKernels } from '../../support/kernels.ts';
+import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { buildChanged, fuzzAddon, loadWithProbes } from './avx2-probes.ts';
+
+const HOSTILE_CALLS = 1_000_000;
+const SOURCE = readFileSync(new URL('../../../scripts/kernels/avx2/addon.c', import.meta.url), 'utf8');
+
+function hostileCalls(addon: string, calls: number) {
+  const script = fileURLToPath(new URL('../scripts/hostile-calls.js', import.meta.url));
+  // The shell turns off core dumps, which would contain gigabytes of reserved pages.
+  const args = ['-c', 'ulimit -c 0 && exec "$@"', 'sh', process.execPath, script, addon, `${calls}`];
+  return spawnSync('sh', args, { encoding: 'utf8', timeout: 600_000 });
+}
+
+/** Changes to addon.c, each of which removes or weakens one check. */
+const WEAKENINGS: readonly (readonly [string, string, string])[] = [
+  ...[...SOURCE.matchAll(/^ +(RANGE\((\w+), ([^,]+), .*;)$/gm)].map((match) => {
+    // The text up to the check makes it unique.
+    const [from, line] = [SOURCE.slice(0, match.index), match[0]];
+    const title = `the check in line ${from.split('\n').length}, ${match[1]?.slice(0, -1)},`;
+    return [title, from + line, `${from}char *${match[2]} = memory.base + ${match[3]};`] as const;
+  }),
+  ['the limit on the size of a stage', ' || half * blocks > UINT32_MAX', ''],
+  ['the check of the last byte', 'at + bytes <= memory.bytes', 'at + bytes <= memory.bytes + 1'],
+  ['the single reading of a reference', 'points[lane] = point;', 'points[lane] = memory.base + (list[4 * i] << 4);'],
+];
+
+describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
+  let wasm: Kernels;
+  let probed: Addon;
+  before(async () => {
+    wasm = await testKernels('fma2', 1 << 20);
+    probed = loadWithProbes();
+  });
+
+  it('every generated field kernel matches BigInt in all four lanes when the limbs have extreme values', () => {
+    const { checked, failures } = fuzzAddon(probed, wasm, 2000, 1);
+    assert.deepEqual(failures.slice(0, 5), []);
+    assert.equal(Object.keys(checked).length, 8);
+  });
+
+  it('hostile addresses and lengths touch nothing outside the memory, even while another thread changes them', () => {
+    const calls = scaled(HOSTILE_CALLS / 10, HOSTILE_CALLS);
+    const { status, signal, stdout, stderr } = hostileCalls(addonPath(), calls);
+    assert.deepEqual([status, signal], [0, null], stderr);
+    const functions = JSON.parse(stdout) as { name: string; completed: number; refused: number }[];
+    for (const { name, completed, refused } of functions)
+      assert.ok(Math.min(completed, refused) > calls / functions.length / 20, `${name}: ${completed}, ${refused}`);
+  });
+
+  for (const [title, text, replacement] of FULL_SIZE ? WEAKENINGS : WEAKENINGS.slice(-2, -1)) {
+    it(`without ${title} the hostile calls hit a guard page`, () => {
+      assert.equal(hostileCalls(buildChanged([text, replacement]), HOSTILE_CALLS).signal, 'SIGSEGV');
+    });
+  }
+
+  /** Calls every function of `addon` on nonzero values, and returns the names of those that leave some on the stack. */
+  function leavingValues(addon: Addon): string[] {
+    const { buffer } = wasm.memory;
+    const [bytes, words] = [new Uint8Array(buffer), new Uint32Array(buffer)];
+    const at = (i: number): number => RESERVED_BYTES + 8192 * i;
+    const [count, list, x, y, w] = [at(0), at(1), at(2), at(4), at(6)];
+    for (let i = 0; i < 64; i++) words[list / 4 + i] = x / 16 + 10 * i;
+    return Object.keys(loadAddon(addonPath())).filter((name) => {
+      const limbs = new Float64Array(buffer, x, 8192);
+      for (let i = 0; i < limbs.length; i++) limbs[i] = 2 ** 46 + i ** 3;
+      const args = name.startsWith('g')
+        ? [list, list + 128, 32, w]
+        : /_sum_|_cross|_stage_/.test(name)
+          ? [x, y, 3, 3]
+          : [x, y, w, 3];
+      addon.scan?.(bytes, count);
+      addon[name]?.(bytes, ...args);
+      addon.scan?.(bytes, count);
+      return words[count / 4] !== 0;
+    });
+  }
+
+  it('no function leaves field elements on the stack', () => {
+    assert.deepEqual(leavingValues(probed), []);
+    if (FULL_SIZE) assert.ok(leavingValues(loadWithProbes(['  wipe(export->stackBytes);', ''])).length >= 10);
+  });
+
+  it('the kernels work on a memory that has grown, up to its last byte at 4 GiB', async () => {
+    const { memory, exports, packBytes, element } = await testKernels('avx2', 1 << 20);
+    exports.fr_mul_n(RESERVED_BYTES, element('fr_one'), element('fr_one'), 1);
+    memory.grow(65_536 - 16);
+    const last = 2 ** 32 - packBytes;
+    exports.fr_mul_n(last, element('fr_one'), element('fr_one'), 1);
+    exports.fr_write(RESERVED_BYTES, 32, last);
+    assert.deepEqual([...new BigUint64Array(memory.buffer, RESERVED_BYTES, 8)], [1n, 0n, 0n, 0n, 1n, 0n, 0n, 0n]);
+    assert.throws(() => exports.fr_mul_n(last, last, last, 2), RangeError);
+  });
+
+  it('a request for the tier fails with the reason if a kernel is wrong or the file is damaged', async () => {
+    const wrong = buildChanged(['(j == 0 ? first : shared)', 'first']);
+    const error = { code: 'backend_unavailable', field: 'kernel' };
+    await assert.rejects(selectAvx2(wrong), { ...error, message: /wrong result for fr_ntt_dif_stage_loose/ });
+    const damaged = join(temporaryDirectory('damaged-addon'), 'avx2.node');
+    writeFileSync(damaged, 'not a shared library');
+    await assert.rejects(selectAvx2(damaged), { ...error, message: /the addon failed to load: .*avx2\.node/ });
+  });
+});
