@@ -31,8 +31,12 @@ export function canUseAvx2(): boolean {
 export const avx2Unavailable = (reason: string, remedy = 'use auto'): ZkraftError =>
   new ZkraftError('backend_unavailable', `kernel avx2 cannot run here: ${reason}`, { field: 'kernel', remedy });
 
-/** Loads the addon on this thread. Throws `backend_unavailable` if the platform, the file or the CPU is unsuitable. */
+const loaded = new Map<string, Addon>();
+
+/** Loads the addon once on this thread. Throws `backend_unavailable` if the platform, the file or the CPU is unsuitable. */
 export function loadAddon(path: string): Addon {
+  const known = loaded.get(path);
+  if (known !== undefined) return known;
   if (!IS_SUPPORTED_PLATFORM)
     throw avx2Unavailable(`it needs linux-x64, and this is ${process.platform}-${process.arch}`);
   if (!existsSync(path)) {
@@ -48,6 +52,7 @@ export function loadAddon(path: string): Addon {
     throw avx2Unavailable(`the addon failed to load: ${messageOf(error)}`);
   }
   if (module.exports.missing !== undefined) throw avx2Unavailable(`the CPU does not support ${module.exports.missing}`);
+  loaded.set(path, module.exports);
   return module.exports;
 }
 
