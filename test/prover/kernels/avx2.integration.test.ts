@@ -31,7 +31,8 @@ const WEAKENINGS: readonly (readonly [string, string, string])[] = [
     const title = `the check in line ${from.split('\n').length}, ${match[1]?.slice(0, -1)},`;
     return [title, from + line, `${from}char *${match[2]} = memory.base + ${match[3]};`] as const;
   }),
-  ['the limit on the size of a stage', ' || half * blocks > UINT32_MAX', ''],
+  ['the end of a list when prefetching', ' || 4 * (uint64_t)i + 4 > batch->additions', ''],
+  ['the end of a list in an incomplete quad', '4 * i + 2 < batch->additions ? 4 * i + 2 : 4 * i', '4 * i + 2'],
   ['the check of the last byte', 'at + bytes <= memory.bytes', 'at + bytes <= memory.bytes + 1'],
   ['the single reading of a reference', 'points[lane] = point;', 'points[lane] = memory.base + (list[4 * i] << 4);'],
 ];
