@@ -3,6 +3,7 @@
  * works on the instance's memory. scripts/kernels/avx2 has its sources, and docs/design/kernels.md explains the design.
  */
 import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import { findFailingKernel, type KernelExports, type Kernels, RESERVED_BYTES } from '../kernels/index.ts';
@@ -15,7 +16,8 @@ export type Addon = Readonly<Record<string, Native>>;
 
 const IS_SUPPORTED_PLATFORM = process.platform === 'linux' && process.arch === 'x64';
 
-export const addonPath = (): string => fileURLToPath(new URL('../kernels/binaries/avx2.node', import.meta.url));
+/** Returns the addon's path. It is not written as a relative URL, which bundlers resolve although the file may be absent. */
+export const addonPath = (): string => join(fileURLToPath(import.meta.url), '../../kernels/binaries/avx2.node');
 
 /** Returns whether the platform, the CPU and the installation have what the tier needs. Loads no native code. */
 export function canUseAvx2(): boolean {

@@ -46,20 +46,24 @@ const selections = new Map<KernelChoice, Promise<SelectedKernels>>();
  * the addon. Rejects as `selectProvingKernels` does.
  */
 export const selectKernels = (choice: KernelChoice = 'auto'): Promise<SelectedKernels> =>
-  selectProvingKernels(choice === 'avx2' ? 'auto' : choice);
+  selectOnce(choice === 'avx2' ? 'auto' : choice, select);
 
 /**
  * Selects the tier of a prover, and caches the result for each `choice`. Rejects with `config_invalid` for an unknown
  * choice, and with `backend_unavailable` if the tier is unsupported or fails its known-answer tests.
  */
-export async function selectProvingKernels(choice: KernelChoice = 'auto'): Promise<SelectedKernels> {
+export const selectProvingKernels = (choice: KernelChoice = 'auto'): Promise<SelectedKernels> =>
+  choice === 'avx2' ? selectOnce(choice, () => selectAvx2(addonPath())) : selectKernels(choice);
+
+/** Validates `choice` and caches its selection. `make` is an argument so that the verifier's bundle omits the addon's loader. */
+async function selectOnce(choice: KernelChoice, make: typeof select): Promise<SelectedKernels> {
   if (!KERNEL_CHOICES.includes(choice)) {
     const text = `kernel is "${choice}"; it must be one of ${KERNEL_CHOICES.join(', ')}`;
     throw new ZkraftError('config_invalid', text, { field: 'kernel' });
   }
   let selection = selections.get(choice);
   if (selection === undefined) {
-    selection = choice === 'avx2' ? selectAvx2(addonPath()) : select(choice);
+    selection = make(choice);
     selections.set(choice, selection);
   }
   return await selection;
