@@ -1,7 +1,7 @@
 /**
  * Compiles the source directories into `dist/`, which mirrors the repository, copies their assets, bundles the entry
- * points (see bundle.mjs) and declares the libraries' types. The dependencies must be installed; `npm run build` does
- * that first, through run.mjs.
+ * points (see bundle.mjs), compiles the AVX2 addon and declares the libraries' types. The dependencies must be
+ * installed; `npm run build` does that first, through run.mjs.
  *
  * The build repeats only the steps whose inputs have changed (see docs/design/build.md). It does not check types;
  * `npm run typecheck` does. Paths are relative to the repository root.
@@ -10,10 +10,13 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 
 export const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 
+export const ADDON = 'dist/src/prover/kernels/binaries/avx2.node';
+
+const ADDON_GENERATOR = 'scripts/kernels/avx2';
 const STATE = 'dist/.zkraft-build';
 const SOURCE_DIRECTORIES = ['src', 'bench', 'scripts', 'test', 'examples'];
 const NOT_SOURCE = /\.md$|^bench\/results\/|^examples\/(?!.*\.ts$)/;
@@ -84,6 +87,30 @@ function declare(sources) {
   return { inputs: [...DECLARED_SUBSYSTEMS, ...read.map((path) => relative(ROOT, path))], outputs };
 }
 
+/** Compiles the AVX2 addon if this machine can, and otherwise says why not. Throws only if the compilation fails in CI. */
+async function compileAddon() {
+  function skip(reason, inputs = []) {
+    console.error(`The optional AVX2 addon was not built: ${reason}`);
+    return { inputs, outputs: [] };
+  }
+  if (process.platform !== 'linux' || process.arch !== 'x64') return skip('it is only for Linux on x64.');
+  const compiler = process.env.CC || 'cc';
+  if (spawnSync(compiler, ['--version']).error) {
+    return skip(`the C compiler "${compiler}" was not found. To add the addon, install one and run "npm run build".`);
+  }
+  const read = tsc([`${ADDON_GENERATOR}/build.ts`], { noEmit: true, listFiles: true });
+  const inputs = [`${ADDON_GENERATOR}/`, ...read.map((path) => relative(ROOT, path))];
+  try {
+    const { buildAddon } = await import(pathToFileURL(join(ROOT, 'dist', ADDON_GENERATOR, 'build.js')));
+    buildAddon(join(ROOT, ADDON));
+    return { inputs, outputs: [ADDON] };
+  } catch (error) {
+    rmSync(join(ROOT, ADDON), { force: true });
+    if (process.env.CI === 'true') throw error;
+    return skip(`its compilation failed. To try again, run "npm run build".\n${error.message}`, inputs);
+  }
+}
+
 /**
  * Returns the record of what `dist/` contains: the digest of each file in `sources`, and the `inputs` and `outputs` of
  * each step in `steps`. An input that ends with a slash stands for all sources in that directory.
@@ -101,9 +128,10 @@ function readState() {
 
 /**
  * Brings `dist/` up to date. Writes nothing if no source has changed, and exits the process on a syntax error. Without
- * `declarations`, outdated type declarations are removed instead of being written again.
+ * `declarations`, outdated type declarations are removed instead of being written again. An addon that could not be
+ * built is tried again only with `retryAddon`, or after an edit of its sources.
  */
-export async function build({ declarations = true } = {}) {
+export async function build({ declarations = true, retryAddon = false } = {}) {
   const state = readState();
   const save = () => writeFileSync(join(ROOT, STATE), JSON.stringify(state));
   const sources = SOURCE_DIRECTORIES.flatMap(listFiles).filter((path) => !NOT_SOURCE.test(path));
@@ -117,7 +145,8 @@ export async function build({ declarations = true } = {}) {
   const isAffected = (input) =>
     affected.some((path) => (input.endsWith('/') ? path.startsWith(input) : path === input));
   const outdated = Object.entries(state.steps).filter(
-    ([, { inputs, outputs }]) => inputs.some(isAffected) || outputs.some(isMissing),
+    ([name, { inputs, outputs }]) =>
+      inputs.some(isAffected) || outputs.some(isMissing) || (retryAddon && name === 'addon' && outputs.length === 0),
   );
   if (state.isComplete && changed.length === 0 && outdated.length === 0) return;
 
@@ -151,6 +180,7 @@ export async function build({ declarations = true } = {}) {
   // Import the bundler only now, because run.mjs imports this module before installing the dependencies.
   const { bundle } = await import('./bundle.mjs');
   await bundle(ROOT, step);
+  await step('addon', compileAddon);
   if (declarations) await step('declarations', () => declare(sources));
   state.isComplete = declarations;
   save();

@@ -40,7 +40,7 @@ const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < 20 || (major === 20 && minor < 19)) fail(`zkraft requires Node 20.19 or later; found ${process.version}.`);
 if (process.platform === 'win32') fail('On Windows, clone and build zkraft in WSL.');
 install();
-await build();
+await build({ retryAddon: process.argv[2] === undefined });
 if (process.argv[2] !== undefined) {
   const script = join(ROOT, 'dist', process.argv[2].replace(/\.ts$/, '.js'));
   process.argv.splice(1, 2, script);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { it } from 'node:test';
+import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -15,8 +15,11 @@ function write(path: string, text: string): void {
   writeFileSync(join(root, path), text);
 }
 
-function build(expectedStatus = 0): string {
-  const { status, stderr } = spawnSync(process.execPath, ['scripts/build.mjs'], { cwd: root, encoding: 'utf8' });
+/** Builds as every npm script does, or with `retryAddon` as `npm run build` does. The stand-in generator runs `CC`. */
+function build(expectedStatus = 0, { retryAddon = false, CC = 'true', CI = '' } = {}): string {
+  const program = `await (await import('./scripts/build.mjs')).build({ retryAddon: ${retryAddon} });`;
+  const options = { cwd: root, encoding: 'utf8', env: { ...process.env, CC, CI } } as const;
+  const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '--eval', program], options);
   assert.equal(status, expectedStatus, stderr);
   return stderr;
 }
@@ -34,6 +37,19 @@ write(
     return { inputs: ['dist/src/bundled.js'], outputs: ['dist/bundles/copy.js'] };
   });`,
 );
+write(
+  'scripts/kernels/avx2/build.ts',
+  `import { execFileSync } from 'node:child_process';
+  import { mkdirSync, writeFileSync } from 'node:fs';
+  import { dirname } from 'node:path';
+  import { limbs } from '../../../src/limbs.ts';
+  export function buildAddon(output: string): void {
+    mkdirSync(dirname(output), { recursive: true });
+    writeFileSync(output, String(limbs));
+    execFileSync(String(process.env.CC));
+  }`,
+);
+write('src/limbs.ts', 'export const limbs = 1;');
 write('src/bundled.ts', 'export const a = 1;');
 write('src/other.ts', 'export const b = 1;');
 write('src/asset.sql', 'SELECT 1');
@@ -76,6 +92,27 @@ it('a failed build leaves nothing behind when the edit is undone', () => {
   write('src/other.ts', original);
   build();
   assert.match(read('dist/src/other.js'), /b = 2/);
+});
+
+describe('the addon', { skip: process.platform !== 'linux' || process.arch !== 'x64' }, () => {
+  const ADDON = 'dist/src/prover/kernels/binaries/avx2.node';
+
+  it('without a compiler, the build removes an outdated addon and says so once, and a retry adds it', () => {
+    assert.equal(read(ADDON), '1');
+    write('src/limbs.ts', 'export const limbs = 2;');
+    assert.match(build(0, { CC: 'absent', CI: 'true' }), /addon was not built: the C compiler "absent" was not found/);
+    assert.ok(!existsSync(join(root, ADDON)));
+    assert.equal(build(0, { CC: 'absent' }), '');
+    assert.equal(build(0, { retryAddon: true }), 'Building...\n');
+    assert.equal(read(ADDON), '2');
+  });
+
+  it('a failed compilation leaves no addon, and is an error only in CI', () => {
+    rmSync(join(root, ADDON));
+    assert.match(build(1, { CC: 'false', CI: 'true' }), /Command failed: false/);
+    assert.match(build(0, { CC: 'false' }), /addon was not built: its compilation failed.*\nCommand failed: false/);
+    assert.ok(!existsSync(join(root, ADDON)));
+  });
 });
 
 it('the build fails every time while a bundle needs a deleted module', () => {
