@@ -8,7 +8,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, r
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build } from 'esbuild';
-import { ROOT } from './build.mjs';
+import { ADDON, ROOT } from './build.mjs';
 import { licenceNotices } from './bundle.mjs';
 
 const readManifest = (directory) => JSON.parse(readFileSync(join(ROOT, directory, 'package.json'), 'utf8'));
@@ -62,6 +62,8 @@ const PACKAGES = {
       'dist/src/prover/threads/child-entry.js',
       'dist/src/prover/trees/tree-thread.js',
     ],
+    // The build has reported it if the addon is absent. The drop-in cannot select a kernel, and does not need it.
+    copies: existsSync(join(ROOT, ADDON)) ? { [ADDON]: ADDON } : {},
     vendored: ['@noble/hashes/sha3', 'csv-parse', 'lru-cache'],
     manifest: {
       description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',

@@ -1,6 +1,6 @@
 /** Tests the tarball of `@zkraft/prover` as an application's only dependency. The long tier installs it with npm. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
@@ -11,6 +11,7 @@ import { withPtau } from '../support/ceremonies.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { semaphoreKeys } from '../support/foreign-packages.ts';
 import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
+import { AVX2_SKIP } from '../support/kernels.ts';
 import { FULL_SIZE } from '../support/scale.ts';
 import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
@@ -61,7 +62,8 @@ function withPackage(name: string): Disposable {
 
 const proveWith = (
   backend: string,
-): string => `const prover = await createProver({ backend: '${backend}', forceGpu: true, onWarning: console.log });
+  kernel = 'auto',
+): string => `const prover = await createProver({ backend: '${backend}', kernel: '${kernel}', forceGpu: true, onWarning: console.log });
   const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
   const { backend, publicSignals } = await prover.prove(circuit, { a: 6 });
   console.log(backend, ...publicSignals);
@@ -120,6 +122,22 @@ it('an absent optional backend names the package to install', async () => {
 it('the snarkjs backend proves once snarkjs is installed', async () => {
   using _ = withPackage('snarkjs');
   assert.equal(await run(proveWith('snarkjs')), 'snarkjs 36');
+});
+
+it('the package has the addon, which proves on request', { skip: AVX2_SKIP }, async () => {
+  assert.equal(await run(proveWith('wasm', 'avx2')), 'wasm 36');
+});
+
+it('without the addon, a request for avx2 fails with the reason, and the default kernels prove', async (t) => {
+  const addon = app.path(`node_modules/${NAME}/dist/src/prover/kernels/binaries/avx2.node`);
+  if (existsSync(addon)) {
+    renameSync(addon, `${addon}.hidden`);
+    t.after(() => renameSync(`${addon}.hidden`, addon));
+  }
+  const request = "await createProver({ kernel: 'avx2' }).catch(({ code, message }) => console.log(code, message));";
+  const output = await run(`${request}\n${proveWith('wasm')}`);
+  assert.match(output, /^backend_unavailable kernel avx2 cannot run here: .*\nwasm 36$/);
+  if (!AVX2_SKIP) assert.match(output, /avx2\.node is missing/);
 });
 
 it('TypeScript finds valid declarations, from an ES module and from CommonJS', async () => {

@@ -61,3 +61,11 @@ exports.prover = async ({ circuitFromFiles, createProver, MerkleTree }) => {
   for (const threads of [0, 2]) roots.push((await MerkleTree.build({ leaves, threads })).root);
   return [...results, roots[0] === roots[1]].join(' ');
 };
+
+exports.avx2 = ({ circuitFromFiles, createProver }) =>
+  codeOf(
+    createProver({ kernel: 'avx2', threads: 2 }).then(async (prover) => {
+      const circuit = await circuitFromFiles({ zkey: 'product.zkey', wasm: 'product.wasm' });
+      return (await prover.prove(circuit, INPUT).finally(() => prover.close())).publicSignals;
+    }),
+  );

@@ -1,6 +1,6 @@
 /** Tests the tarballs of `@zkraft/client` and `@zkraft/snarkjs` without network access. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { build, buildSync, type Platform, type Plugin } from 'esbuild';
@@ -135,6 +135,16 @@ it('a browser bundle gets the browser prover and the browser build of the origin
     const path = `dist/bundles/browser/${file}`;
     assert.ok(readFileSync(app.path(`node_modules/snarkjs/${path}`)).equals(readFileSync(join(PACKAGE_ROOT, path))));
   }
+});
+
+it('neither package contains the addon, and no file of the client refers to it', async () => {
+  assert.equal(await app.run('find', ['node_modules/@zkraft/client', 'node_modules/snarkjs', '-name', '*.node']), '');
+  const dist = app.path('node_modules/@zkraft/client/dist');
+  const modules = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((path) => /\.[cm]?js$/.test(path));
+  assert.deepEqual(
+    modules.filter((path) => /avx2\.node|dlopen/.test(readFileSync(join(dist, path), 'utf8'))),
+    [],
+  );
 });
 
 it('the client contains the packages that it imports on first use, with their licences', () => {
