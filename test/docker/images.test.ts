@@ -32,7 +32,7 @@ describe('Dockerfile', () => {
     );
   });
 
-  it('the Dockerfile downloads only with npm ci, with install scripts disabled, and with apt-get for worker-gpu', () => {
+  it('the Dockerfile downloads only with npm ci, with install scripts disabled, and with apt-get for the build and worker-gpu', () => {
     const keywords = instructions.map(({ instruction }) => instruction.getKeyword());
     assert.ok(!keywords.includes('ADD'));
     const runs = instructions
@@ -40,7 +40,7 @@ describe('Dockerfile', () => {
       .map(({ stage, instruction }) => `${stage.name}: ${instruction.getArgumentsContent()}`);
     for (const run of runs) {
       assert.doesNotMatch(run, /\b(curl|wget|apk|npx|npm (install|i|exec))\b/);
-      if (/\bapt-get\b/.test(run)) assert.match(run, /^worker-gpu: /);
+      if (/\bapt-get\b/.test(run)) assert.match(run, /^(build|worker-gpu): /);
       if (/\bnpm ci\b/.test(run)) assert.match(run, /npm ci .*--ignore-scripts/);
     }
     assert.equal(runs.filter((run) => /\bnpm ci\b/.test(run)).length, 2);
