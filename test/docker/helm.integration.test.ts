@@ -37,6 +37,7 @@ const FULL = [
   '--set=ingress.enabled=true,ingress.host=zk.example,ingress.tlsSecret=tls,ingress.className=nginx',
   '--set=coordinator.external.enabled=true,coordinator.external.sourceRanges={203.0.113.0/24}',
   '--set=s3.bucket=circuits,s3.secret=aws,settings.logging.level=warn,pools.gpu.settings.logging.level=debug',
+  '--set=pools.cpu.settings.zkp.kernel=avx2',
   '--set=pools.gpu.drainSeconds=3600,gateway.settings.circuits.validation_memory_bytes_max=1073741824',
   '--set=gateway.settings.rate_limit.enabled=false,gateway.settings.cors.allowed_methods={GET,POST}',
   '--set=followers.pool.secret=pool,followers.pool.flags={--address=0x11},followers.pool.mapping=export default 1',
@@ -173,6 +174,12 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.equal(gateway['circuits.allow_single_party_keys'], false);
   });
 
+  it('a pool that selects avx2 runs only on amd64 nodes, and the other pools are unchanged', () => {
+    const of = (name: string) => [configOf(name)['zkp.kernel'], named(podsOf(full), name).spec.nodeSelector];
+    assert.deepEqual(of('worker-cpu'), ['avx2', { 'example.com/pool': 'compute', 'kubernetes.io/arch': 'amd64' }]);
+    assert.deepEqual(of('worker-gpu'), ['auto', { 'example.com/pool': 'gpu' }]);
+  });
+
   it("an autoscaled pool follows its own metric, and Helm leaves its replicas alone; a pool's 0 or false is kept", async () => {
     const { query, ignoreNullValues } = named(full, 'ScaledObject/worker-gpu').spec.triggers?.[0]?.metadata ?? {};
     assert.equal(query, 'max(coordinator_workers_wanted{namespace="proofs",pool="gpu"})');
@@ -251,6 +258,7 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'pools.cpu.settings.worker.cache_bytes_max=1': /pools\.cpu\.settings: .* worker\.cache_bytes_max/,
       'gateway.settings.auth.mode=none': /gateway\.settings: .* auth\.mode/,
       'pools.cpu.resources.limits.memory=1Gi': /pools\.cpu\.resources\.limits\.memory/,
+      'settings.zkp.kernel=avx2,pools.cpu.nodeSelector.kubernetes\\.io/arch=arm64': /pools\.cpu\.nodeSelector excludes/,
       'poolDefaults.backend=null': /poolDefaults.*backend/,
       'followers.pool.flags={--once}': /followers\/pool.*secret/,
       'ingress.enabled=true': /ingress\.host is required/,

@@ -57,6 +57,7 @@ interface Template {
   readonly spec: {
     readonly containers: readonly [Container];
     readonly volumes?: readonly Volume[];
+    readonly nodeSelector?: Labels;
     readonly automountServiceAccountToken: boolean;
     readonly terminationGracePeriodSeconds?: number;
     readonly securityContext: Readonly<Record<string, unknown>>;
