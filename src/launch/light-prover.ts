@@ -10,5 +10,7 @@ export function createLightProver(config: Config): Promise<Prover> {
   const threads = Math.min(THREADS_MAX, Math.ceil(allowedThreads() / CPUS_PER_THREAD));
   // Only the snarkjs backend has its own verifier. Do not start the others, which may need a device such as a GPU.
   const backend = config.get('zkp.backend') === 'snarkjs' ? 'snarkjs' : 'wasm';
-  return createProver({ backend, kernel: config.get('zkp.kernel'), threads });
+  // WebAssembly verifies every proof, so the addon is not loaded, and the CPU need not support it.
+  const kernel = config.get('zkp.kernel');
+  return createProver({ backend, kernel: kernel === 'avx2' ? 'auto' : kernel, threads });
 }

@@ -62,7 +62,13 @@ export {
   MerkleTree,
   type TreeEdit,
 } from './merkle-tree.ts';
-export { KERNEL_CHOICES, type KernelChoice, openFile, selectKernels } from './node/index.ts';
+export {
+  canUseAvx2,
+  type KernelChoice,
+  openFile,
+  selectKernels,
+  selectProvingKernels,
+} from './node/index.ts';
 export { createProver, type ProverConfig } from './prover.ts';
 export {
   applyBeacon,

@@ -35,7 +35,7 @@ import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
-import { openFile, selectProvingKernels } from './node/index.ts';
+import { openFile, selectKernels, selectProvingKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
 import { throwIfAborted } from './threads/errors.ts';
 import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
@@ -113,7 +113,8 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   const { hasSpareThread = false } = config;
   const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
-  const kernels = module.usesKernels === false ? undefined : await selectProvingKernels(config.kernel);
+  const select = module.provesWithKernels ? selectProvingKernels : selectKernels;
+  const kernels = module.usesKernels === false ? undefined : await select(config.kernel);
   const threads = await start(
     count,
     queueMax,
@@ -123,7 +124,8 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   const scheduler = new Scheduler(threads, { queueMax, memoryBytesMax, hasSpareThread });
   try {
     const context = { settings, threads, kernels, scheduler };
-    return new PooledProver(name, await module.create(context), context);
+    const tier = module.provesWithKernels ? kernels?.tier : undefined;
+    return new PooledProver(name, await module.create(context), { tier, ...context });
   } catch (error) {
     await threads.close();
     throw error;
@@ -151,6 +153,7 @@ export async function startThreads(
 
 export class PooledProver implements Prover {
   readonly backend: string;
+  readonly kernel: Prover['kernel'];
   readonly threads: number;
   readonly #backend: Backend;
   readonly #threads: ProvingThreads;
@@ -162,10 +165,16 @@ export class PooledProver implements Prover {
   constructor(
     name: string,
     backend: Backend,
-    { threads, scheduler, settings = {} }: { threads: ProvingThreads; scheduler: Scheduler; settings?: ProverSettings },
+    {
+      threads,
+      scheduler,
+      tier,
+      settings = {},
+    }: { threads: ProvingThreads; scheduler: Scheduler; tier?: Prover['kernel']; settings?: ProverSettings },
   ) {
     this.#scheduler = scheduler;
     this.backend = name;
+    this.kernel = tier;
     this.threads = threads.threads;
     this.#backend = backend;
     this.#threads = threads;

@@ -39,10 +39,12 @@ async function assertProves(file: ZKArtifact, key: VerificationKey): Promise<voi
 }
 
 // This test must be first, because ZKRAFT_THREADS is no longer read once the shared prover has started.
-it('fullProve rejects with config_invalid if ZKRAFT_THREADS is invalid, and succeeds after the value is corrected', async () => {
+it('fullProve rejects with config_invalid if ZKRAFT_THREADS or ZKRAFT_KERNEL is invalid, and succeeds after the values are corrected', async () => {
   process.env.ZKRAFT_THREADS = 'many';
   await assert.rejects(groth16.fullProve({ a: 6 }, wasm, zkey), { code: 'config_invalid', field: 'ZKRAFT_THREADS' });
-  process.env.ZKRAFT_THREADS = '2';
+  Object.assign(process.env, { ZKRAFT_THREADS: '2', ZKRAFT_KERNEL: 'fast' });
+  await assert.rejects(groth16.fullProve({ a: 6 }, wasm, zkey), { code: 'config_invalid', field: 'kernel' });
+  delete process.env.ZKRAFT_KERNEL;
   await assertProves(zkey, verificationKey);
 });
 

@@ -194,6 +194,7 @@ const up = defineCommand(
         default: '1s',
         describe: 'Raft heartbeat timeout and election timeout, such as 500ms or 1s',
       })
+      .option('zkp-kernel', stringOption("The workers' kernel tier, such as avx2 [default: auto]"))
       .example('$0 cluster up', 'Start three coordinators and two workers')
       .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
       .epilogue(ROOT_DATABASE_NOTE),
@@ -214,6 +215,7 @@ const up = defineCommand(
     const { createLogger } = await import('../../common/logging/index.ts');
     const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
     const depths = parseDepths(argv.depths, 'depths');
+    const kernel = settingsOf({ 'zkp-kernel': argv['zkp-kernel'] }, {}).get('zkp.kernel');
     const cluster = await launchCluster({
       dir: argv.dir,
       coordinators: argv.coordinators,
@@ -221,6 +223,7 @@ const up = defineCommand(
       workerConcurrency: Math.max(1, Math.floor(availableParallelism() / Math.max(1, argv.workers))),
       ports: portsFrom(argv['first-port']),
       raftTimeout: argv['raft-timeout'],
+      settings: { worker: { zkp: { kernel } } },
       depths,
       reusedKeysDir: join(DEFAULT_SETTINGS['data.dir'], 'artifacts'),
       main: cliCommand(),

@@ -56,7 +56,7 @@ import type { CommandContext } from '../run.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
   entryFlags(
-    leafFlags(settingsFlags(yargs, ['data', 'zkp.command']) as Argv<object>),
+    leafFlags(settingsFlags(yargs, ['data', 'zkp.command', 'zkp.kernel']) as Argv<object>),
     'Kind of the tree [default: sparse with --entries]',
   )
     .option('out', requiredOption('Output directory for the proof and verification key'))
@@ -154,6 +154,7 @@ export const prove = defineCommand(
         circuit_id: circuit.circuitId,
         public_signals: result.publicSignals,
         backend: result.backend,
+        kernel: prover.kernel,
         timings_ms: rounded(result.timings),
       },
       [

@@ -48,6 +48,8 @@ export interface BackendModule<Calls = unknown> {
    * calculator and verify with snarkjs. Default: true.
    */
   readonly usesKernels?: boolean;
+  /** Whether the kernels compute the proofs. Only then is the native tier loaded on request. Default: false. */
+  readonly provesWithKernels?: boolean;
   /** Returns a one-line description (for a GPU, its name), or rejects with the reason why the backend cannot run on this machine. */
   describe(settings: ProverSettings): Promise<string>;
   /** Rejects with `backend_unavailable` if the backend cannot run on this machine. */
@@ -84,8 +86,10 @@ export interface ProverSettings {
   /** Maximum number of recently used circuits cached in memory. Default: 8. */
   readonly circuitsMax?: number;
   /**
-   * Kernel module of the `wasm` backend. The default, `auto`, selects `fma2` if it is supported and passes its
-   * self-test, and otherwise `int2`.
+   * The kernel tier. The default, `auto`, selects `fma2` if it is supported and passes its self-test, and otherwise
+   * `int2`. Both are WebAssembly. With `avx2`, the threads of the `wasm` and `webgpu` backends prove in a native addon,
+   * which needs Linux and an x64 CPU with AVX2; if it cannot run, `createProver` rejects with `backend_unavailable`.
+   * Verification, trees and the other backends treat `avx2` as `auto`.
    */
   readonly kernel?: KernelChoice;
   /** Whether to replace the field routines of recognized witness calculators with faster ones. Default: true. */

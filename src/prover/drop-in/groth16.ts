@@ -4,7 +4,7 @@
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
 import { isOnDisk } from '../formats/index.ts';
-import { openFile } from '../node/index.ts';
+import { type KernelChoice, openFile } from '../node/index.ts';
 import { createProver } from '../prover.ts';
 import type { CircuitInput, IntegerLike, ProofLike, VerificationKeyLike } from '../types.ts';
 import { runWithLog } from '../validation/circuit-log.ts';
@@ -21,10 +21,17 @@ const TIMEOUT_MS = 24 * 3_600_000;
 
 const isEnabled = (name: string): boolean => ['1', 'true'].includes(process.env[name] ?? '');
 const rewritesCalculators = (): boolean => !['0', 'false'].includes(process.env.ZKRAFT_ZKP_REWRITE_CALCULATORS ?? '');
+/** `createProver` rejects an unknown value. */
+const kernel = () => (process.env.ZKRAFT_ZKP_KERNEL || process.env.ZKRAFT_KERNEL || 'auto') as KernelChoice;
 
 const sharedVerifier = lazily(createVerifier);
 const sharedProver = lazily(async () =>
-  createProver({ queueMax: QUEUE_MAX, rewriteCalculators: rewritesCalculators(), ...threadSetting() }),
+  createProver({
+    queueMax: QUEUE_MAX,
+    kernel: kernel(),
+    rewriteCalculators: rewritesCalculators(),
+    ...threadSetting(),
+  }),
 );
 
 async function prepare({ admitInsecureKey, onStage }: Call, zkey: ZKArtifact, wasm?: ZKArtifact) {

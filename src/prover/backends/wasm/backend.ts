@@ -35,6 +35,8 @@ export { type KeyPlan, planKey, plannedBytes } from './groth16/index.ts';
 export { ADDRESS_SPACE_BYTES, TABLE_BYTES_MAX } from './host.ts';
 export { batchAreaBytes } from './incremental-prover.ts';
 
+export const provesWithKernels = true;
+
 export async function describe(settings: ProverSettings): Promise<string> {
   const { tier, reasons } = await selectProvingKernels(settings.kernel);
   return `kernels ${tier}: ${reasons.join('; ')}`;

@@ -24,6 +24,8 @@ import { deviceOf, type MsmDevice } from './gpu-proving.ts';
 import { GpuHost } from './host/index.ts';
 import { type QueueContext, SharedQueue } from './shared-queue.ts';
 
+export const provesWithKernels = true;
+
 export async function describe(settings: ProverSettings): Promise<string> {
   await using gpu = await openGpu(settings);
   return String(gpu.device);
