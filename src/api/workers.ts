@@ -63,6 +63,9 @@ const workerFields = {
   host: Type.String(),
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
+  kernel: Type.Optional(
+    text('the kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none'),
+  ),
   slots: count('number of assignments that the worker can hold'),
   owners: ownersLimit,
   slots_max: slotsLimit,

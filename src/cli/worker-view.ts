@@ -1,6 +1,7 @@
 /** Formats a worker for `zkraft worker`, `zkraft status` and `zkraft admin workers show`, within 80 columns. */
 import {
   BACKEND_ADVICE,
+  describeBackend,
   describeFigures,
   describeShares,
   formatBytes,
@@ -38,7 +39,7 @@ export const healthLines = (health: WorkerHealth): string[] => [
   ...factLines({
     ...describeFigures(health, health.memory_bytes),
     Slots: `${health.running + health.queued} of ${health.slots} in use`,
-    Backend: health.backend,
+    Backend: describeBackend([health.backend], health.kernel),
     Shares: describeShares(health),
     Version: health.version,
     Leader: health.coordinator,
@@ -46,10 +47,10 @@ export const healthLines = (health: WorkerHealth): string[] => [
 ];
 
 /** Formats the lines with which a worker starts on a terminal. */
-export const bannerLines = ({ worker_id, version, threads, memory_bytes, backend }: WorkerHealth): string[] =>
+export const bannerLines = ({ worker_id, version, threads, memory_bytes, backend, kernel }: WorkerHealth): string[] =>
   factLines({
     Worker: `${worker_id}, version ${version}`,
-    Offers: `${plural(threads, 'thread')} and ${formatBytes(memory_bytes)} of memory, with the ${backend} backend`,
+    Offers: `${plural(threads, 'thread')} and ${formatBytes(memory_bytes)} of memory, with the ${describeBackend([backend], kernel)} backend`,
   });
 
 /** Formats the lines with which a worker ends on a terminal. The rate covers the whole run, without its idle time. */

@@ -597,6 +597,8 @@ export interface ClusterWorker {
   host: string;
   software_version: string;
   backends: readonly string[];
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  kernel?: string;
   /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
@@ -2337,6 +2339,8 @@ export interface WorkerDetails {
   host: string;
   software_version: string;
   backends: readonly string[];
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  kernel?: string;
   /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */

@@ -18,6 +18,8 @@ export interface WorkerFigures {
   readonly proofs_failed: number;
   readonly proofs_per_minute: number;
   readonly uptime_seconds: number;
+  /** The kernel tier that computes the proofs. Absent if the backend has its own arithmetic. */
+  readonly kernel?: string;
 }
 
 /** The body of a worker's `GET /health`. */
@@ -100,6 +102,10 @@ export function formatUptime(seconds: number): string {
   if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} days`;
 }
+
+/** Formats a worker's backends and its kernel tier, such as `wasm (avx2)`. */
+export const describeBackend = (backends: readonly string[], kernel: string | undefined): string =>
+  `${backends.join(', ')}${kernel ? ` (${kernel})` : ''}`;
 
 /** Formats a worker's figures by label. `memoryBytes` is the memory that the worker offers. */
 export const describeFigures = (figures: WorkerFigures, memoryBytes: number) => ({

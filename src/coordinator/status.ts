@@ -318,6 +318,7 @@ export class StatusPublisher {
     const ms = speeds.of(workerId, circuitDigest);
     const expiresAtMs = joined?.expiresAtMs ?? this.#options.streams.certificateExpiryOf(workerId);
     const condition = this.conditionOf(workerId);
+    const kernel = worker && this.#usages.get(worker)?.kernel;
     return {
       worker_id: workerId,
       identity,
@@ -327,6 +328,7 @@ export class StatusPublisher {
       host: worker?.host ?? '',
       software_version: worker?.softwareVersion ?? '',
       backends: [...(worker?.backends ?? [])],
+      ...(kernel && { kernel }),
       slots: worker?.slots ?? 0,
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,

@@ -18,6 +18,7 @@ import {
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import {
+  canUseAvx2,
   createProver,
   openDirectoryArtifacts,
   type Prover,
@@ -75,6 +76,10 @@ export async function launchWorker(
     dependencies.logger.warn(
       `the adapter (${device}) only emulates a GPU; install the GPU's driver, or use --backend wasm`,
     );
+  const hint = kernelHint(config, dependencies.prover);
+  if (hint !== undefined) dependencies.logger.info(hint);
+  if (config.get('zkp.kernel') === 'avx2' && dependencies.prover.kernel === undefined)
+    dependencies.logger.warn(`zkp.kernel is avx2, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =
     (joined ?? dependencies.coordinatorAddresses) !== undefined ||
     NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
@@ -114,6 +119,12 @@ export async function launchWorker(
     close: () => worker.close(),
   };
 }
+
+/** Returns the advice for a worker that could use the native tier, unless its operator has chosen a tier. */
+export const kernelHint = (config: Config, prover: Prover): string | undefined =>
+  config.get('zkp.kernel') === 'auto' && prover.kernel !== undefined && canUseAvx2()
+    ? 'this CPU can prove faster with the setting zkp.kernel: avx2 (--zkp-kernel avx2)'
+    : undefined;
 
 /**
  * Answers health probes on the worker's port while `prepare` runs. Joining can wait indefinitely for a place, and a

@@ -541,6 +541,7 @@ const toUsage = (figures: WorkerFigures): WorkerUsage => ({
   proofsFailed: BigInt(figures.proofs_failed),
   proofsPerMinute: figures.proofs_per_minute,
   uptimeSeconds: figures.uptime_seconds,
+  kernel: figures.kernel,
 });
 
 const REDIRECTS_MAX = 3;

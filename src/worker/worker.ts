@@ -304,6 +304,7 @@ class RunningWorker implements Worker {
         threads: this.#options.prover.threads,
         slots: this.#slots.now,
         backend: this.#options.prover.backend,
+        kernel: this.#options.prover.kernel,
       },
       'worker started',
     );
@@ -375,6 +376,7 @@ class RunningWorker implements Worker {
       ...(this.#tester?.isFailing && { ...BACKEND_ADVICE.test_failed, state: this.#closing ? 'stopping' : 'paused' }),
       version: softwareVersion,
       backend: prover.backend,
+      ...(prover.kernel && { kernel: prover.kernel }),
       connected: current !== undefined && condition.state !== 'disconnected',
       coordinator: current?.address ?? null,
       term: Number(term),

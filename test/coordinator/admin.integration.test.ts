@@ -174,12 +174,13 @@ describe('worker administration', () => {
     const totals = { proofsCompleted: 7n, proofsFailed: 2n ** 63n, proofsPerMinute: Number.NaN };
     await small.register({
       memoryBytes: 1n,
-      usage: { threads: 4, busyThreads: 0, memoryUsedBytes: 0n, uptimeSeconds: 9, ...totals },
+      usage: { threads: 4, busyThreads: 0, memoryUsedBytes: 0n, uptimeSeconds: 9, kernel: '\u001b[2J', ...totals },
     });
     small.receive();
     small.stopHeartbeats();
     await until(async () => (await send('show', 'small')).reason === 'No tasks are waiting.');
-    const { usage } = await send('show', 'small');
+    const { usage, kernel } = await send('show', 'small');
+    assert.equal(kernel, undefined);
     assert.deepEqual(
       [usage?.proofs_completed, usage?.proofs_failed, usage?.proofs_per_minute],
       [7, Number.MAX_SAFE_INTEGER, 0],

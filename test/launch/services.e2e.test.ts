@@ -10,6 +10,7 @@ import { after, before, describe, it } from 'node:test';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
+import { AVX2_SKIP } from '../support/kernels.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
@@ -25,7 +26,8 @@ let gateway: TestProcess;
 const dir = temporaryDirectory('processes');
 const workers = new Map<string, TestProcess>();
 
-const env = () => ({ DATABASE_URL: databaseUrl });
+/** Services that do not prove accept the native tier on any machine. */
+const env = () => ({ DATABASE_URL: databaseUrl, ZKRAFT_KERNEL: 'avx2' });
 const logOf = (name: string): string => join(dir, `${name}.log`);
 const logging = (name: string): string[] => ['--logging-format', 'json', '--logging-output', logOf(name)];
 
@@ -91,7 +93,7 @@ describe('a task retried after its worker was killed', () => {
     await until(() => messages('first', requestId).includes('task accepted'), 'the first worker has the task');
     await first.stop('SIGKILL');
     workers.delete('first');
-    await startWorker('second');
+    await startWorker('second', AVX2_SKIP ? {} : { ZKRAFT_KERNEL: 'avx2' });
     await until(async () => {
       const result = await fetch(`${gateway.ready.http}/api/v1/tasks/${taskId}?wait=5s`);
       return ((await result.json()) as { status: string }).status === 'completed';
@@ -100,6 +102,22 @@ describe('a task retried after its worker was killed', () => {
       () => messages('second', requestId).includes('the coordinator acknowledged the task result'),
       'the worker has the response',
     );
+  });
+
+  it('with zkp.kernel avx2 in every service, only the worker has loaded the addon', { skip: AVX2_SKIP }, () => {
+    const hasAddon = (service?: TestProcess) =>
+      readFileSync(`/proc/${service?.pid}/maps`, 'utf8').includes('avx2.node');
+    assert.deepEqual([gateway, coordinator, workers.get('second')].map(hasAddon), [false, false, true]);
+  });
+
+  it('each worker names its tier, and the one that could use avx2 says so once', { skip: AVX2_SKIP }, async () => {
+    const mentions = (name: string) => readFileSync(logOf(name), 'utf8').match(/"kernel":"\w+"|--zkp-kernel avx2/g);
+    assert.deepEqual(['first', 'second'].map(mentions), [
+      ['--zkp-kernel avx2', '"kernel":"fma2"'],
+      ['"kernel":"avx2"'],
+    ]);
+    const listed = await zkraft(['admin', 'workers', 'ls', '--url', gateway.ready.http as string]);
+    assert.match(listed.stdout, /^second .* wasm \(avx2\) /m, listed.stderr);
   });
 
   it('zkraft admin tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {

@@ -7,12 +7,12 @@ import { isWorkerDirectory, recordFailure, recordWorker } from '../local-worker.
 import { stringOption, usageError } from '../options.ts';
 import { extendShutdown } from '../run.ts';
 import { serviceCommand } from '../service-command.ts';
-import { bannerLines, closingLines, newsLines, statusLineParts } from '../worker-view.ts';
+import { bannerLines, closingLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
 
 export const worker = serviceCommand({
   name: 'worker',
   describe: 'Run a proving worker',
-  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb'],
+  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb', 'zkp.kernel'],
   sections: ['worker', 'tls', 'zkp'],
   flags: (yargs) =>
     yargs
@@ -60,7 +60,7 @@ export const worker = serviceCommand({
     const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;
     // The terminal shows in a shorter form what the log would say at the info level.
     if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
-    const { createWorkerProver, launchWorker, openJoinedIdentity, whileStarting } = await import(
+    const { createWorkerProver, kernelHint, launchWorker, openJoinedIdentity, whileStarting } = await import(
       '../../launch/worker.ts'
     );
     const recordAndThrow = async (thrown: unknown): Promise<never> => {
@@ -91,7 +91,8 @@ export const worker = serviceCommand({
     };
     const service = await launchWorker(config, { prover, logger, joined, display });
     if (line !== undefined) {
-      terminal.note(bannerLines(service.health()).join('\n'));
+      const hint = logsToTerminal && !logger.isLevelEnabled('info') ? kernelHint(config, prover) : undefined;
+      terminal.note([...bannerLines(service.health()), ...factLines({ Hint: hint })].join('\n'));
       group.addClosable('status line', async () => {
         line.stop();
         terminal.note(closingLines(service.health()).join('\n'));

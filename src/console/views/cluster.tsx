@@ -3,7 +3,7 @@
 import { useContext, useState } from 'react';
 import { Link } from 'wouter';
 import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
-import { backendNote } from '../../common/worker-facts.ts';
+import { backendNote, describeBackend } from '../../common/worker-facts.ts';
 import { POLL_MS, StaleContext, useIsLive, useReading } from '../api.ts';
 import { Badge, Bar, Card, Empty, Loaded, Stale, Status, Table } from '../components.tsx';
 import { formatCount, formatMs, labelOf, plural } from '../format.ts';
@@ -63,7 +63,7 @@ function Workers({ workers, worker_count: workerCount, is_stale: isStale }: Clus
               title: 'Status',
               cell: (worker) => (isStale ? <Status status="unknown" /> : <WorkerStatus {...worker} />),
             },
-            { title: 'Backend', cell: ({ backends }) => backends.join(', ') || undefined },
+            { title: 'Backend', cell: ({ backends, kernel }) => describeBackend(backends, kernel) || undefined },
             {
               title: 'Speed',
               cell: ({ speed }) =>

@@ -1,6 +1,6 @@
 /** The page of one worker, which only administrators see. */
 import type { WorkerDetails } from '../../client/index.ts';
-import { describeFigures } from '../../common/worker-facts.ts';
+import { describeBackend, describeFigures } from '../../common/worker-facts.ts';
 import { POLL_MS, useIsLive, useReading } from '../api.ts';
 import { Card, Commands, Facts, Figures, Loaded, Notice, Page, Status, Table, Time } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs, plural } from '../format.ts';
@@ -63,7 +63,7 @@ function Details(worker: WorkerDetails) {
             Slots: usage ? `${worker.used} of ${worker.slots} in use` : undefined,
             Speed: speed ? `${formatMs(speed.ms_per_proof)} per proof` : undefined,
             'Latest circuit': speed?.circuit_id,
-            Backend: worker.backends.join(', ') || undefined,
+            Backend: describeBackend(worker.backends, worker.kernel) || undefined,
             Version: worker.software_version || undefined,
             Host: worker.host || undefined,
             Identity: worker.identity,

@@ -146,9 +146,13 @@ export function notLeaderError(status: LogStatus | undefined): RemoteError {
   });
 }
 
-/** Reads a worker's own figures. They are only displayed, so a value out of range is clamped instead of rejected. */
+/** A worker of a later release may name a kernel tier that this one does not know. */
+const KERNEL_NAME = /^[a-z0-9]{1,16}$/;
+
+/** Reads a worker's own figures. They are only displayed, so a bad value is clamped or omitted instead of rejected. */
 export function readUsage(usage: WorkerUsage | undefined): WorkerFigures | undefined {
   if (usage === undefined) return undefined;
+  const { kernel = '' } = usage;
   const clamp = (value: number | bigint): number => Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, Number(value) || 0));
   return {
     threads: usage.threads,
@@ -158,5 +162,6 @@ export function readUsage(usage: WorkerUsage | undefined): WorkerFigures | undef
     proofs_failed: clamp(usage.proofsFailed),
     proofs_per_minute: clamp(usage.proofsPerMinute),
     uptime_seconds: usage.uptimeSeconds,
+    ...(KERNEL_NAME.test(kernel) && { kernel }),
   };
 }

@@ -45,6 +45,7 @@ export interface WorkerStatus {
   readonly host: string;
   readonly software_version: string;
   readonly backends: string[];
+  readonly kernel?: string;
   readonly slots: number;
   readonly owners: string[] | null;
   readonly slots_max: number | null;

@@ -4,6 +4,7 @@ import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import {
   backendNote,
+  describeBackend,
   describeFigures,
   diskFailure,
   hideFromGit,
@@ -182,7 +183,7 @@ const ls = gatewayCommand(
       worker.state,
       `${worker.used}/${worker.slots}`,
       worker.software_version,
-      worker.backends.join(','),
+      describeBackend(worker.backends, worker.kernel),
       worker.host,
       [noteOf(worker) || (backendNote(worker) ?? ''), limitsText(worker.owners, worker.slots_max)]
         .filter(Boolean)
@@ -226,7 +227,7 @@ function linesOf(worker: WorkerDetails): string[] {
       ...(usage && describeFigures(usage, worker.memory_bytes)),
       Slots: `${worker.used} of ${worker.slots} in use`,
       Speed: speed && `${speed.ms_per_proof.toLocaleString('en')} ms per proof of ${speed.circuit_id}`,
-      Backend: worker.backends.join(', '),
+      Backend: describeBackend(worker.backends, worker.kernel),
       Version: worker.software_version,
       Host: worker.host,
       Liveness: liveness === state || liveness === 'active' ? undefined : liveness,

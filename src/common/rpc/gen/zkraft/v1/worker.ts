@@ -69,7 +69,7 @@ export interface CircuitRef {
 export interface Backend {
   /** snarkjs, wasm, webgpu */
   name: string;
-  /** human-readable name of the GPU adapter or WebAssembly kernel in use */
+  /** human-readable name of the GPU adapter in use */
   device: string;
 }
 
@@ -84,6 +84,8 @@ export interface WorkerUsage {
   proofsFailed: bigint;
   proofsPerMinute: number;
   uptimeSeconds: number;
+  /** kernel tier that computes the proofs, such as fma2 or avx2 */
+  kernel?: string | undefined;
 }
 
 /** The leader's view of a worker, for the worker's operator. */
@@ -589,6 +591,7 @@ function createBaseWorkerUsage(): WorkerUsage {
     proofsFailed: 0n,
     proofsPerMinute: 0,
     uptimeSeconds: 0,
+    kernel: undefined,
   };
 }
 
@@ -623,6 +626,9 @@ export const WorkerUsage: MessageFns<WorkerUsage> = {
     }
     if (message.uptimeSeconds !== 0) {
       writer.uint32(56).uint32(message.uptimeSeconds);
+    }
+    if (message.kernel !== undefined) {
+      writer.uint32(66).string(message.kernel);
     }
     return writer;
   },
@@ -694,6 +700,14 @@ export const WorkerUsage: MessageFns<WorkerUsage> = {
             }
 
             message.uptimeSeconds = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.kernel = reader.string();
             continue;
           }
         }
