@@ -23,7 +23,8 @@ export const BENCHMARKS: readonly Benchmark[] = [
   }),
   benchmark({
     name: 'worker',
-    summary: "Measure this host's proofs per second, test its GPU, and choose a worker's threads and backend",
+    summary:
+      "Measure this host's proofs per second, test its GPU, and choose a worker's threads, backend and kernel tier",
     options: OPTIONS.worker,
     settings: WORKER_SETTINGS,
     load: async () => (await import('./worker/index.ts')).worker,

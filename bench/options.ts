@@ -82,7 +82,12 @@ const sampling = (runs: number) => ({
 });
 
 const merkle = { depth: option('Depth of the Merkle circuit, 1 to 32', 20, treeDepth), threads };
-const proving = { ...merkle, kernel: option('WebAssembly kernel: auto, fma2 or int2', 'auto', text) };
+const kernel = option(
+  'Kernel tier of zkraft: auto, avx2, fma2 or int2. Further tiers, as in avx2,fma2, take turns with the first',
+  'auto',
+  (value, flag) => [...new Set(list(oneOf(['auto', 'avx2', 'fma2', 'int2']))(value, flag))],
+);
+const proving = { ...merkle, kernel };
 
 const cacheDir = optional('Directory for the built-in circuits [default: bench in the data directory]', text);
 
@@ -118,13 +123,14 @@ export const OPTIONS = {
     ...circuitSelection('the first four, or semaphore-20,sha256 in browsers'),
     browser: {
       ...optional('Prove in these browsers instead of Node.js: chromium, firefox, webkit', names(BROWSER_NAMES)),
-      conflicts: ['rapidsnark', 'node'],
+      conflicts: ['rapidsnark', 'node', 'kernel'],
     },
     measures: optional(
       `Measures to take [default: ${CIRCUIT_MEASURES}, or ${BROWSER_MEASURES} in browsers]`,
       names([...new Set([...CIRCUIT_MEASURES, ...BROWSER_MEASURES])]),
     ),
     contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
+    kernel,
     rapidsnark: optional(
       'Also compare calls with a finished witness with the rapidsnark executable at this path',
       existingFile,

@@ -2,12 +2,14 @@
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
+import type { KernelChoice, Prover } from '../../src/prover/internal.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import { usage } from '../harness/flags.ts';
 import type { Sample } from '../harness/statistics.ts';
 import { allCores, CIRCUIT_MEASURES, type Options, selectMeasures } from '../options.ts';
 import { type RunningContender, startContender } from '../prover/compare.ts';
+import { describeOurs } from '../prover/ours.ts';
 import { loadSnarkjs, snarkjsArgs, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
 import { type CircuitSample, type Claim, MEASURES, type Measure, type ProverName } from './report.ts';
@@ -23,16 +25,23 @@ interface Step {
   close?(): Promise<void>;
 }
 
-/** Each warm measure with a prover and the contender that its process runs. */
-const WARM_STEPS = [
-  ['witness', 'zkraft', 'circuit witness'],
-  ['witness', 'original calculator', 'circuit witness'],
-  ['warm', 'zkraft', 'circuit'],
-  ['warm', 'snarkjs', 'snarkjs circuit'],
-  ['task', 'zkraft', 'circuit'],
-  ['task', 'snarkjs', 'snarkjs circuit'],
-  ['task', 'zkraft without tables', 'circuit'],
-] as const;
+/** A warm measure with a prover, the contender that its process runs, and its kernel tier if that is not the first. */
+type WarmStep = readonly [Measure, ProverName, contender: string, kernel?: KernelChoice];
+
+function warmSteps({ kernel: kernels }: CircuitsOptions): WarmStep[] {
+  const proving = (measure: Measure): WarmStep[] => [
+    [measure, 'zkraft', 'circuit'],
+    ...kernels.slice(1).map((kernel): WarmStep => [measure, `zkraft with ${kernel}`, 'circuit', kernel]),
+    [measure, 'snarkjs', 'snarkjs circuit'],
+  ];
+  return [
+    ['witness', 'zkraft', 'circuit witness'],
+    ['witness', 'original calculator', 'circuit witness'],
+    ...proving('warm'),
+    ...proving('task'),
+    ['task', 'zkraft without tables', 'circuit'],
+  ];
+}
 
 const DEFAULT_RUNS = 3;
 const WARM_UP_SAMPLES = 12;
@@ -67,7 +76,7 @@ export async function measureCircuit(
   const { runs = DEFAULT_RUNS, contenders } = options;
   const steps = [
     ...commandSteps(paths, options, context),
-    ...WARM_STEPS.map((step) => warmStep(step, paths, options, context.signal)),
+    ...warmSteps(options).map((step) => warmStep(step, paths, options, context.signal)),
   ]
     .filter(({ measures }) => measures.some((measure) => measuresOf(options).includes(measure)))
     .filter(({ prover }) => prover === 'rapidsnark' || contenders.includes(prover === 'snarkjs' ? prover : 'zkraft'));
@@ -92,7 +101,12 @@ export async function measureCircuit(
 
 /** Returns the steps that time a whole process. */
 function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
-  const { node = process.execPath, threads = allCores(), rapidsnark = '' } = options;
+  const {
+    node = process.execPath,
+    threads = allCores(),
+    rapidsnark = '',
+    kernel: [kernel = 'auto'],
+  } = options;
   const { workDir, main, signal } = context;
   const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
@@ -112,9 +126,10 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
       ...[...main.args, 'prove', '--zkey', paths.zkey, ...witness, '--out', out],
       // The proofs are discarded, so a development key is harmless.
-      ...['--allow-insecure-key', '--threads', `${threads}`, '--data-dir', dataDir, '--json'],
+      ...['--allow-insecure-key', '--threads', `${threads}`, '--zkp-kernel', kernel, '--data-dir', dataDir, '--json'],
     ]);
-    return { ...sample, loadMs: (JSON.parse(stdout) as { timings_ms: { loadMs: number } }).timings_ms.loadMs };
+    const printed = JSON.parse(stdout) as Pick<Prover, 'backend' | 'kernel'> & { timings_ms: { loadMs: number } };
+    return { ...sample, ...describeOurs(printed), loadMs: printed.timings_ms.loadMs };
   }
 
   async function firstCall(witness?: string[]) {
@@ -145,14 +160,14 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 
 /** Returns a step that times an operation in one long-running process, which starts in the first round. */
 function warmStep(
-  [measure, prover, contender]: (typeof WARM_STEPS)[number],
+  [measure, prover, contender, further]: WarmStep,
   paths: CircuitPaths,
-  { node = process.execPath, threads = allCores() }: CircuitsOptions,
+  { node = process.execPath, threads = allCores(), kernel: [first = 'auto'] }: CircuitsOptions,
   signal: AbortSignal,
 ): Step {
   const params = { ...paths, measure, prover };
   // `sampleAfterWarmUp` replaces the contender's own warm-up.
-  const request = { contender, params, threads, kernel: 'auto', circuitDir: '', warmUp: 0 } as const;
+  const request = { contender, params, threads, kernel: further ?? first, circuitDir: '', warmUp: 0 } as const;
   let started: RunningContender | undefined;
   return {
     prover,

@@ -1,4 +1,5 @@
 /** Turns the samples of `zkraft bench circuits` into results, one for each circuit and measure. */
+import type { KernelChoice } from '../../src/prover/internal.ts';
 import { stallWarnings } from '../harness/machine.ts';
 import type { Findings, Headline, Result, Row } from '../harness/report.ts';
 import { comparisonText, median, type Sample, significant, timingOf } from '../harness/statistics.ts';
@@ -17,11 +18,17 @@ export const MEASURES = {
 } as const;
 export type Measure = keyof typeof MEASURES;
 
-/** zkraft and its baselines. The last two are zkraft without one of its optimizations. */
-export type ProverName = 'zkraft' | 'snarkjs' | 'rapidsnark' | 'original calculator' | 'zkraft without tables';
+/** zkraft and its baselines. The last three are zkraft without one of its optimizations, or with a further kernel tier. */
+export type ProverName =
+  | 'zkraft'
+  | 'snarkjs'
+  | 'rapidsnark'
+  | 'original calculator'
+  | 'zkraft without tables'
+  | `zkraft with ${KernelChoice}`;
 
-/** The provers whose rows come first, in zkraft's colour. */
-const OURS: readonly ProverName[] = ['zkraft', 'zkraft without tables'];
+/** Whether a prover's row comes first, in zkraft's colour. */
+const isOurs = (prover: ProverName): boolean => prover.startsWith('zkraft');
 
 /** A proof and its public signals, as a prover wrote them. */
 export interface Claim {
@@ -55,10 +62,11 @@ export function circuitResult(run: CircuitRun, measure: Measure, all: readonly C
   const samples = all.filter(({ measures }) => measures.includes(measure));
   const samplesOf = (prover: ProverName) => samples.filter((sample) => sample.prover === prover);
   const ours = samplesOf('zkraft');
-  const rows = [...new Set([...OURS, ...samples.map(({ prover }) => prover)])].flatMap((prover) => {
+  const provers = samples.map(({ prover }) => prover);
+  const rows = [...new Set(['zkraft' as const, ...provers.filter(isOurs), ...provers])].flatMap((prover) => {
     const own = samplesOf(prover);
     if (own[0] === undefined) return [];
-    const baseline = !OURS.includes(prover);
+    const baseline = !isOurs(prover);
     const loads = own.flatMap((sample) => sample.loadMs ?? []);
     const figures = {
       ...timingOf(own, prover !== 'zkraft' && ours.length > 0 ? ours : undefined),

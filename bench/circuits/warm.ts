@@ -52,7 +52,7 @@ export const makeCalculator: ContenderFactory = async ({ params }) => {
   };
 };
 
-export const makeOurs: ContenderFactory = async ({ params, threads }) => {
+export const makeOurs: ContenderFactory = async ({ params, threads, kernel }) => {
   const { circuitFromFiles, createProver } = await import('../../src/prover/internal.ts');
   const { describeOurs } = await import('../prover/ours.ts');
   const { measure, prover: name, zkey, wasm, ...paths } = params as WarmParams;
@@ -60,11 +60,11 @@ export const makeOurs: ContenderFactory = async ({ params, threads }) => {
   const input = await readInput(paths.input);
   const startedMs = performance.now();
   const circuit = await circuitFromFiles({ zkey, ...(!wtns && { wasm }), allowInsecureKey: true });
-  const prover = await createProver({ threads, ...(name === 'zkraft without tables' && { tableBytesMax: 0 }) });
+  const prover = await createProver({ threads, kernel, ...(name === 'zkraft without tables' && { tableBytesMax: 0 }) });
   await prover.warm(circuit);
   const readyMs = performance.now() - startedMs;
   return {
-    ...(name === 'zkraft' ? await describeOurs(prover.backend) : { name }),
+    ...(name === 'zkraft without tables' ? { name } : describeOurs(prover)),
     ...(wtns
       ? timeProofs(() => prover.proveWitness(circuit, wtns))
       : timeProofs(() => prover.prove(circuit, input), readyMs)),

@@ -12,7 +12,7 @@ export interface ContenderSpec {
   readonly params: Params;
   /** Maximum number of threads that the contender may use. */
   readonly threads: number;
-  /** The WebAssembly kernel tier requested with `--kernel`. Only contenders that generate proofs use this field. */
+  /** One of the kernel tiers requested with `--kernel`. Only contenders that generate proofs use this field. */
   readonly kernel: KernelChoice;
   /** Directory written by `prepareCircuitFiles`, for contenders that need a circuit. */
   readonly circuitDir: string;

@@ -2,9 +2,9 @@
  * The benchmarks that compare one operation of zkraft with a baseline in warm processes. Each function lists the cases
  * of one benchmark, and `contender-process.ts` maps the name of a contender to its module.
  */
-import { builtInCircuit, KERNEL_CHOICES, merkleCircuitId } from '../../src/prover/internal.ts';
+import { builtInCircuit, type KernelChoice, merkleCircuitId } from '../../src/prover/internal.ts';
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
-import { oneOf, usage } from '../harness/flags.ts';
+import { usage } from '../harness/flags.ts';
 import { stallWarnings } from '../harness/machine.ts';
 import type { Findings, Params, Result } from '../harness/report.ts';
 import { comparisonText, significant, timingOf } from '../harness/statistics.ts';
@@ -113,14 +113,13 @@ export function hash(options: Options<'kernel'>, context: BenchContext): Promise
   return measure({ cases }, options, context);
 }
 
-/** Measures every case with each Node executable. */
+/** Measures every case with each Node executable. Each kernel tier is a contender, and ratios refer to the first. */
 export async function measure(
   { cases, script, circuit, headline = 0, notes = [] }: Plan,
-  options: Options<'kernel'> & { readonly threads?: number; readonly kernel?: string },
+  options: Options<'kernel'> & { readonly threads?: number; readonly kernel?: readonly KernelChoice[] },
   context: BenchContext,
 ): Promise<Findings> {
-  const { runs, launches, threads = 1, node: executables = [process.execPath] } = options;
-  const kernel = oneOf(KERNEL_CHOICES)(options.kernel ?? 'auto', 'kernel');
+  const { runs, launches, threads = 1, node: executables = [process.execPath], kernel: kernels = ['auto'] } = options;
   const circuitDir = context.workDir;
   if (circuit) await prepareCircuitFiles(circuit, context);
   if (circuit?.needsProofs) {
@@ -134,13 +133,14 @@ export async function measure(
       const { onProgress, signal } = partOf(context, results.length, executables.length * cases.length);
       const onRound = (fraction: number): void => onProgress(fraction, `timing ${title}`);
       onProgress(0, `warming up for ${title}`);
-      const spec = { params, threads, kernel, circuitDir, warmUp };
-      const starts = sides.map((contender) => () => startContender({ ...spec, contender }, executable, signal, script));
+      const start = (contender: string, kernel: KernelChoice) => () =>
+        startContender({ contender, params, threads, kernel, circuitDir, warmUp }, executable, signal, script);
+      const starts = [...kernels.map((kernel) => start(sides[0], kernel)), start(sides[1], 'auto')];
       const measured = await compare(starts, { launches, runs, onRound });
       const rows = measured.map(({ ready, samples }, i) => {
         const { wall_ms, ...others } = timingOf(samples, i === 0 ? undefined : measured[0]?.samples);
         const figures = { wall_ms, operations_per_s: significant(1000 / wall_ms), ...others };
-        return { name: ready.name, baseline: i > 0, figures };
+        return { name: ready.name, baseline: i >= kernels.length, figures };
       });
       const node = measured[0]?.ready.node ?? '';
       versions.add(node);

@@ -1,8 +1,7 @@
 /** Describes the backend and kernel tier that zkraft uses, for the benchmark report. */
 import { VERSION } from '../../src/common/index.ts';
-import { type KernelChoice, selectKernels } from '../../src/prover/internal.ts';
+import type { Prover } from '../../src/prover/internal.ts';
 
-export async function describeOurs(backend: string, kernel: KernelChoice = 'auto'): Promise<{ name: string }> {
-  const tier = backend === 'wasm' ? (await selectKernels(kernel)).kernel.name : backend;
-  return { name: `zkraft ${VERSION} (${tier})` };
-}
+export const describeOurs = ({ backend, kernel }: Pick<Prover, 'backend' | 'kernel'>): { name: string } => ({
+  name: `zkraft ${VERSION} (${kernel ?? backend})`,
+});

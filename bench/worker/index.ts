@@ -4,9 +4,16 @@
  */
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { messageOf, ZkraftError } from '../../src/common/index.ts';
+import { messageOf, PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
 import { type Config, flagOf } from '../../src/config/index.ts';
-import { describeBackends, type WitnessLimits, witnessBytesMax } from '../../src/prover/internal.ts';
+import {
+  describeBackends,
+  type KernelChoice,
+  selectKernels,
+  selectProvingKernels,
+  type WitnessLimits,
+  witnessBytesMax,
+} from '../../src/prover/internal.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import type { CircuitPaths } from '../circuits/files.ts';
@@ -17,24 +24,26 @@ import { describeMachine } from '../harness/machine.ts';
 import type { Findings } from '../harness/report.ts';
 import { type Options, WORKER_SETTINGS } from '../options.ts';
 import { examineGpu } from './gpu.ts';
-import { type CircuitSteps, nameOf, type Setup, type Step, withoutPaths, workerFindings } from './report.ts';
+import { type CircuitSteps, nameOf, proverOf, type Setup, type Step, withoutPaths, workerFindings } from './report.ts';
 import { measureSteps } from './steps.ts';
 
 /** The length of the deadline does not affect the cost of enforcing it. */
 const WITNESS_TIMEOUT_MS = 10 * 60_000;
 /** snarkjs is about ten times as slow as `wasm`, so by default it runs only if `wasm` reaches this rate per thread. */
 const SNARKJS_PROOFS_PER_S_MIN = 1;
-/** Two provers and a GPU process, each about as large as one prover, run together in a comparison. */
-const COMPARISON_PROCESSES = 3;
 
 export async function worker(options: Options<'worker'>, context: BenchContext): Promise<Findings> {
   const { config, signal } = context;
   const { threads = threadCounts(readBudget().concurrency), seconds } = options;
   const gpuAdapter = config.get('zkp.gpu_adapter');
   const described = await describeBackends({ gpuAdapter, command: config.get('zkp.command') });
-  const { setups, notes, device } = planSteps(described, options.backends, threads);
+  const { hasAvx2, tierNotes } = await planTiers(config.get('zkp.kernel'));
+  const { setups, notes, device } = planSteps(described, options.backends, threads, hasAvx2);
+  notes.push(...tierNotes);
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
+  // Only the setups select the native tier, so that the others measure WebAssembly.
+  if (config.get('zkp.kernel') === 'avx2') flags['zkp-kernel'] = 'auto';
   // The program's paths can be private, so they stay out of the report.
   const { 'zkp-command': program, ...publicFlags } = flags;
   if (program !== undefined) notes.push('With backend command, give the worker the same zkp.command as this run.');
@@ -66,21 +75,21 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     circuits.push({ params: { ...facts, seconds, ...(memory_limit_mb > 0 && { memory_limit_mb }) }, steps });
     const dropped = new Set(unusable);
     for (const [i, setup] of setups.entries()) {
-      const { backend } = setup;
+      const prover = proverOf(setup);
       const isSlow = (steps[0]?.figures.proofs_per_s ?? 0) < SNARKJS_PROOFS_PER_S_MIN * setup.threads;
-      if (dropped.has(backend) || (backend === 'snarkjs' && isSlow && options.backends === undefined)) continue;
+      if (dropped.has(prover) || (prover === 'snarkjs' && isSlow && options.backends === undefined)) continue;
       try {
-        const rival = rivalOf(setup, steps);
-        const measured = await measureSteps(rival ? [rival, setup] : [setup], request, partOf(part, i, setups.length));
-        if (rival) steps[steps.indexOf(rival)] = measured.shift() as Step;
+        const rivals = rivalsOf(setup, steps, Math.max(...threads));
+        const measured = await measureSteps([...rivals, setup], request, partOf(part, i, setups.length));
+        for (const rival of rivals) steps[steps.indexOf(rival)] = measured.shift() as Step;
         steps.push(...measured);
       } catch (cause) {
         const { code, message, field, ...quotes } = ZkraftError.from(cause);
         const text = `${facts.circuit} failed with ${nameOf(setup)}: ${message}`;
-        steps.splice(0, steps.length, ...steps.filter((step) => step.backend !== backend));
+        steps.splice(0, steps.length, ...steps.filter((step) => proverOf(step) !== prover));
         if (steps.length === 0 || signal.aborted) throw new ZkraftError(code, text, { field, cause, quotes });
         failures.add(text);
-        dropped.add(backend);
+        dropped.add(prover);
       }
       // An interrupted run has not compared all setups, so its report recommends none.
       const headline = { subject: 'unfinished run', figure: 'no recommendation' };
@@ -90,13 +99,33 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   return findings();
 }
 
-/** Returns the `wasm` step to repeat in turns with a setup that shares the GPU, if the memory suffices for both. */
-function rivalOf({ backend, threads, forceGpu }: Setup, steps: readonly Step[]): Step | undefined {
-  if (backend !== 'webgpu' || forceGpu) return undefined;
-  const roomMb = (1_024 * describeMachine().memory_gb) / COMPARISON_PROCESSES;
-  return steps.find(
-    (step) => step.backend === 'wasm' && step.threads === threads && (step.figures.peak_rss_mb ?? 0) < roomMb,
-  );
+/**
+ * Decides whether to measure the native tier beside WebAssembly, and returns notes on the tiers. Rejects with
+ * `backend_unavailable` if `choice` is a tier that cannot run.
+ */
+async function planTiers(choice: KernelChoice): Promise<{ hasAvx2: boolean; tierNotes: string[] }> {
+  const tierNotes = [`wasm: the wasm backend with the WebAssembly kernel tier ${(await selectKernels(choice)).tier}.`];
+  if (choice !== 'auto' && choice !== 'avx2') return { hasAvx2: false, tierNotes };
+  try {
+    await selectProvingKernels('avx2');
+    return { hasAvx2: true, tierNotes };
+  } catch (error) {
+    if (choice === 'avx2') throw error;
+    const reason = withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT]);
+    return { hasAvx2: false, tierNotes: [...tierNotes, `The native tier is left out: ${reason}.`] };
+  }
+}
+
+/**
+ * Returns the steps of the `wasm` backend to repeat in turns with a setup, if the memory suffices for all of them. Turns
+ * are slow, so only the native tier and the shared GPU take them, and only with the most threads.
+ */
+function rivalsOf({ backend, threads, kernel, forceGpu }: Setup, steps: readonly Step[], threadsMax: number): Step[] {
+  if (threads < threadsMax || (backend === 'webgpu' ? forceGpu : kernel === undefined)) return [];
+  const rivals = steps.filter((step) => step.backend === 'wasm' && step.threads === threads);
+  // A GPU's process is about as large as a prover.
+  const roomMb = (1_024 * describeMachine().memory_gb) / (rivals.length + 2);
+  return rivals.every((step) => (step.figures.peak_rss_mb ?? 0) < roomMb) ? rivals : [];
 }
 
 const isEmulated = (device = ''): boolean => device.endsWith(', software');
@@ -114,6 +143,7 @@ export function planSteps(
   described: Awaited<ReturnType<typeof describeBackends>>,
   requested: string | undefined,
   counts: readonly number[],
+  hasAvx2 = false,
 ): { setups: Setup[]; notes: string[]; device: string | undefined } {
   const selected = requested && names(described.map(({ name }) => name))(requested, 'backends');
   const notes: string[] = [];
@@ -150,7 +180,12 @@ export function planSteps(
     if (backend === 'command') notes.push("The memory of backend command excludes the program's own.");
     return all;
   });
-  return { setups, notes, device };
+  if (!hasAvx2) return { setups, notes, device };
+  const withAvx2 = setups.flatMap((setup): Setup[] => {
+    const native = { ...setup, kernel: 'avx2' } as const;
+    return setup.backend === 'wasm' ? [setup, native] : [setup.backend === 'webgpu' ? native : setup];
+  });
+  return { setups: withAvx2, notes, device };
 }
 
 /** Returns the limits of the calculator, with the memory that it would get if it were registered with this input. */

@@ -7,6 +7,8 @@ import { significant } from '../harness/statistics.ts';
 export interface Setup {
   readonly backend: string;
   readonly threads: number;
+  /** Set if the threads prove with the native tier instead of WebAssembly. */
+  readonly kernel?: 'avx2';
   /** True if the GPU proves everything. A worker has no such setting. */
   readonly forceGpu?: boolean;
 }
@@ -30,21 +32,27 @@ const NOTES = [
   'A task is a witness, its proof and the verification, for a registered circuit whose key is loaded. Batches of similar inputs and built-in circuits can be faster. The network is not included.',
   `The recommendation has the fewest threads within ${TOLERANCE_PERCENT}% of the best rate. On a host that has not joined a network, add --join TOKEN.`,
 ];
+const AVX2_NOTE =
+  'avx2: the wasm backend with the native kernel tier, which the threads of any GPU row use too. Its speedup is the rate over that of wasm with the same threads.';
 const GPU_NOTES = [
   'GPU alone: the GPU gets every proof, and the threads only compute witnesses, blind and verify. webgpu: the GPU and the threads share the proofs, as on a worker.',
-  "Speedup: the rate over that of wasm with the same threads. GPU share: the GPU's part of the proofs. Slots: the number of tasks in progress. The memory excludes the GPU and its process.",
+  "Speedup of a GPU row: the rate over that of the same threads alone. GPU share: the GPU's part of the proofs. Slots: the number of tasks in progress. The memory excludes the GPU and its process.",
   `snarkjs accepted the last proofs from the GPU. webgpu is recommended only on hardware, and if it gains at least ${GPU_GAIN_PERCENT}%.`,
 ];
 
-const seriesOf = ({ backend, forceGpu }: Setup): string => (forceGpu ? 'GPU alone' : backend);
+/** Names what proves in a setup. If one of its steps fails, all of them are discarded. */
+export const proverOf = ({ backend, kernel }: Setup): string => (backend === 'wasm' && kernel) || backend;
+const seriesOf = (setup: Setup): string => (setup.forceGpu ? 'GPU alone' : proverOf(setup));
 export const nameOf = (setup: Setup): string => `${seriesOf(setup)}, ${plural(setup.threads, 'thread')}`;
 
 const rateOf = (setup: Setup, { steps }: CircuitSteps): number =>
   steps.find((step) => nameOf(step) === nameOf(setup))?.figures.proofs_per_s ?? 0;
 
-function speedupOf({ backend, threads, figures }: Step, circuit: CircuitSteps): number | undefined {
-  const cpuRate = rateOf({ backend: 'wasm', threads }, circuit);
-  return backend === 'webgpu' && cpuRate > 0 ? significant(figures.proofs_per_s / cpuRate, 3) : undefined;
+/** Compares a GPU's step with the same threads and tier alone, and the native tier with WebAssembly. */
+function speedupOf({ backend, threads, kernel, figures }: Step, circuit: CircuitSteps): number | undefined {
+  const isGpu = backend === 'webgpu';
+  const cpuRate = rateOf({ backend: 'wasm', threads, ...(isGpu && kernel && { kernel }) }, circuit);
+  return (isGpu || kernel) && cpuRate > 0 ? significant(figures.proofs_per_s / cpuRate, 3) : undefined;
 }
 
 /** Compares the GPU and the threads together with the threads alone, if both were measured. */
@@ -84,8 +92,10 @@ export function workerFindings(
   const best = steps
     .filter((step) => scoreOf(step) >= enough)
     .sort((a, b) => a.threads - b.threads || scoreOf(b) - scoreOf(a))[0] as Step;
-  const settings = Object.entries(flags).map(([flag, value]) => ` --${flag}=${shellWord(String(value))}`);
-  const hasGpuRows = circuits.some((circuit) => circuit.steps.some(({ backend }) => backend === 'webgpu'));
+  const settings = Object.entries({ ...flags, ...(best.kernel && { 'zkp-kernel': best.kernel }) }).map(
+    ([flag, value]) => ` --${flag}=${shellWord(String(value))}`,
+  );
+  const provers = circuits.flatMap((circuit) => circuit.steps.map(proverOf));
   return {
     headline: {
       subject: `throughput of ${first.params.circuit} with the recommended command`,
@@ -106,7 +116,11 @@ export function workerFindings(
         };
       }),
     })),
-    notes: hasGpuRows ? [...NOTES, ...GPU_NOTES] : NOTES,
+    notes: [
+      ...NOTES,
+      ...(provers.includes('avx2') ? [AVX2_NOTE] : []),
+      ...(provers.includes('webgpu') ? GPU_NOTES : []),
+    ],
     command: `zkraft worker --threads ${best.threads} --backend ${best.backend}${settings.join('')}`,
   };
 }

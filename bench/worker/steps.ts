@@ -44,14 +44,20 @@ export async function measureSteps(
   const sides: Side[] = [];
   try {
     for (const setup of setups) {
-      const { backend, threads, forceGpu = false } = setup;
+      const { backend, threads, kernel, forceGpu = false } = setup;
       const child = new Child<ProverMethods>({ name: "the prover's process", script, signal, onNotification });
       sides.push({ setup, child, intervals: [] });
       const stage = `${nameOf(setup)}, loading the key${backend === 'webgpu' ? ' and compiling shaders' : ''}`;
       let ticks = 0;
       onProgress(0, stage);
       const timer = setInterval(() => onProgress(0, `${stage} (${(++ticks * PROGRESS_MS) / 1_000} s)`), PROGRESS_MS);
-      const flags = { ...request.flags, 'zkp-backend': backend, 'worker-concurrency': threads, 'data-dir': workDir };
+      const flags = {
+        ...request.flags,
+        ...(kernel && { 'zkp-kernel': kernel }),
+        'zkp-backend': backend,
+        'worker-concurrency': threads,
+        'data-dir': workDir,
+      };
       await child.call('start', { ...request, flags, forceGpu }).finally(() => clearInterval(timer));
     }
     const rounds = sides.length > 1 ? ROUNDS : 1;

@@ -10,6 +10,7 @@ import type { Report } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
+import { AVX2_SKIP } from '../support/kernels.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
@@ -72,7 +73,11 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     const report = await benchReport(...worker, '--threads', '2', '--backends', 'wasm');
     const rows = rowsOf(report, /worker that proves circuit/);
     for (const key of ['proofs_per_s', 'loaded_ms', 'alone_ms', 'peak_rss_mb']) assertAbove(rows, key, 0);
-    assert.deepEqual([rows.length, report.command], [1, 'zkraft worker --threads 2 --backend wasm']);
+    assert.deepEqual(
+      rows.map(({ series }) => series),
+      AVX2_SKIP ? ['wasm'] : ['wasm', 'avx2'],
+    );
+    assert.match(`${report.command}`, /^zkraft worker --threads 2 --backend wasm( --zkp-kernel=avx2)?$/);
   });
 
   it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
@@ -124,6 +129,14 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     if (process.platform === 'linux')
       for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
     assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
+  });
+
+  it('further kernel tiers take turns with the first in the warm measures', async () => {
+    const samples = await measureFake({ measures: 'task', kernel: 'int2,auto', runs: '2', threads: '1' });
+    assert.match(
+      samples.map(({ name }) => name).join(),
+      /^(zkraft \S+ \(int2\),zkraft \S+ \(fma2\),zkraft without tables,?){2}$/,
+    );
   });
 
   it('the benchmark alternates between provers, and gives each first call an empty data directory that the repeat call reuses', async () => {

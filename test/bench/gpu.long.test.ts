@@ -29,7 +29,7 @@ async function bench({ env }: GpuAdapter, fault = '') {
   const run = await zkraft(
     [
       ...['bench', 'worker', '--zkey', zkey, '--wasm', wasm, '--input', input, '--data-dir', join(directory, 'data')],
-      ...['--backends', 'wasm,webgpu', '--threads', '2', '--seconds', '1'],
+      ...['--backends', 'wasm,webgpu', '--threads', '2', '--seconds', '1', '--zkp-kernel', 'fma2'],
     ],
     { ...env, NODE_OPTIONS: `--require ${preload}` },
   );
@@ -39,6 +39,8 @@ async function bench({ env }: GpuAdapter, fault = '') {
   const report: Report = JSON.parse(text);
   return { ...run, report, rows: rowsOf(report, /worker/) };
 }
+
+const ON_CPU = 'zkraft worker --threads 2 --backend wasm --zkp-kernel=fma2';
 
 describe('zkraft bench worker', () => {
   before(async () => {
@@ -61,7 +63,7 @@ describe('zkraft bench worker', () => {
       assert.equal(rows[1]?.figures.gpu_share_percent, 100);
       assert.match(stderr, /webgpu, 2 threads, backlog 2\n.*wasm, 2 threads, backlog 2\n/);
       assert.ok(Number(report.gpu?.correct_known_answers) > 1_000 && report.gpu?.driver && report.gpu.limb_bits);
-      if (adapter.name !== 'host') assert.equal(report.command, 'zkraft worker --threads 2 --backend wasm');
+      if (adapter.name !== 'host') assert.equal(report.command, ON_CPU);
     },
     OPTIONS,
   );
@@ -81,7 +83,7 @@ describe('zkraft bench worker', () => {
         const { code, stdout, report, rows } = await bench(adapter, fault);
         assert.match(`${report.failures}`, expected);
         assert.match(stdout, /^FAILED: /m);
-        assert.deepEqual([code, rows.length, report.command], [1, 1, 'zkraft worker --threads 2 --backend wasm']);
+        assert.deepEqual([code, rows.length, report.command], [1, 1, ON_CPU]);
         assert.ok(report.gpu?.driver);
       },
       OPTIONS,

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { runBacklog } from '../../bench/worker/backlog.ts';
 import { planSteps, threadCounts } from '../../bench/worker/index.ts';
-import { type CircuitSteps, nameOf, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
+import { type CircuitSteps, nameOf, type Setup, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
 
 /** Returns a circuit with the given proofs per second, by backend and threads. `forced` is the GPU alone. */
 const circuit = (rates: Record<string, Record<number, number>>): CircuitSteps => ({
@@ -131,6 +131,29 @@ it('webgpu is recommended only if hardware gains 10% over the best CPU step, on 
   assert.equal(flags([withGpu(109)]), '--threads 4 --backend wasm');
   assert.equal(flags([withGpu(200)], { isGpuEmulated: true }), '--threads 4 --backend wasm');
   assert.equal(flags([withGpu(200), circuit({ wasm: { 4: 0.4, 8: 0.7 } })]), '--threads 8 --backend wasm');
+});
+
+it('avx2 follows wasm at each number of threads, assists the GPU, and is recommended only if it is faster', () => {
+  const described = (['wasm', 'webgpu', 'command'] as const).map((name) => ({ name, available: true, detail: '' }));
+  const { setups } = planSteps(described, undefined, [1, 8], true);
+  assert.equal(
+    setups.map(({ backend, threads, kernel = '-' }) => `${backend} ${threads} ${kernel}`).join(),
+    'wasm 1 -,wasm 1 avx2,wasm 8 -,wasm 8 avx2,webgpu 8 avx2,webgpu 8 avx2,command 1 -,command 8 -',
+  );
+  const measured = (...rates: number[]): CircuitSteps[] => [
+    {
+      params: { circuit: 'c' },
+      steps: rates.map((proofs_per_s, i) => ({ ...(setups[i] as Setup), figures: { proofs_per_s } })),
+    },
+  ];
+  assert.equal(flags(measured(1, 2, 8, 12)), '--threads 8 --backend wasm --zkp-kernel=avx2');
+  assert.equal(flags(measured(1, 2, 8, 7.9)), '--threads 8 --backend wasm');
+  assert.deepEqual(
+    workerFindings(measured(1, 2, 8, 12, 6, 15)).results[0]?.rows.map(
+      ({ series, figures }) => `${series} ${figures.speedup}`,
+    ),
+    ['wasm undefined', 'avx2 2', 'wasm undefined', 'avx2 1.5', 'GPU alone 0.5', 'webgpu 1.25'],
+  );
 });
 
 it('the report compares the GPU rows with wasm at the same number of threads', () => {

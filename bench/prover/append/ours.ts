@@ -12,7 +12,7 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const prover = await createProver({ backend: 'wasm', threads: spec.threads, kernel: spec.kernel });
   await prover.warm(circuit);
   return {
-    ...(await describeOurs(prover.backend, spec.kernel)),
+    ...describeOurs(prover),
     operations: links * Number(spec.params.batch),
     run: async () => {
       let proved = 0;

@@ -18,7 +18,7 @@ async function makeWith(spec: ContenderSpec, backend: 'auto' | 'webgpu'): Promis
   await prover.warm(circuit);
   const { device: gpu } = prover;
   return {
-    ...(gpu === undefined ? await describeOurs(prover.backend, spec.kernel) : { name: `webgpu: ${gpu}` }),
+    ...(gpu === undefined ? describeOurs(prover) : { name: `webgpu: ${gpu}` }),
     operations,
     run: async (sample) => {
       const items = Array.from({ length: operations }, (_, i) => ({

@@ -9,7 +9,7 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
   const prover = await createProver({ backend: 'auto', threads: spec.threads, kernel: spec.kernel });
   await prover.warm(circuit);
   return {
-    ...(await describeOurs(prover.backend, spec.kernel)),
+    ...describeOurs(prover),
     operations: 1,
     run: async (sample) => {
       await prover.prove(circuit, inputFor(sample));

@@ -9,7 +9,7 @@ export async function makeSingle(spec: ContenderSpec): Promise<Contender> {
   const { verificationKey, proofs } = await readProofs(spec.circuitDir);
   const prover = await createProver({ backend: 'auto', threads: 0 });
   return {
-    ...(await describeOurs(prover.backend)),
+    ...describeOurs(prover),
     run: async (sample, operations) => {
       for (let i = 0; i < operations; i++) {
         const { proof, publicSignals } = proofs[(sample + i) % proofs.length] as ProofClaim;
@@ -27,7 +27,7 @@ export async function makeBatch(spec: ContenderSpec): Promise<Contender> {
   const { verificationKey, proofs } = await readProofs(spec.circuitDir);
   const prover = await createProver({ backend: 'auto', threads: 0 });
   return {
-    ...(await describeOurs(prover.backend)),
+    ...describeOurs(prover),
     grain: proofs.length,
     run: async (_, operations) => {
       for (let done = 0; done < operations; done += proofs.length) {
