@@ -2,7 +2,6 @@
 export { canUseAvx2, loadAddon, withAddon } from './avx2.ts';
 export { openFile } from './disk-files.ts';
 export {
-  KERNEL_CHOICES,
   type KernelChoice,
   loadKernelModule,
   type SelectedKernels,

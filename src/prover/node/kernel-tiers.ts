@@ -26,7 +26,7 @@ import {
 } from '../kernels/core.ts';
 import { addonPath, avx2Unavailable, findFailingNativeKernel, loadAddon, withAddon } from './avx2.ts';
 
-export const KERNEL_CHOICES = ['auto', 'fma2', 'int2', 'avx2'] as const;
+const KERNEL_CHOICES = ['auto', 'fma2', 'int2', 'avx2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
 
 export interface SelectedKernels {
