@@ -28,6 +28,9 @@ const PROVER_MODULES = [
   'dist/src/common/node/package.js',
 ];
 
+/** If the addon is absent, the build has said why. */
+const ADDON_COPY = existsSync(join(ROOT, ADDON)) ? { [ADDON]: ADDON } : {};
+
 /**
  * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
  * - `modules` lists the modules that no export imports.
@@ -62,8 +65,7 @@ const PACKAGES = {
       'dist/src/prover/threads/child-entry.js',
       'dist/src/prover/trees/tree-thread.js',
     ],
-    // The build has reported it if the addon is absent. The drop-in cannot select a kernel, and does not need it.
-    copies: existsSync(join(ROOT, ADDON)) ? { [ADDON]: ADDON } : {},
+    copies: ADDON_COPY,
     vendored: ['@noble/hashes/sha3', 'csv-parse', 'lru-cache'],
     manifest: {
       description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',
@@ -77,9 +79,12 @@ const PACKAGES = {
     // Libraries locate the templates relative to the main file, which must therefore be where snarkjs has it.
     main: './build/main.cjs',
     modules: [...PROVER_MODULES, 'dist/bundles/snarkjs-command.cjs'],
-    copies: Object.fromEntries(
-      ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
-    ),
+    copies: {
+      ...ADDON_COPY,
+      ...Object.fromEntries(
+        ['COPYING', 'templates', 'build/snarkjs.min.js'].map((path) => [path, `node_modules/snarkjs/${path}`]),
+      ),
+    },
     manifest: {
       description: 'A replacement for snarkjs with a faster Groth16 prover. Forwards everything else to snarkjs.',
       license: 'MIT AND GPL-3.0',

@@ -114,6 +114,8 @@ export class Assembly {
 
   get text(): string {
     return [
+      // Without a name, the symbol table would contain that of a temporary file, and builds would differ.
+      '.file "kernels.s"',
       '.intel_syntax noprefix',
       '.section .note.GNU-stack,"",@progbits',
       '.section .rodata',
