@@ -23,8 +23,8 @@
 
 enum { LIMBS = 5, ARGUMENTS_MAX = 4 };
 
-/* Four field elements, one vector per limb. The prover's memory is aligned only to 16 bytes. */
-typedef __m256d_u Quad[LIMBS];
+/* Four field elements with one vector per limb, and eight with two. */
+typedef __m256d Quad[LIMBS], Octet[LIMBS][2];
 
 typedef struct {
   char *base;
@@ -41,183 +41,180 @@ INLINE char *range(Memory memory, uint64_t at, uint64_t bytes) {
   char *name = range(memory, at, bytes); \
   if (name == NULL) return false
 
-/* Sets vector i of `to` to the i-th doubles of the four arrays, for each i below the even number `count`. */
-INLINE void gather(__m256d_u *to, char *const from[4], int count) {
+/* Sets vector i * `stride` of `to` to the i-th doubles of the four arrays, for each i below the even number `count`. */
+INLINE void gather(__m256d *to, int stride, char *const from[4], int count) {
   UNROLLED for (int i = 0; i < count; i += 2) {
     __m256d even = _mm256_loadu2_m128d((double *)from[2] + i, (double *)from[0] + i);
     __m256d odd = _mm256_loadu2_m128d((double *)from[3] + i, (double *)from[1] + i);
-    to[i] = _mm256_unpacklo_pd(even, odd);
-    to[i + 1] = _mm256_unpackhi_pd(even, odd);
+    to[i * stride] = _mm256_unpacklo_pd(even, odd);
+    to[(i + 1) * stride] = _mm256_unpackhi_pd(even, odd);
   }
 }
 
 /* The inverse of `gather`. */
-INLINE void scatter(char *const to[4], const __m256d_u *from, int count) {
+INLINE void scatter(char *const to[4], const __m256d *from, int stride, int count) {
   UNROLLED for (int i = 0; i < count; i += 2) {
-    _mm256_storeu2_m128d((double *)to[2] + i, (double *)to[0] + i, _mm256_unpacklo_pd(from[i], from[i + 1]));
-    _mm256_storeu2_m128d((double *)to[3] + i, (double *)to[1] + i, _mm256_unpackhi_pd(from[i], from[i + 1]));
+    __m256d first = from[i * stride], second = from[(i + 1) * stride];
+    _mm256_storeu2_m128d((double *)to[2] + i, (double *)to[0] + i, _mm256_unpacklo_pd(first, second));
+    _mm256_storeu2_m128d((double *)to[3] + i, (double *)to[1] + i, _mm256_unpackhi_pd(first, second));
   }
 }
 
-INLINE void join_packs(Quad to, const char *low, const char *high) {
-  UNROLLED for (int i = 0; i < LIMBS; i++) to[i] = _mm256_loadu2_m128d((double *)high + 2 * i, (double *)low + 2 * i);
-}
+INLINE __m256d swap_halves(__m256d x) { return _mm256_permute2f128_pd(x, x, 1); }
 
-INLINE void swap_packs(Quad to, const Quad from) {
-  UNROLLED for (int i = 0; i < LIMBS; i++) to[i] = _mm256_permute2f128_pd(from[i], from[i], 1);
-}
+/* Returns limb i of the pack at `pack` in both halves of a vector. */
+INLINE __m256d load_limb(const char *pack, int i) { return _mm256_broadcast_pd((const __m128d *)pack + i); }
 
-INLINE void store_low_pack(char *to, const Quad from) {
-  UNROLLED for (int i = 0; i < LIMBS; i++) _mm_storeu_pd((double *)to + 2 * i, _mm256_castpd256_pd128(from[i]));
-}
+/* Stores the low half of `x` as limb i of the pack at `pack`. */
+INLINE void store_limb(char *pack, int i, __m256d x) { ((__m128d_u *)pack)[i] = _mm256_castpd256_pd128(x); }
 
 /*
- * Batched affine addition, as in scripts/kernels/point-batches.ts. `parts` is 1 in G1 and 2 in G2.
+ * Batched affine addition, as in scripts/kernels/point-batches.ts, with eight additions in each step. `parts` is 1 in G1
+ * and 2 in G2.
  *
  * `forward` multiplies the denominators and leaves their product in the first pack of `work`. The caller inverts that
- * pack with `fq_inverse_all`, and `backward` then adds the points. Even and odd quads of additions form separate chains
- * of products, so that consecutive multiplications do not wait for each other.
+ * pack with `fq_inverse_all`, and `backward` then adds the points.
  */
-enum {
-  /* `backward` runs each step for this many quads in turn, so that consecutive kernels are independent. */
-  GROUP = 4,
-  /* Both passes ask the CPU for the points this many quads before they use them. */
-  PREFETCH = 4,
-};
-
 typedef struct {
   const volatile uint32_t *targets, *operands;
   uint64_t additions;
-  int64_t quads;
+  int64_t steps;
   char *product;
-  /* prefix[i] is the product of the denominators of the quads i - 2, i - 4 and so on. */
-  Quad *prefix;
+  /* prefix[i] is the product of the denominators of the steps before step i. */
+  Octet *prefix;
   /* In G2, the denominator of an addition is the norm of x2 - x1. */
-  Quad *norms;
+  Octet *norms;
 } Batch;
 
 INLINE bool open_batch(Batch *batch, Memory memory, const uint64_t *args, int parts) {
-  uint64_t additions = args[2] & ~1, quads = (additions + 3) / 4;
+  uint64_t additions = args[2] & ~1, steps = (additions + 7) / 8;
   RANGE(targets, args[0], 4 * additions);
   RANGE(operands, args[1], 4 * additions);
   RANGE(work, args[3], (POINT_SCRATCH_PACKS + parts * additions / 2) * PACK_BYTES);
-  // The inversion uses 7 packs. Alignment, the two final products and an incomplete quad need at most 7 more.
-  _Static_assert(POINT_SCRATCH_PACKS >= 8 + 7, "the products must fit in the scratch space");
-  Quad *prefix = (Quad *)((uintptr_t)(work + 8 * PACK_BYTES) & ~(uintptr_t)31);
-  *batch = (Batch){(uint32_t *)targets, (uint32_t *)operands, additions, quads, work, prefix, prefix + quads + 2};
+  // The inversion and the alignment take 8 packs, the final product 4, and an incomplete step at most 6.
+  _Static_assert(POINT_SCRATCH_PACKS >= 8 + 4 + 6, "the products must fit in the scratch space");
+  Octet *prefix = (Octet *)((uintptr_t)(work + 8 * PACK_BYTES) & ~(uintptr_t)31);
+  *batch = (Batch){(uint32_t *)targets, (uint32_t *)operands, additions, steps, work, prefix, prefix + steps + 1};
   return true;
 }
+
+/* Eight points. The coordinates are x and y in G1, and their real and imaginary parts in G2. */
+typedef struct {
+  Octet coordinates[4];
+  char *at[8];
+} Points;
 
 /*
- * Reads the references of quad i from `list`, and sets `points` to their addresses and `signs` to their sign bits. An
- * incomplete quad repeats its two additions.
+ * Loads the first `limbs` limbs of the points of step i in `list`. With `is_signed`, negates the points whose references
+ * have the sign bit. An incomplete step repeats its last two additions.
  */
-INLINE bool find_points(char *points[4], __m256d *signs, Memory memory, const Batch *batch,
-                        const volatile uint32_t *list, int64_t i, int parts) {
-  uint64_t second = 4 * i + 2 < batch->additions ? 4 * i + 2 : 4 * i;
-  uint32_t references[4] = {list[4 * i], list[4 * i + 1], list[second], list[second + 1]};
-  UNROLLED for (int lane = 0; lane < 4; lane++) {
-    RANGE(point, (uint32_t)(references[lane] << 4), parts * PACK_BYTES);
-    points[lane] = point;
+INLINE bool load_points(Points *points, Memory memory, const Batch *batch, const volatile uint32_t *list, int64_t i,
+                        int parts, int limbs, bool is_signed) {
+  UNROLLED for (int half = 0; half < 2; half++) {
+    uint32_t references[4];
+    UNROLLED for (int lane = 0; lane < 4; lane++) {
+      uint64_t index = 8 * i + 4 * half + lane;
+      references[lane] = list[index < batch->additions ? index : batch->additions - 2 + lane % 2];
+      RANGE(point, (uint32_t)(references[lane] << 4), parts * PACK_BYTES);
+      points->at[4 * half + lane] = point;
+    }
+    __m256d *vectors = &points->coordinates[0][0][half];
+    gather(vectors, 2, points->at + 4 * half, limbs);
+    if (!is_signed) continue;
+    __m128i all = _mm_setr_epi32(references[0], references[1], references[2], references[3]);
+    __m256d signs = (__m256d)_mm256_slli_epi64(_mm256_cvtepu32_epi64(_mm_srli_epi32(all, 31)), 63);
+    UNROLLED for (int y = parts * LIMBS; y < limbs; y++) vectors[2 * y] = _mm256_xor_pd(vectors[2 * y], signs);
   }
-  __m128i all = _mm_setr_epi32(references[0], references[1], references[2], references[3]);
-  *signs = (__m256d)_mm256_slli_epi64(_mm256_cvtepu32_epi64(_mm_srli_epi32(all, 31)), 63);
   return true;
 }
 
-/* Prefetches the points of quad i, if it is complete. A prefetch cannot fault, so its address needs no check. */
+/* The passes ask the CPU for the points this many steps before they use them. */
+enum { PREFETCH = 2 };
+
+/* Prefetches the points of step i, if it is complete. A prefetch cannot fault, so its address needs no check. */
 INLINE void prefetch(Memory memory, const Batch *batch, int64_t i, int parts) {
-  if (i < 0 || 4 * (uint64_t)i + 4 > batch->additions) return;
-  UNROLLED for (int k = 0; k < 8; k++) {
-    uintptr_t point = (uintptr_t)memory.base + (uint32_t)((k < 4 ? batch->targets : batch->operands)[4 * i + k % 4] << 4);
-    UNROLLED for (int line = 0; line < 2 * parts; line++) __builtin_prefetch((void *)(point + 64 * line));
+  if (i < 0 || 8 * (uint64_t)i + 8 > batch->additions) return;
+  UNROLLED for (int k = 0; k < 16; k++) {
+    uint32_t at = (k < 8 ? batch->targets : batch->operands)[8 * i + k % 8] << 4;
+    UNROLLED for (int line = 0; line < 2 * parts; line++) __builtin_prefetch(memory.base + at + 64 * line);
   }
 }
 
-/* Sets `total` to the product of both chains, and `swapped` to the same with its two packs exchanged. */
-INLINE void multiply_chains(Quad total, Quad swapped, const Batch *batch) {
-  fq_mul(total, batch->prefix[batch->quads], batch->prefix[batch->quads + 1]);
-  swap_packs(swapped, total);
+/* Sets each pack of `others` to the product of the other three packs of `x`. */
+INLINE void multiply_others(Octet others, const Octet x) {
+  Octet quads, packs, both;
+  UNROLLED for (int i = 0; i < 2 * LIMBS; i++) {
+    quads[i / 2][i % 2] = x[i / 2][1 - i % 2];
+    packs[i / 2][i % 2] = swap_halves(x[i / 2][i % 2]);
+    both[i / 2][i % 2] = swap_halves(x[i / 2][1 - i % 2]);
+  }
+  fq_mul(others, quads, packs);
+  fq_mul(others, others, both);
 }
 
 INLINE bool forward(Memory memory, const uint64_t *args, int parts) {
   static const uint64_t one[LIMBS] = {FQ_ONE};
   Batch batch;
   if (!open_batch(&batch, memory, args, parts)) return false;
-  Quad *prefix = batch.prefix;
-  UNROLLED for (int i = 0; i < LIMBS; i++) prefix[0][i] = prefix[1][i] = (__m256d)_mm256_set1_epi64x(one[i]);
-  __m256d x1[2 * LIMBS], x2[2 * LIMBS], signs;
-  for (int64_t i = 0; i < batch.quads; i++) {
+  Octet *prefix = batch.prefix;
+  UNROLLED for (int i = 0; i < LIMBS; i++) prefix[0][i][0] = prefix[0][i][1] = (__m256d)_mm256_set1_epi64x(one[i]);
+  Points targets, operands;
+  Octet *x1 = targets.coordinates, *x2 = operands.coordinates;
+  // `gather` needs an even number of limbs.
+  int limbs = parts == 1 ? LIMBS + 1 : 2 * LIMBS;
+  for (int64_t i = 0; i < batch.steps; i++) {
     prefetch(memory, &batch, i + PREFETCH, parts);
-    char *points[4];
-    if (!find_points(points, &signs, memory, &batch, batch.targets, i, parts)) return false;
-    gather(x1, points, parts == 1 ? LIMBS + 1 : 2 * LIMBS);
-    if (!find_points(points, &signs, memory, &batch, batch.operands, i, parts)) return false;
-    gather(x2, points, parts == 1 ? LIMBS + 1 : 2 * LIMBS);
+    if (!load_points(&targets, memory, &batch, batch.targets, i, parts, limbs, false)) return false;
+    if (!load_points(&operands, memory, &batch, batch.operands, i, parts, limbs, false)) return false;
     if (parts == 1) {
-      fq_mulsub(prefix[i + 2], prefix[i], x2, x1);
+      fq_mulsub(prefix[i + 1], prefix[i], x2, x1);
     } else {
       g2_norm(batch.norms[i], x2, x1);
-      fq_mul(prefix[i + 2], prefix[i], batch.norms[i]);
+      fq_mul(prefix[i + 1], prefix[i], batch.norms[i]);
     }
   }
-  multiply_chains(x1, x2, &batch);
-  fq_mul(x1, x1, x2);
-  store_low_pack(batch.product, x1);
+  Octet product;
+  multiply_others(product, prefix[batch.steps]);
+  fq_mul(product, product, prefix[batch.steps]);
+  UNROLLED for (int i = 0; i < LIMBS; i++) store_limb(batch.product, i, product[i][0]);
   return true;
 }
-
-/* The values of one quad of additions. Each pair of coordinates is contiguous, in G1 in the first two quads. */
-typedef struct {
-  Quad target[4], operand[4], sum[4], slope[2], inverse[2];
-  char *targets[4];
-} __attribute__((aligned(32))) Addition;
 
 INLINE bool backward(Memory memory, const uint64_t *args, int parts) {
   Batch batch;
   if (!open_batch(&batch, memory, args, parts)) return false;
-  Quad *prefix = batch.prefix;
-  // The inverses of the two chains' products. Each step removes one quad's denominators from its chain.
-  Quad chains[2] __attribute__((aligned(32))), total, swapped;
-  multiply_chains(total, swapped, &batch);
-  join_packs(total, batch.product, batch.product);
-  fq_mul(total, total, swapped);
-  fq_mul(chains[batch.quads % 2], total, prefix[batch.quads + 1]);
-  fq_mul(chains[1 - batch.quads % 2], total, prefix[batch.quads]);
+  // `rest` is the inverse of the product of the denominators that remain.
+  Octet rest, inverse[2], slope[2], sum[4];
+  UNROLLED for (int i = 0; i < LIMBS; i++) inverse[0][i][0] = inverse[0][i][1] = load_limb(batch.product, i);
+  multiply_others(rest, batch.prefix[batch.steps]);
+  fq_mul(rest, rest, inverse);
 
-  Addition group[GROUP], *a;
-#define EACH for (int64_t i = end - 1; a = &group[i & (GROUP - 1)], i >= 0 && i >= end - GROUP; i--)
-  for (int64_t end = batch.quads; end > 0; end -= GROUP) {
-    EACH {
-      prefetch(memory, &batch, i - PREFETCH, parts);
-      char *operands[4];
-      __m256d signs;
-      if (!find_points(a->targets, &signs, memory, &batch, batch.targets, i, parts)) return false;
-      if (!find_points(operands, &signs, memory, &batch, batch.operands, i, parts)) return false;
-      gather(*a->target, a->targets, 2 * parts * LIMBS);
-      gather(*a->operand, operands, 2 * parts * LIMBS);
-      __m256d_u *y2 = a->operand[parts];
-      UNROLLED for (int limb = 0; limb < parts * LIMBS; limb++) y2[limb] = _mm256_xor_pd(y2[limb], signs);
-      fq_mul(a->inverse[parts - 1], chains[i & 1], prefix[i]);
-      if (parts == 1) fq_mulsub(chains[i & 1], chains[i & 1], a->operand[0], a->target[0]);
-      else fq_mul(chains[i & 1], chains[i & 1], batch.norms[i]);
-    }
+  Points targets, operands;
+  Octet *x1 = targets.coordinates, *x2 = operands.coordinates, *y1 = x1 + parts, *y2 = x2 + parts;
+  int limbs = 2 * parts * LIMBS;
+  for (int64_t i = batch.steps - 1; i >= 0; i--) {
+    prefetch(memory, &batch, i - PREFETCH, parts);
+    if (!load_points(&targets, memory, &batch, batch.targets, i, parts, limbs, false)) return false;
+    if (!load_points(&operands, memory, &batch, batch.operands, i, parts, limbs, true)) return false;
+    fq_mul(inverse[1], rest, batch.prefix[i]);
     if (parts == 1) {
-      EACH fq_mulsub(a->slope, a->inverse, a->operand[1], a->target[1]);
-      EACH g1_abscissa(a->sum[0], a->slope, a->target[0], a->operand[0]);
-      EACH g1_ordinate(a->sum[1], a->slope, a->target[0], a->sum[0], a->target[1]);
+      fq_mulsub(rest, rest, x2, x1);
+      fq_mulsub(slope, inverse[1], y2, y1);
+      g1_abscissa(sum[0], slope, x1, x2);
+      g1_ordinate(sum[1], slope, x1, sum[0], y1);
     } else {
+      fq_mul(rest, rest, batch.norms[i]);
       // 1 / (x2 - x1) is the conjugate of x2 - x1, divided by the norm.
-      EACH fq_mulsub(a->inverse[0], a->inverse[1], a->operand[0], a->target[0]);
-      EACH fq_mulsub(a->inverse[1], a->inverse[1], a->target[1], a->operand[1]);
-      EACH g2_slope0(a->slope[0], a->inverse, a->operand[2], a->target[2]);
-      EACH g2_slope1(a->slope[1], a->inverse, a->operand[2], a->target[2]);
-      EACH g2_abscissa0(a->sum[0], a->slope, a->target, a->operand);
-      EACH g2_abscissa1(a->sum[1], a->slope, a->target, a->operand);
-      EACH g2_ordinate0(a->sum[2], a->slope, a->target, a->sum, a->target[2]);
-      EACH g2_ordinate1(a->sum[3], a->slope, a->target, a->sum, a->target[2]);
+      fq_mulsub(inverse[0], inverse[1], x2[0], x1[0]);
+      fq_mulsub(inverse[1], inverse[1], x1[1], x2[1]);
+      g2_slope0(slope[0], inverse, y2, y1);
+      g2_slope1(slope[1], inverse, y2, y1);
+      g2_abscissa0(sum[0], slope, x1, x2);
+      g2_abscissa1(sum[1], slope, x1, x2);
+      g2_ordinate0(sum[2], slope, x1, sum, y1);
+      g2_ordinate1(sum[3], slope, x1, sum, y1);
     }
-    EACH scatter(a->targets, *a->sum, 2 * parts * LIMBS);
+    UNROLLED for (int half = 0; half < 2; half++) scatter(targets.at + 4 * half, &sum[0][0][half], 2, limbs);
   }
   return true;
 }
@@ -258,7 +255,7 @@ INLINE bool stage(Memory memory, const uint64_t *args, Butterfly *first, Butterf
     uint64_t next = j + 1 < half ? PACK_BYTES : 0;
     char *second = next ? w + TWIDDLE_BYTES : w;
     __m256d factors[TWIDDLE_LIMBS];
-    gather(factors, (char *[]){w, w, second, second}, TWIDDLE_LIMBS);
+    gather(factors, 1, (char *[]){w, w, second, second}, TWIDDLE_LIMBS);
     per_lane(x, x + next, x + distance, x + distance + next, factors);
   }
   return true;
@@ -282,7 +279,7 @@ INLINE bool cross(Memory memory, const uint64_t *args, Butterfly *per_lane) {
     uint64_t next = i + 1 < tiles ? QUAD_BYTES : 0;
     char *second = next ? w + 2 * TWIDDLE_BYTES : w;
     __m256d factors[TWIDDLE_LIMBS];
-    gather(factors, (char *[]){w, w + TWIDDLE_BYTES, second, second + TWIDDLE_BYTES}, TWIDDLE_LIMBS);
+    gather(factors, 1, (char *[]){w, w + TWIDDLE_BYTES, second, second + TWIDDLE_BYTES}, TWIDDLE_LIMBS);
     transpose(x);
     if (next) transpose(x + next);
     per_lane(x, x + next, x + PACK_BYTES, x + PACK_BYTES + next, factors);
@@ -298,23 +295,23 @@ INLINE bool scale_row(Memory memory, const uint64_t *args) {
   RANGE(start, args[1], PACK_BYTES);
   RANGE(ratio, args[2], PACK_BYTES);
   // Two consecutive terms of the progression advance by the square of the ratio. One product gives both new values.
-  Quad terms, step, second;
-  join_packs(terms, start, ratio);
-  join_packs(step, ratio, ratio);
-  fr_step(second, terms, step);
+  Quad terms, step, next;
   UNROLLED for (int i = 0; i < LIMBS; i++) {
-    terms[i] = _mm256_permute2f128_pd(terms[i], second[i], 0x20);
-    step[i] = _mm256_permute2f128_pd(second[i], second[i], 0x11);
+    step[i] = load_limb(ratio, i);
+    terms[i] = _mm256_permute2f128_pd(load_limb(start, i), step[i], 0x20);
+  }
+  fr_step(next, terms, step);
+  UNROLLED for (int i = 0; i < LIMBS; i++) {
+    terms[i] = _mm256_permute2f128_pd(terms[i], next[i], 0x20);
+    step[i] = _mm256_permute2f128_pd(next[i], next[i], 0x11);
   }
   for (; packs >= 2; packs -= 2, x += QUAD_BYTES) {
     fr_scale(x, x + PACK_BYTES, terms);
     fr_step(terms, terms, step);
   }
-  if (packs == 1) {
-    fr_scale(x, second, terms);
-    swap_packs(terms, terms);
-  }
-  store_low_pack(start, terms);
+  // A remaining pack is paired with scratch space.
+  if (packs == 1) fr_scale(x, next, terms);
+  UNROLLED for (int i = 0; i < LIMBS; i++) store_limb(start, i, packs == 1 ? swap_halves(terms[i]) : terms[i]);
   return true;
 }
 
@@ -338,10 +335,10 @@ INLINE bool products(Memory memory, const uint64_t *args) {
   X(fr_ntt_dif_stage_##form, 4, 1024, stage(memory, args, sum_##form, dif_##form, dif_##form##_per_lane)) \
   X(fr_ntt_dit_stage_##form, 4, 1024, stage(memory, args, dit_##form, dit_##form, dit_##form##_per_lane))
 #define EXPORTS(X)                                                            \
-  X(g1_forward, 4, 1024, forward(memory, args, 1))                            \
-  X(g2_forward, 4, 1024, forward(memory, args, 2))                            \
-  X(g1_backward, 4, 1024 + sizeof(Addition[GROUP]), backward(memory, args, 1)) \
-  X(g2_backward, 4, 1024 + sizeof(Addition[GROUP]), backward(memory, args, 2)) \
+  X(g1_forward, 4, 20 * sizeof(Octet), forward(memory, args, 1))        \
+  X(g2_forward, 4, 20 * sizeof(Octet), forward(memory, args, 2))        \
+  X(g1_backward, 4, 24 * sizeof(Octet), backward(memory, args, 1))      \
+  X(g2_backward, 4, 24 * sizeof(Octet), backward(memory, args, 2))      \
   NTT_EXPORTS(X, loose)                                                       \
   NTT_EXPORTS(X, tight)                                                       \
   X(fr_ntt_dif_cross, 3, 1024, cross(memory, args, dif_tight_per_lane))       \

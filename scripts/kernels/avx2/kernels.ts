@@ -6,7 +6,7 @@ import { Q, R } from '../../../src/common/core/index.ts';
 import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../../src/prover/kernels/layout-constants.ts';
 import type { Size } from '../arithmetic.ts';
 import { type Element, FmaArithmetic, fmaRepresentation } from '../fma-arithmetic.ts';
-import { type Float, IrBuilder } from '../ir.ts';
+import { type Float, type Instruction, IrBuilder, operandsOf } from '../ir.ts';
 import { difButterfly, ditButterfly, FORMS, sumButterfly } from '../ntt-kernels.ts';
 import { Assembly } from './assembly.ts';
 
@@ -19,19 +19,33 @@ class QuadIrBuilder extends IrBuilder {
   }
 }
 
+/**
+ * Turns a kernel on quads into one on octets, which have two vectors per limb. The instructions for the two vectors
+ * alternate, because the end of a single product is a chain of dependent instructions that leaves the CPU partly idle.
+ */
+function interleaved(instructions: readonly Instruction[]): Instruction[] {
+  return instructions.flatMap((instruction) =>
+    [0, 1].map((half) => ({
+      ...instruction,
+      ...('offset' in instruction && { offset: 2 * instruction.offset + 16 * half }),
+      args: operandsOf(instruction).map((node) => 2 * node + (instructions[node]?.op === 'constant' ? 0 : half)),
+    })),
+  );
+}
+
 type Kernel = (name: string, parameters: readonly string[], body: (F: FmaArithmetic) => void) => void;
 
 /** Returns the contents of the assembly file and of the C header. Throws InexactError if a bound does not hold. */
 export function generateAvx2(): { readonly assembly: string; readonly header: string } {
   const assembly = new Assembly();
   const over =
-    (modulus: bigint): Kernel =>
+    (modulus: bigint, transform = (instructions: Instruction[]) => instructions): Kernel =>
     (name, parameters, body) => {
       const ir = new QuadIrBuilder();
       body(new FmaArithmetic(ir, modulus));
-      assembly.add(name, parameters, ir.instructions);
+      assembly.add(name, parameters, transform(ir.instructions));
     };
-  pointKernels(over(Q));
+  pointKernels(over(Q, interleaved));
   nttKernels(over(R));
   const constants = {
     PACK_BYTES: packBytes,
@@ -69,7 +83,7 @@ function mulSub<Name>(
 
 /**
  * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-batches.ts. Every parameter
- * addresses one quad, or in Fq2 two consecutive quads. Each Fq2 kernel computes one component of its result.
+ * addresses one octet, or in Fq2 two consecutive octets. Each Fq2 kernel computes one component of its result.
  */
 function pointKernels(kernel: Kernel): void {
   /** Generates `name(z, ...inputs)`, which sets z to `formula` of the inputs. */

@@ -1,17 +1,13 @@
 /* Additional exports for testing the addon. avx2-probes.ts inserts this file into addon.c. */
 
 /*
- * Calls one generated kernel on the slots of KernelHarness, which start at address args[1]. Their packs become the low
- * or, if args[2] is 1, the high halves of quads. args[0] is an index into KERNELS in avx2-probes.ts.
+ * Calls one generated kernel on the slots of KernelHarness, which start at address args[1]. Each of their packs becomes
+ * pack args[2] of an octet, whose other three packs are zero. args[0] is an index into KERNELS in avx2-probes.ts.
  */
 INLINE bool run_kernel(Memory memory, const uint64_t *args) {
-  static const char zero[PACK_BYTES];
   RANGE(slots, args[1], 10 * PACK_BYTES);
-  Quad q[5][2];
-  for (int i = 0; i < 10; i++) {
-    join_packs(q[i / 2][i % 2], slots + i * PACK_BYTES, zero);
-    if (args[2]) swap_packs(q[i / 2][i % 2], q[i / 2][i % 2]);
-  }
+  __m128d q[5][2][LIMBS][4], *packs = (__m128d *)slots;
+  for (int i = 0; i < 10 * LIMBS * 4; i++) ((volatile __m128d *)q)[i] = i % 4 == args[2] ? packs[i / 4] : _mm_setzero_pd();
   if (args[0] == 0) fq_mul(q[0], q[1], q[2]);
   if (args[0] == 1) fq_mulsub(q[0], q[1], q[2], q[3]);
   if (args[0] == 2) g1_abscissa(q[0], q[1], q[2], q[3]);
@@ -19,11 +15,7 @@ INLINE bool run_kernel(Memory memory, const uint64_t *args) {
   if (args[0] == 4) g2_slope0(q[0][0], q[1], q[2], q[3]), g2_slope1(q[0][1], q[1], q[2], q[3]);
   if (args[0] == 5) g2_abscissa0(q[0][0], q[1], q[2], q[3]), g2_abscissa1(q[0][1], q[1], q[2], q[3]);
   if (args[0] == 6) g2_ordinate0(q[0][0], q[1], q[2], q[3], q[4]), g2_ordinate1(q[0][1], q[1], q[2], q[3], q[4]);
-  if (args[0] == 7) fr_step(q[0], q[1], q[2]);
-  for (int i = 0; i < 2; i++) {
-    if (args[2]) swap_packs(q[0][i], q[0][i]);
-    store_low_pack(slots + i * PACK_BYTES, q[0][i]);
-  }
+  for (int i = 0; i < 2 * LIMBS; i++) packs[i] = ((__m128d *)q)[4 * i + args[2]];
   return true;
 }
 

@@ -31,25 +31,17 @@ export function loadWithProbes(...changes: readonly Change[]): Addon {
 }
 
 /** The names in field-cases.ts of the formulas that the addon's kernels compute, in the order of avx2-probes.c. */
-const KERNELS = [
-  ...['fq_mul', 'fq_mulsub', 'fq_sqrsub2', 'fq_mulsubsub'],
-  ...['fq2_mulsub', 'fq2_sqrsub2', 'fq2_mulsubsub', 'fr_mul'],
-];
+const KERNELS = ['fq_mul', 'fq_mulsub', 'fq_sqrsub2', 'fq_mulsubsub', 'fq2_mulsub', 'fq2_sqrsub2', 'fq2_mulsubsub'];
 
 /** Like `fuzzKernels`, for the generated kernels of `addon`. `wasm` is an `fma2` instance. */
 export function fuzzAddon(addon: Addon, wasm: Kernels, cases: number, seed: number): FuzzReport {
   const bytes = new Uint8Array(wasm.memory.buffer);
   const probes = KERNELS.map((name, i) => {
-    // The calls alternate between the halves of the vectors.
+    // Successive calls use each pair of lanes in turn.
     let calls = 0;
-    return [name, (z: number) => addon.probe?.(bytes, i, z, calls++ % 2)];
+    return [name, (z: number) => addon.probe?.(bytes, i, z, calls++ % 4)];
   });
   const { fr_mul_n } = withAddon(wasm, addon).exports;
-  const fuzz = (exports: object) =>
-    fuzzKernels({ ...wasm, exports: { ...wasm.exports, ...exports } }, cases, seed, (name) => name in exports);
-  const [quads, packs] = [
-    fuzz(Object.fromEntries(probes)),
-    fuzz({ fr_mul: (z: number, x: number, y: number) => fr_mul_n(z, x, y, 1) }),
-  ];
-  return { checked: quads.checked, failures: [...quads.failures, ...packs.failures] };
+  const exports = { ...Object.fromEntries(probes), fr_mul: (z: number, x: number, y: number) => fr_mul_n(z, x, y, 1) };
+  return fuzzKernels({ ...wasm, exports }, cases, seed, (name) => name in exports);
 }

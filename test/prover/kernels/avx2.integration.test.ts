@@ -31,10 +31,10 @@ const WEAKENINGS: readonly (readonly [string, string, string])[] = [
     const title = `the check in line ${from.split('\n').length}, ${match[1]?.slice(0, -1)},`;
     return [title, from + line, `${from}char *${match[2]} = memory.base + ${match[3]};`] as const;
   }),
-  ['the end of a list when prefetching', ' || 4 * (uint64_t)i + 4 > batch->additions', ''],
-  ['the end of a list in an incomplete quad', '4 * i + 2 < batch->additions ? 4 * i + 2 : 4 * i', '4 * i + 2'],
+  ['the end of a list when prefetching', ' || 8 * (uint64_t)i + 8 > batch->additions', ''],
+  ['the end of a list in an incomplete step', 'index < batch->additions ?', 'true ?'],
   ['the check of the last byte', 'at + bytes <= memory.bytes', 'at + bytes <= memory.bytes + 1'],
-  ['the single reading of a reference', 'points[lane] = point;', 'points[lane] = memory.base + (list[4 * i] << 4);'],
+  ['the single reading of a reference', 'lane] = point;', 'lane] = memory.base + (list[8 * i] << 4);'],
 ];
 
 describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
@@ -45,7 +45,7 @@ describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
     probed = loadWithProbes();
   });
 
-  it('every generated field kernel matches BigInt in all four lanes when the limbs have extreme values', () => {
+  it('every generated field kernel matches BigInt in every lane when the limbs have extreme values', () => {
     const { checked, failures } = fuzzAddon(probed, wasm, 2000, 1);
     assert.deepEqual(failures.slice(0, 5), []);
     assert.equal(Object.keys(checked).length, 8);
