@@ -23,6 +23,7 @@ import { fmaRepresentation } from './fma-arithmetic.ts';
 import { hashKernels } from './hash-kernels.ts';
 import { intRepresentation } from './int-arithmetic.ts';
 import { inverseOfAllLanes, laneSwap, wordInversion } from './inversion.ts';
+import { msmKernels } from './msm-kernels.ts';
 import { nttKernels } from './ntt-kernels.ts';
 import { pairingFunctions } from './pairing-control.ts';
 import { pointFunctions } from './point-batches.ts';
@@ -71,6 +72,7 @@ function assemble<E>(
     ]),
     ...poseidonKernels(field('fr', R)),
     ...wordKernels(),
+    ...msmKernels(),
     ...hashKernels({ ...field('fr', R), sizes }),
     copyFunction('fq2', 2 * sizes.packBytes),
     quadraticCells('fq2', 'fq', sizes),

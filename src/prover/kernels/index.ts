@@ -2,7 +2,14 @@
 export * from './kernels.ts';
 export { findFailingKernel } from './known-answers.ts';
 export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
-export { FIELD_CELL_STRIDE, POINT_SCRATCH_PACKS, RESERVED_BYTES, TWIDDLE_BYTES } from './layout-constants.ts';
+export {
+  BATCH,
+  FIELD_CELL_STRIDE,
+  POINT_SCRATCH_PACKS,
+  RECODED_WORDS,
+  RESERVED_BYTES,
+  TWIDDLE_BYTES,
+} from './layout-constants.ts';
 export { MemoryRegions, wipeMemory } from './memory-regions.ts';
 export {
   fullSboxPack,

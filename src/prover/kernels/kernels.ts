@@ -230,6 +230,34 @@ export interface KernelExports extends PairingExports {
   readonly g2_accumulate: (targets: number, operands: number, n: number, work: number) => number;
   readonly g2_double: (targets: number, n: number, work: number) => number;
   readonly g2_copy: (targets: number, operands: number, n: number, work: number) => void;
+
+  /**
+   * Reads one pass of digits from the recoded scalars `point` to `points` - 1, and appends their additions to a batch.
+   * Returns the index of the first scalar that it left, because the batch or the output might not have held its digits.
+   * - `recoded` to `stored`: the arrays and the digit layout of a `BucketMsm`.
+   * - `stamps` to `referenceStep`: the arrays and the state of its `SlotBatch`.
+   * - `output`: the address of BATCH + 1 pairs of 32-bit words. The first receives the new value of `adds` and the number
+   *   of further pairs. Each of those is the slot and the operand of an addition whose slot was empty or already in the batch.
+   */
+  readonly msm_collect: (
+    point: number,
+    points: number,
+    recoded: number,
+    references: number,
+    lastBits: number,
+    bitOffset: number,
+    width: number,
+    spacingBits: number,
+    stored: number,
+    stamps: number,
+    now: number,
+    targets: number,
+    operands: number,
+    adds: number,
+    firstReference: number,
+    referenceStep: number,
+    output: number,
+  ) => number;
 }
 
 /** Number of SIMD lanes, and so of field elements in a pack. */

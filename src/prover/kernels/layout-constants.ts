@@ -41,6 +41,15 @@ export const elementAddress = (name: ElementName, packBytes: number): number =>
 export const POINT_SCRATCH_PACKS = 40;
 
 /**
+ * Maximum number of point additions that share one field inversion. Larger batches gain little, and their data no
+ * longer fits in the fast CPU caches.
+ */
+export const BATCH = 1024;
+
+/** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
+export const RECODED_WORDS = 9;
+
+/**
  * Bytes reserved for a precomputed NTT twiddle factor: five multiples of the factor, 40 bytes each, plus padding to a
  * 16-byte boundary. The `int2` tier reads only the first 40 bytes.
  */

@@ -12,11 +12,11 @@
  * do not systematically produce equal operands.
  */
 import { secureRandomBytes } from '../../common/core/index.ts';
-import type { Kernels } from '../kernels/index.ts';
+import { BATCH, type Kernels, RECODED_WORDS } from '../kernels/index.ts';
 import { align, GROUPS, type PlainPoint } from './groups.ts';
-import { bucketsOf, digitWidths, type MsmShape, slotsOf } from './plan.ts';
-import { magnitudeBits, RECODED_WORDS, Recoder } from './recode.ts';
-import { BATCH, SlotBatch } from './slot-batch.ts';
+import { bucketsOf, COLLECTED_BYTES, digitWidths, type MsmShape, slotsOf } from './plan.ts';
+import { magnitudeBits, Recoder } from './recode.ts';
+import { SlotBatch } from './slot-batch.ts';
 import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
 import type { PointTable } from './table.ts';
 
@@ -37,6 +37,8 @@ export class BucketMsm {
   readonly #references: Uint32Array;
   /** For each recoded scalar, an upper bound on the bit position at which a nonzero digit can start. */
   readonly #lastBits: Uint8Array;
+  /** The output of `msm_collect`. */
+  readonly #collected: Int32Array;
   readonly #batch: SlotBatch;
   readonly #queue: SlotQueue;
   readonly #total: number;
@@ -64,6 +66,7 @@ export class BucketMsm {
     this.#recoded = new Uint32Array(buffer, allocate(pointsMax * RECODED_WORDS * 4), pointsMax * RECODED_WORDS);
     this.#references = new Uint32Array(buffer, allocate(4 * pointsMax), pointsMax);
     this.#lastBits = new Uint8Array(buffer, allocate(pointsMax), pointsMax);
+    this.#collected = new Int32Array(buffer, allocate(COLLECTED_BYTES), COLLECTED_BYTES / 4);
     this.#wordsAt = allocate(GROUPS.g2.fileBytes);
     const queueAt = allocate(slotQueueBytes(buckets + 2));
     this.#batch = new SlotBatch(kernels, GROUPS[shape.group], total, next);
@@ -186,49 +189,20 @@ export class BucketMsm {
    */
   #collect(points: number, bitOffset: number, width: number): void {
     const { spacingBits, stored } = this.#shape;
-    const recoded = this.#recoded;
-    const references = this.#references;
-    const lastBits = this.#lastBits;
-    const batch = this.#batch;
-    const { stamps, targets, operands, firstReference, referenceStep: step } = batch;
-    const mask = (1 << width) - 1;
-    const half = 1 << (width - 1);
-    let { now, adds } = batch;
-    for (let point = 0, words = 0; point < points; point++, words += RECODED_WORDS) {
-      const lastBit = lastBits[point] as number;
-      let reference = references[point] as number;
-      for (
-        let bit = bitOffset, block = 0;
-        block < stored && bit <= lastBit;
-        block++, bit += spacingBits, reference += step
-      ) {
-        const word = words + (bit >>> 5);
-        const shift = bit & 31;
-        const low = (recoded[word] as number) >>> shift;
-        const high = ((recoded[word + 1] as number) << 1) << (31 - shift);
-        const digit = ((low | high) & mask) - half;
-        if (digit === 0) continue;
-        // The sign of a digit is unpredictable, so take the absolute value without a branch.
-        const sign = digit >> 31;
-        const slot = (digit ^ sign) - sign;
-        const operand = reference | (sign << 31);
-        const stamp = stamps[slot] as number;
-        if (stamp !== now && stamp !== 0) {
-          stamps[slot] = now;
-          targets[adds] = firstReference + slot * step;
-          operands[adds++] = operand;
-          if (adds < BATCH) continue;
-          batch.adds = adds;
-          this.#queue.flushAndRetry();
-        } else {
-          batch.adds = adds;
-          this.#queue.schedule(slot, operand);
-        }
-        now = batch.now;
-        adds = batch.adds;
-      }
+    const [batch, queue, output] = [this.#batch, this.#queue, this.#collected];
+    for (let point = 0; point < points; ) {
+      // biome-ignore format: The lines group the arguments as the kernel's documentation does.
+      point = this.#kernels.exports.msm_collect(
+        point, points,
+        this.#recoded.byteOffset, this.#references.byteOffset, this.#lastBits.byteOffset, bitOffset, width, spacingBits, stored,
+        batch.stamps.byteOffset, batch.now, batch.targets.byteOffset, batch.operands.byteOffset, batch.adds, batch.firstReference, batch.referenceStep,
+        output.byteOffset,
+      );
+      batch.adds = output[0] as number;
+      if (batch.adds + stored > BATCH) queue.flushAndRetry();
+      for (let i = 1, deferred = output[1] as number; i <= deferred; i++)
+        queue.schedule(output[2 * i] as number, output[2 * i + 1] as number);
     }
-    batch.adds = adds;
   }
 
   /**

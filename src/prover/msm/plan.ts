@@ -9,9 +9,9 @@
  * with Yao's buckets). Storing only P itself gives Pippenger's algorithm. The memory budget determines the trade-off
  * between the two methods. An MSM with few terms can use the same table with more passes and fewer buckets.
  */
-import type { KernelSizes } from '../kernels/index.ts';
+import { BATCH, type KernelSizes, RECODED_WORDS } from '../kernels/index.ts';
 import { align, GROUPS, type GroupName, pointBytes } from './groups.ts';
-import { RECODED_WORDS, SCALAR_BITS } from './recode.ts';
+import { SCALAR_BITS } from './recode.ts';
 import { slotBatchBytes } from './slot-batch.ts';
 import { QUEUE_SLOTS, slotQueueBytes } from './slot-queue.ts';
 
@@ -141,6 +141,9 @@ export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly t
   return { buckets, total: 2 + buckets + QUEUE_SLOTS };
 };
 
+/** Size in bytes of the output of `msm_collect`. */
+export const COLLECTED_BYTES = align(8 * (BATCH + 1));
+
 /** Returns the size in bytes of the scratch space needed by an MSM of at most `points` points. */
 export function msmWorkBytes(kernels: KernelSizes, shape: MsmShape, points: number): number {
   const { buckets, total } = slotsOf(shape);
@@ -148,6 +151,7 @@ export function msmWorkBytes(kernels: KernelSizes, shape: MsmShape, points: numb
     align(points * RECODED_WORDS * 4) +
     align(points * 4) +
     align(points) +
+    COLLECTED_BYTES +
     GROUPS.g2.fileBytes +
     slotQueueBytes(buckets + 2) +
     slotBatchBytes(kernels, GROUPS[shape.group], total)

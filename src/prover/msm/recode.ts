@@ -6,12 +6,12 @@
  * Scalars are first mapped to [-r/2, r/2], where r is the group order, so that values just below r become small
  * negative numbers with few nonzero digits.
  */
+
 import { R } from '../../common/core/index.ts';
+import { RECODED_WORDS } from '../kernels/index.ts';
 
 /** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;
-/** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
-export const RECODED_WORDS = 9;
 const SCALAR_WORDS = 8;
 
 const wordsOf = (x: bigint): Uint32Array =>
@@ -77,9 +77,12 @@ export class Recoder {
     const addend = negative ? this.#negative : this.#positive;
     let carry = 0;
     for (let i = 0; i < SCALAR_WORDS; i++) {
-      const sum = (scalars[from + i] as number) + (addend[i] as number) + carry;
+      const a = (scalars[from + i] as number) | 0;
+      const b = (addend[i] as number) | 0;
+      const sum = (a + b + carry) | 0;
       recoded[to + i] = sum;
-      carry = sum > 0xffff_ffff ? 1 : 0;
+      // The carry is unpredictable, so compute it without a branch.
+      carry = ((a & b) | ((a | b) & ~sum)) >>> 31;
     }
     recoded[to + SCALAR_WORDS] = (addend[SCALAR_WORDS] as number) + carry;
   }

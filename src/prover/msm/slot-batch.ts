@@ -9,14 +9,9 @@
  * number of the pending batch. Callers must check `stamps` to avoid adding to a slot twice in one batch.
  */
 import { ZkraftError } from '../../common/core/index.ts';
-import { type KernelSizes, type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
+import { BATCH, type KernelSizes, type Kernels, LANES, POINT_SCRATCH_PACKS } from '../kernels/index.ts';
 import { align, type BatchFunctions, batchFunctions, type Group, pointBytes, referenceTo } from './groups.ts';
 
-/**
- * Maximum number of point additions that share one field inversion. Larger batches gain little, and their data no
- * longer fits in the fast CPU caches.
- */
-export const BATCH = 1024;
 const LIST_BYTES = align(4 * (BATCH + LANES));
 const LISTS = 5;
 

@@ -4,8 +4,9 @@
  * A batch can write a slot only once, so an addition whose slot is already in the batch is queued. If the queue fills
  * up, the queued points are summed pairwise per slot in temporary slots, so that batches stay large for any input.
  */
+import { BATCH } from '../kernels/index.ts';
 import { align } from './groups.ts';
-import { BATCH, type SlotBatch } from './slot-batch.ts';
+import type { SlotBatch } from './slot-batch.ts';
 
 /** Maximum number of queued additions. */
 const QUEUE_MAX = 4096;

@@ -8,11 +8,11 @@
  * Tables are in shared kernel memory, and threads can build disjoint ranges of entries in parallel.
  */
 import { invariant } from '../../common/core/index.ts';
-import type { Kernels } from '../kernels/index.ts';
+import { BATCH, type Kernels } from '../kernels/index.ts';
 import { align, batchFunctions, GROUPS, type GroupName, pointBytes, referenceTo } from './groups.ts';
 import type { TableShape } from './plan.ts';
 import { magnitudeBits, SCALAR_BITS } from './recode.ts';
-import { BATCH, kernelWorkBytes } from './slot-batch.ts';
+import { kernelWorkBytes } from './slot-batch.ts';
 
 export interface PointTable extends TableShape {
   /** Number of entries: one for each source point that is not the point at infinity. */

@@ -14,10 +14,10 @@
  */
 import { invariant } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point } from '../../bn254/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
+import { BATCH, type Kernels, RECODED_WORDS } from '../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE, pointBytes } from '../../msm/groups.ts';
-import { RECODED_WORDS, Recoder, SCALAR_BITS } from '../../msm/recode.ts';
-import { BATCH, SlotBatch, slotBatchBytes } from '../../msm/slot-batch.ts';
+import { Recoder, SCALAR_BITS } from '../../msm/recode.ts';
+import { SlotBatch, slotBatchBytes } from '../../msm/slot-batch.ts';
 import { WORDS_BYTES, writeWords } from '../../polynomials/kernel-memory.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 

@@ -12,10 +12,9 @@
  */
 import { R, viewOf } from '../../../common/core/index.ts';
 import { type Matrix, R_WORDS, type RowBlock, readRange, TERM_BYTES, toWords } from '../../formats/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
+import { BATCH, type Kernels } from '../../kernels/index.ts';
 import { GROUPS, type GroupName, NEGATIVE } from '../../msm/groups.ts';
 import type { PointSource } from '../../msm/read-points.ts';
-import { BATCH } from '../../msm/slot-batch.ts';
 import { QUEUE_SLOTS, SlotQueue, slotQueueBytes } from '../../msm/slot-queue.ts';
 import { copyPoint } from './point-arrays.ts';
 import { PointSlots, pointSlotsBytes, pointsIn } from './point-slots.ts';

@@ -11,9 +11,8 @@
  */
 import { R } from '../../../common/core/index.ts';
 import { BN_X, Fq, Fr, G1 } from '../../bn254/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
+import { BATCH, type Kernels } from '../../kernels/index.ts';
 import type { GroupName } from '../../msm/groups.ts';
-import { BATCH } from '../../msm/slot-batch.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 
 /** A short basis (A1, B1), (A2, B2) of the pairs (a, b) with a + b * lambda = 0 in Fr. Its determinant is r. */
