@@ -94,7 +94,7 @@ async function compileAddon() {
     return { inputs, outputs: [] };
   }
   if (process.platform !== 'linux' || process.arch !== 'x64') return skip('it is only for Linux on x64.');
-  const compiler = process.env.CC || 'cc';
+  const [compiler] = (process.env.CC || 'cc').trim().split(/\s+/);
   if (spawnSync(compiler, ['--version']).error) {
     return skip(`the C compiler "${compiler}" was not found. To add the addon, install one and run "npm run build".`);
   }

@@ -24,8 +24,8 @@ export function buildAddon(output: string, edit = (source: string): string => so
   try {
     for (const [name, text] of Object.entries({ 'addon.c': source, 'kernels.s': assembly, 'kernels.h': header }))
       writeFileSync(join(cwd, name), text);
-    const compiler = process.env.CC || 'cc';
-    const args = [...FLAGS, '-I', include_dir, 'addon.c', 'kernels.s', '-o', resolve(output)];
+    const [compiler = '', ...options] = (process.env.CC || 'cc').trim().split(/\s+/);
+    const args = [...options, ...FLAGS, '-I', include_dir, 'addon.c', 'kernels.s', '-o', resolve(output)];
     const { status, stderr, error } = spawnSync(compiler, args, { cwd, encoding: 'utf8' });
     if (status !== 0) throw new Error(`${compiler} failed to build the avx2 addon: ${error?.message ?? stderr}`);
   } finally {

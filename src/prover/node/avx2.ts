@@ -49,9 +49,14 @@ export function loadAddon(path: string): Addon {
   }
   const module = { exports: {} as Addon & { missing?: string } };
   try {
+    // The dynamic linker maps a truncated file, and the process then dies of SIGBUS. An ELF file ends with its section
+    // headers, and its own header has their offset, size and number.
+    const file = readFileSync(path);
+    if (file.length < 64 || file.length < file.readUInt32LE(40) + file.readUInt16LE(58) * file.readUInt16LE(60))
+      throw new Error(`${path} is incomplete`);
     process.dlopen(module, path);
   } catch (error) {
-    throw avx2Unavailable(`the addon failed to load: ${messageOf(error)}`);
+    throw avx2Unavailable(`the addon failed to load: ${messageOf(error)}`, 'use auto, or install zkraft again');
   }
   if (module.exports.missing !== undefined) throw avx2Unavailable(`the CPU does not support ${module.exports.missing}`);
   loaded.set(path, module.exports);
@@ -93,31 +98,37 @@ export function withAddon(kernels: Kernels, addon: Addon): Kernels {
 export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string | undefined {
   const { memory, packBytes, cellBytes, exports: reference } = wasm;
   const pack = (i: number): number => RESERVED_BYTES + i * packBytes;
-  const [x, y, w] = [pack(0), pack(12), pack(24)];
-  const [targets, operands, result, work] = [pack(48), pack(49), pack(50), pack(52)];
+  // This many additions fill two steps of the addon and a part of a third.
+  const n = 18;
+  const [x, y, w] = [pack(0), pack(2 * n), pack(4 * n)];
+  const [targets, operands, result, work] = [pack(96), pack(97), pack(98), pack(100)];
+  // Any small limbs form field elements and twiddle factors. The addition formulas do not need points on a curve.
+  const limbs = Float64Array.from({ length: (targets - x) / 8 }, (_, i) =>
+    Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n)),
+  );
+  const words = new Int32Array(memory.buffer);
+  for (let i = 0; i < n; i++) {
+    words[targets / 4 + i] = pack(2 * i) / 16;
+    words[operands / 4 + i] = (pack(2 * (n + i)) / 16) | (i << 31);
+  }
   const resultOf = ({ exports }: Kernels, name: keyof KernelExports, args: readonly number[]): string => {
-    // Any small limbs form field elements and twiddle factors. The addition formulas do not need points on a curve.
-    const limbs = new Float64Array(memory.buffer, x, (targets - x) / 8);
-    for (let i = 0; i < limbs.length; i++)
-      limbs[i] = Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n));
-    const [list, stride] = [new Int32Array(memory.buffer), (2 * packBytes) / 16];
-    for (let i = 0; i < 6; i++) {
-      list[targets / 4 + i] = x / 16 + i * stride;
-      list[operands / 4 + i] = (y / 16 + i * stride) | (i << 31);
-    }
+    new Float64Array(memory.buffer, x).set(limbs);
     (exports[name] as (...args: number[]) => void)(...args);
-    return Array.from({ length: 24 }, (_, i) => {
-      if (name.startsWith('fr')) reference.fr_write(result, 32, pack(i));
-      else {
-        reference.fq_gather(work, targets + 8 * (i % 3), (i % 4) * cellBytes);
-        reference.fq_write(result, 32, work);
-      }
-      return new Uint32Array(memory.buffer, result, 16).join();
+    // The tiers can represent a result differently, so compare the canonical values.
+    const canonical = (write: KernelExports['fq_write'], at: number): string => {
+      write(result, 32, at);
+      return words.subarray(result / 4, result / 4 + 16).join();
+    };
+    if (name.startsWith('fr'))
+      return Array.from({ length: 2 * n + 3 }, (_, i) => canonical(reference.fr_write, pack(i))).join();
+    return Array.from({ length: 2 * n }, (_, i) => {
+      reference.fq_gather(work, targets + 8 * (i >> 2), (i % 4) * cellBytes);
+      return canonical(reference.fq_write, work);
     }).join();
   };
   const calls: (readonly [keyof KernelExports, ...number[]])[] = [
-    ['g1_accumulate', targets, operands, 6, work],
-    ['g2_accumulate', targets, operands, 6, work],
+    ['g1_accumulate', targets, operands, n, work],
+    ['g2_accumulate', targets, operands, n, work],
     ['fr_mul_n', x, x, y, 3],
     ['fr_ntt_scale_row', x, y, w, 3],
     ['fr_ntt_dif_cross', x, w, 3, work],

@@ -5,12 +5,17 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { circuitFromFiles } from '../../../src/prover/index.ts';
 import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import { type Addon, addonPath, loadAddon } from '../../../src/prover/node/avx2.ts';
 import { selectAvx2 } from '../../../src/prover/node/kernel-tiers.ts';
+import { createProverOn, startThreads } from '../../../src/prover/prover.ts';
+import { chainCircuit } from '../../support/chain-circuit.ts';
+import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { AVX2_SKIP, testKernels } from '../../support/kernels.ts';
 import { FULL_SIZE, scaled } from '../../support/scale.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { writeWtns } from '../../support/wtns.ts';
 import { buildChanged, fuzzAddon, loadWithProbes } from './avx2-probes.ts';
 
 const HOSTILE_CALLS = 1_000_000;
@@ -40,9 +45,12 @@ const WEAKENINGS: readonly (readonly [string, string, string])[] = [
 describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
   let wasm: Kernels;
   let probed: Addon;
+  /** The path of an addon that adds the points that it should subtract. */
+  let wrong: string;
   before(async () => {
     wasm = await testKernels('fma2', 1 << 20);
     probed = loadWithProbes();
+    wrong = buildChanged(['if (!is_signed) continue;', 'continue;']);
   });
 
   it('every generated field kernel matches BigInt in every lane when the limbs have extreme values', () => {
@@ -105,11 +113,26 @@ describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
   });
 
   it('a request for the tier fails with the reason if a kernel is wrong or the file is damaged', async () => {
-    const wrong = buildChanged(['(j == 0 ? first : shared)', 'first']);
     const error = { code: 'backend_unavailable', field: 'kernel' };
-    await assert.rejects(selectAvx2(wrong), { ...error, message: /wrong result for fr_ntt_dif_stage_loose/ });
-    const damaged = join(temporaryDirectory('damaged-addon'), 'avx2.node');
-    writeFileSync(damaged, 'not a shared library');
-    await assert.rejects(selectAvx2(damaged), { ...error, message: /the addon failed to load: .*avx2\.node/ });
+    await assert.rejects(selectAvx2(wrong), { ...error, message: /wrong result for g1_accumulate/ });
+    const [damaged, bytes] = [join(temporaryDirectory('damaged-addon'), 'avx2.node'), readFileSync(addonPath())];
+    for (const contents of [Buffer.alloc(4096), bytes.subarray(0, 10), bytes.subarray(0, bytes.length >> 1)]) {
+      writeFileSync(damaged, contents);
+      await assert.rejects(selectAvx2(damaged), { ...error, message: /the addon failed to load: .*avx2\.node/ });
+    }
+  });
+
+  it('the threads compute with the addon, and WebAssembly rejects the proof if the addon is wrong', async () => {
+    const chain = chainCircuit(10);
+    const circuit = await circuitFromFiles({ zkey: (await cachedSetup(chain.r1cs)).zkey });
+    const prove = async (addon: string) => {
+      const start: typeof startThreads = (threads, queueMax, { kernels }) =>
+        startThreads(threads, queueMax, { kernels: kernels && { ...kernels, addon } });
+      await using prover = await createProverOn(start, { kernel: 'avx2', threads: 1 });
+      return await prover.proveWitness(circuit, writeWtns(chain.witness(3n, 5n)));
+    };
+    assert.equal((await prove(addonPath())).publicSignals[1], '5');
+    // If the caller supplies the witness, a failed self-check is attributed to it.
+    await assert.rejects(prove(wrong), { code: 'wtns_invalid' });
   });
 });

@@ -43,6 +43,8 @@ if (isMainThread) {
       if (isHostile) return hostileAddress();
       return chosen.name.startsWith('g') && i < 2 ? 4 * LIST * i : insideAddress();
     });
+    // A list at the end of the memory is read to its end only if its references are valid, as zeros are.
+    bytes.fill(0, BYTES - 4 * LIST);
     try {
       chosen.native(bytes, ...args);
       chosen.completed++;

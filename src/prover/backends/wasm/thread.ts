@@ -67,12 +67,12 @@ export class WasmThread extends ProofFinisher {
     return new WasmThread(data, data.memory, await Verifier.create(data.kernel));
   }
 
-  /** The addon of the `avx2` tier works only on `memory`. The verifier has its own memory, and stays in WebAssembly. */
+  /** The addon of the `avx2` tier only computes proofs. WebAssembly verifies them, and validates keys. */
   constructor({ kernel, addon }: WasmThreadData, memory: WebAssembly.Memory, verifier: Verifier) {
     super(verifier);
     const kernels = instantiateKernelsSync(kernel, memory);
     this.kernels = addon === undefined ? kernels : withAddon(kernels, loadAddon(addon));
-    this.prepareCalls = prepareCalls(this.kernels, verifier);
+    this.prepareCalls = prepareCalls(kernels, verifier);
   }
 
   /** Returns an unverified proof, computed in the proof area at address `areaAt`. */
