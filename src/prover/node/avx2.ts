@@ -44,7 +44,7 @@ export function loadAddon(path: string): Addon {
   if (!existsSync(path)) {
     throw avx2Unavailable(
       `the addon ${path} is missing`,
-      'use auto, or in a clone install a C compiler and run `npm run build`',
+      'use auto, or install a C compiler and run `npm run build` in a clone, or `npm pack` for a new tarball',
     );
   }
   const module = { exports: {} as Addon & { missing?: string } };

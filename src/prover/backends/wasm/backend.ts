@@ -5,7 +5,7 @@
  * previous one (batch-run.ts).
  */
 import { invariant } from '../../../common/core/index.ts';
-import { selectKernels, selectProvingKernels } from '../../node/index.ts';
+import { canUseAvx2, selectKernels, selectProvingKernels } from '../../node/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
@@ -39,7 +39,8 @@ export const provesWithKernels = true;
 
 export async function describe(settings: ProverSettings): Promise<string> {
   const { tier, reasons } = await selectProvingKernels(settings.kernel);
-  return `kernels ${tier}: ${reasons.join('; ')}`;
+  const hint = tier !== 'avx2' && canUseAvx2() ? ['avx2: faster, on request (zkp.kernel)'] : [];
+  return `kernels ${tier}: ${[...reasons, ...hint].join('; ')}`;
 }
 
 export async function create({
