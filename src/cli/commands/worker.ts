@@ -12,7 +12,7 @@ import { bannerLines, closingLines, factLines, newsLines, statusLineParts } from
 export const worker = serviceCommand({
   name: 'worker',
   describe: 'Run a proving worker',
-  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb', 'zkp.kernel'],
+  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb'],
   sections: ['worker', 'tls', 'zkp'],
   flags: (yargs) =>
     yargs
