@@ -40,6 +40,7 @@ import {
   TRIGGER_INPUT,
   UNSATISFIABLE_INPUT,
 } from '../support/hostile-calculators.ts';
+import { until } from '../support/polling.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { MemoryLog } from '../support/single-node-log.ts';
 
@@ -172,12 +173,13 @@ async function runWithLiar(reports: readonly ((liar: FakeWorker, lease: Lease) =
   await liar.drain();
 }
 
-async function waitingReason(taskId: string): Promise<string> {
-  for (; ; await sleep(50)) {
-    const { waiting_reason: waitingReason, status } = await mallory.getTask(taskId);
-    if (waitingReason?.includes('circuit') && !waitingReason.includes('to confirm')) return waitingReason;
+/** Waits until a task has the expected waiting reason. Temporary reasons, such as a download, can come first. */
+async function untilWaitingReason(taskId: string, expected: RegExp): Promise<void> {
+  await until(async () => {
+    const { waiting_reason: waitingReason = '', status } = await mallory.getTask(taskId);
     assert.notEqual(status, 'failed');
-  }
+    return expected.test(waitingReason);
+  }, `the waiting reason matches ${expected}`);
 }
 
 const FAULT_CODES = {
@@ -262,7 +264,7 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
       circuit_id: circuitId,
       inputs: new Array(200).fill(TRIGGER_INPUT),
     });
-    assert.match(await waitingReason(taskId), /suspended: 3 consecutive tasks/);
+    await untilWaitingReason(taskId, /suspended: 3 consecutive tasks/);
     await proveHonestTask();
     await mallory.cancelTask(taskId);
     assert.equal((await mallory.waitForTask(taskId)).fault, 'circuit');
@@ -273,7 +275,7 @@ export function hostileCircuitTests(size: 'small' | 'full'): void {
   test('a task that is too large for every worker reports the required memory as its waiting reason', async () => {
     await register(mallory, 'honest', 'huge');
     const { task_id: taskId } = await mallory.submitProof({ circuit_id: 'huge', input: BENIGN_INPUT });
-    assert.match(await waitingReason(taskId), /needs \d+ MiB of memory, but the largest worker offers 1024 MiB/);
+    await untilWaitingReason(taskId, /needs \d+ MiB of memory, but the largest worker offers 1024 MiB/);
     await proveHonestTask();
   });
 
