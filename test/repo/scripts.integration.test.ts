@@ -61,6 +61,10 @@ describe('test runner', () => {
     assert.match(stdout, /expected failure.*\n3 passed, 3 failed, 1 skipped\n$/s);
   });
 
+  it("the test runner repeats the start of a failed test's error in its summary", () => {
+    assert.match(run('failing').stdout, /\nFailed:\n +test\/failing.test.ts: .*\n +Error: expected failure\n/);
+  });
+
   it('the test runner selects only the fast tier by default', () => {
     assert.equal(run('--list').stdout, 'test/failing.test.ts\ntest/passing.test.ts\n');
   });

@@ -17,6 +17,8 @@ const TIERS = ['long', 'e2e', 'integration', 'fast'];
 const FILE_TIMEOUT_MS = 10 * 60_000;
 const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
 const SLOWEST_FILES_SHOWN = 10;
+/** Lines of each error that the summary repeats, because a CI service may keep only the end of the output. */
+const ERROR_LINES_SHOWN = 8;
 
 const options = await yargs(process.argv.slice(2))
   .scriptName('npm test --')
@@ -258,7 +260,9 @@ function summarize(results: readonly FileResult[]): void {
   }
   section(
     'Failed',
-    failed.map(({ path, title }) => `${path}: ${title}`),
+    failed.map(({ path, title, detail = '' }) =>
+      [`${path}: ${title}`, ...detail.split('\n', ERROR_LINES_SHOWN)].join('\n    '),
+    ),
   );
   console.log(`\nFinished in ${seconds(performance.now()).trim()}`);
   console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped`);
