@@ -43,7 +43,8 @@ if (isMainThread) {
       if (isHostile) return hostileAddress();
       return chosen.name.startsWith('g') && i < 2 ? 4 * LIST * i : insideAddress();
     });
-    // A list at the end of the memory is read to its end only if its references are valid, as zeros are.
+    // The addon stops at the first invalid point address in a list. Zero is valid, so with zeros here only the check
+    // of the list's length keeps the addon from reading past the end of the memory.
     bytes.fill(0, BYTES - 4 * LIST);
     try {
       chosen.native(bytes, ...args);
