@@ -43,6 +43,7 @@ import {
 } from './scheduler/index.ts';
 import { CircuitSuspender, CRASH_CODES, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
 import {
+  assignmentsOf,
   claimsUnprovable,
   identityOf,
   invitationOf,
@@ -579,7 +580,7 @@ export class Leader {
   #onCompleted(lease: LeaseRef, circuitDigest: string): void {
     const { catalog, metrics, now, replica } = this.#options;
     const elapsedMs = this.leases.ageMs(lease, now());
-    const isLast = tasksSharingEpoch(replica.state, lease).length === 0;
+    const isLast = replica.state.leases.get(lease.workerId)?.has(lease.epoch) !== true;
     this.speeds.completed(lease, circuitDigest, isLast, elapsedMs, now(), catalog.cached(circuitDigest)?.owner);
     metrics.time('coordinator_task_seconds', elapsedMs);
     metrics.add('coordinator_tasks_total', { outcome: 'completed' });
@@ -711,8 +712,7 @@ export class Leader {
       const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
       // An autoscaler of shared workers cannot replace a worker that is limited to owners.
       if (draining || (pool === NO_POOL && (owners !== undefined || !eligible.has(id)))) return [];
-      const specs = new Map(tasksOf(state, id).map(({ epoch, spec }) => [epoch, spec]));
-      const assignments = [...specs.values()].map((spec) => this.fleet.taskViewOf(spec).cost);
+      const assignments = assignmentsOf(state, id).map(({ spec }) => this.fleet.taskViewOf(spec).cost);
       return [{ pool, slots, memoryBytes, assignments, isEligible: eligible.has(id) }];
     });
     const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present);

@@ -57,7 +57,7 @@ export const stepArbitrary: fc.Arbitrary<Step> = fc.noBias(
  * replaces the worker ID, attempt or epoch, respectively.
  */
 function leaseOf(state: CoordinatorState, step: Step): LeaseRef {
-  const leased = [...state.leases.values()].flatMap((held) => [...held.keys()]);
+  const leased = [...state.leases.values()].flatMap((held) => [...held.values()].flatMap((chunk) => [...chunk]));
   const taskId = (step.mutation > 4 ? leased[step.pick % leased.length] : undefined) ?? TASK_IDS[step.task] ?? '';
   const task = state.tasks.get(taskId);
   const right = {

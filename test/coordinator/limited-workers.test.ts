@@ -1,7 +1,14 @@
 /** Tests workers that are limited to owners or tasks, in the state machine and on the scheduler's virtual clock. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { apply, type CommandBody, createState, type WorkerLimits } from '../../src/coordinator/state/index.ts';
+import {
+  apply,
+  type CommandBody,
+  createState,
+  liveLease,
+  tasksOf,
+  type WorkerLimits,
+} from '../../src/coordinator/state/index.ts';
 import { type SimulatedOwner, Simulation } from './scheduler-simulation.ts';
 
 const ENDLESS = 1e9;
@@ -81,12 +88,7 @@ function joinedWith(limits: WorkerLimits) {
         cachedCircuits: [],
         taskKinds: ['merkle'],
       };
-      const held = [...(state.leases.get('w') ?? [])].map(([taskId, epoch]) => ({
-        taskId,
-        workerId: 'w',
-        attempt: 1,
-        epoch,
-      }));
+      const held = tasksOf(state, 'w').flatMap((task) => liveLease(task) ?? []);
       step({ kind: 'worker_added', worker, held });
     },
     /** Assigns a chunk, and returns `assigned` or the reason for its rejection. */
@@ -106,7 +108,7 @@ function joinedWith(limits: WorkerLimits) {
       });
       return event?.kind === 'rejected' ? event.reason : event?.kind;
     },
-    held: (): number => state.leases.get('w')?.size ?? 0,
+    held: (): number => tasksOf(state, 'w').length,
   };
 }
 

@@ -104,7 +104,7 @@ describe('ArtifactSender', () => {
       const reader = new Reader();
       const workerId = `w${readers.push(reader)}`;
       Object.assign(reader.request, { workerId });
-      state.leases.set(workerId, new Map([[workerId, 1]]));
+      state.leases.set(workerId, new Map([[1, new Set([workerId])]]));
       state.tasks.set(workerId, { phase: 'assigned', spec: { owner, circuitDigest: '00'.repeat(32) } } as never);
       return sender.send(reader as unknown as ArtifactCall, state).then(
         () => 'sent',

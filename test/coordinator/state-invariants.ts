@@ -29,7 +29,10 @@ export function checkInvariants(state: CoordinatorState): void {
       invariant(task.workerId !== null && task.epoch !== null, `live task ${id} has a worker and an epoch`);
       invariant(state.workers.has(task.workerId), `the holder of task ${id} is registered`);
       invariant(!isQuarantined(state, task.workerId), `the holder of task ${id} is not quarantined`);
-      invariant(state.leases.get(task.workerId)?.get(id) === task.epoch, `task ${id} is in its worker's lease index`);
+      invariant(
+        state.leases.get(task.workerId)?.get(task.epoch)?.has(id) === true,
+        `task ${id} is in its worker's lease index`,
+      );
       const holder = epochs.get(task.epoch);
       invariant(holder === undefined || holder === task.workerId, `the epoch of task ${id} belongs to one worker`);
       invariant(task.epoch <= state.index, `the epoch of task ${id} is an applied index`);
@@ -41,7 +44,7 @@ export function checkInvariants(state: CoordinatorState): void {
   }
   let counted = 0;
   for (const [workerId, held] of state.leases) {
-    counted += held.size;
+    for (const chunk of held.values()) counted += chunk.size;
     invariant(held.size > 0, `the lease index has no empty entry for worker ${workerId}`);
     invariant(state.workers.has(workerId), `worker ${workerId} is registered`);
   }

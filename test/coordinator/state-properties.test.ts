@@ -8,8 +8,10 @@ import {
   decodeState,
   encodeCommand,
   encodeState,
+  leasedTasks,
   loadOf,
   type StateEvent,
+  tasksOf,
 } from '../../src/coordinator/state/index.ts';
 import { fc } from '../support/fast-check.ts';
 import { scaled } from '../support/scale.ts';
@@ -50,11 +52,8 @@ test("the state machine's invariants hold after every log entry", () => {
     fc.property(steps, (list) => {
       play(list, (state, events) => {
         checkInvariants(state);
-        live = Math.max(
-          live,
-          [...state.leases.values()].reduce((sum, held) => sum + held.size, 0),
-        );
-        for (const [workerId, held] of state.leases) if (loadOf(state, workerId) < held.size) shared += 1;
+        live = Math.max(live, leasedTasks(state).length);
+        for (const id of state.leases.keys()) if (loadOf(state, id) < tasksOf(state, id).length) shared += 1;
         for (const { id, slots } of state.workers.values()) if (loadOf(state, id) > slots) spares += 1;
         returns += events.filter((event) => event.kind === 'lease_ended' && event.code === 'shutting_down').length;
         completions += events.filter((event) => event.kind === 'completed').length;

@@ -66,7 +66,7 @@ const OPTIONS = {
 function createLeader(circuitDigest = version) {
   const state = createState();
   state.tasks.set('task', { phase: 'assigned', spec: { circuitDigest } } as Task);
-  state.leases.set('w1', new Map([['task', 1]]));
+  state.leases.set('w1', new Map([[1, new Set(['task'])]]));
   const sender = new ArtifactSender(source);
   async function* fetchArtifact(digest: string, offset = 0, workerId = 'w1'): AsyncGenerator<FetchArtifactResponse> {
     const request = { workerId, digest: fromHex(digest), offset: BigInt(offset) };

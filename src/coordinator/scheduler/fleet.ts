@@ -1,7 +1,15 @@
 /** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { isDraining, isQuarantined, loadMaxOf, loadOf, type TaskSpec, tasksOf, type Worker } from '../state/index.ts';
+import {
+  assignmentsOf,
+  isDraining,
+  isQuarantined,
+  loadMaxOf,
+  loadOf,
+  type TaskSpec,
+  type Worker,
+} from '../state/index.ts';
 import { WORKER_LEASES_MAX } from './chunks.ts';
 import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
@@ -187,7 +195,8 @@ export class Fleet {
   #hasTrial(workerId: string): boolean {
     const isTrial = (spec: TaskSpec) => this.breaker.stateOf(workerId, scopeOf(this.taskViewOf(spec))) === 'trial';
     return (
-      this.#trials.has(workerId) || tasksOf(this.#options.replica.state, workerId).some(({ spec }) => isTrial(spec))
+      this.#trials.has(workerId) ||
+      assignmentsOf(this.#options.replica.state, workerId).some(({ spec }) => isTrial(spec))
     );
   }
 
@@ -223,8 +232,9 @@ export class Fleet {
     const { id, identity, invitation, slots, memoryBytes } = worker;
     const observed = this.#observed(worker);
     const [load, loadMax] = [loadOf(replica.state, id), loadMaxOf(replica.state, worker)];
+    const assignments = assignmentsOf(replica.state, id);
     // Chunks that date from a time with fewer slots are longer than `chunkSize` now allows for.
-    const freeLeases = WORKER_LEASES_MAX - (replica.state.leases.get(id)?.size ?? 0);
+    const freeLeases = WORKER_LEASES_MAX - assignments.reduce((sum, { tasks }) => sum + tasks, 0);
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
@@ -256,10 +266,10 @@ export class Fleet {
     if (isConnected && load === slots && load < loadMax) view.spareFor = this.#loans.get(id);
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0 && view.spareFor === undefined) return view;
-    for (const { spec } of tasksOf(replica.state, id)) {
+    for (const { spec, tasks } of assignments) {
       if (spec.owner === view.spareFor) view.spareFor = undefined;
       const cost = catalog.cached(spec.circuitDigest)?.cost;
-      if (cost !== undefined) addTasks(view, { circuitDigest: spec.circuitDigest, cost }, 1);
+      if (cost !== undefined) addTasks(view, { circuitDigest: spec.circuitDigest, cost }, tasks);
     }
     return view;
   }

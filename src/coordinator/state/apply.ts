@@ -517,15 +517,16 @@ function touch(state: CoordinatorState, taskId: string, index: number): void {
 }
 
 export function holdLease(state: CoordinatorState, workerId: string, taskId: string, epoch: number): void {
-  const held = state.leases.get(workerId);
-  if (held === undefined) state.leases.set(workerId, new Map([[taskId, epoch]]));
-  else held.set(taskId, epoch);
+  const held = state.leases.get(workerId) ?? new Map<number, Set<string>>();
+  state.leases.set(workerId, held.set(epoch, (held.get(epoch) ?? new Set<string>()).add(taskId)));
 }
 
 function dropLease(state: CoordinatorState, task: Task): void {
-  if (task.workerId === null) return;
+  if (task.workerId === null || task.epoch === null) return;
   const held = state.leases.get(task.workerId);
-  held?.delete(task.spec.id);
+  const chunk = held?.get(task.epoch);
+  chunk?.delete(task.spec.id);
+  if (chunk?.size === 0) held?.delete(task.epoch);
   if (held?.size === 0) state.leases.delete(task.workerId);
 }
 

@@ -213,11 +213,8 @@ export interface CoordinatorState {
    * `outbox`.
    */
   readonly history: HistoryRecord[];
-  /**
-   * Index of live leases, derived from `tasks`. For each worker ID, the inner map associates task IDs with lease
-   * epochs. The tasks of a chunk are adjacent in iteration order, which `loadOf` relies on.
-   */
-  readonly leases: Map<string, Map<string, number>>;
+  /** Index of live leases, derived from `tasks`: the IDs of each assignment's tasks, by worker ID and epoch. */
+  readonly leases: Map<string, Map<number, Set<string>>>;
 }
 
 export function createState(): CoordinatorState {
@@ -248,15 +245,7 @@ export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned
  * Counts a worker's occupied slots. Tasks that were assigned together occupy one slot until the last of their leases
  * ends.
  */
-export function loadOf(state: CoordinatorState, workerId: string): number {
-  let load = 0;
-  let last: number | undefined;
-  for (const epoch of state.leases.get(workerId)?.values() ?? []) {
-    if (epoch !== last) load += 1;
-    last = epoch;
-  }
-  return load;
-}
+export const loadOf = (state: CoordinatorState, workerId: string): number => state.leases.get(workerId)?.size ?? 0;
 
 /**
  * Returns the most assignments that a worker can hold. Beside its slots, it has a spare one that the leader can lend to a
@@ -318,18 +307,23 @@ export const slotsUsed = (state: CoordinatorState): number =>
  * Returns the tasks that are still leased under the same assignment as the given lease, that is, with the same worker
  * and epoch.
  */
-export function tasksSharingEpoch(state: CoordinatorState, { workerId, epoch }: LeaseRef): LiveTask[] {
-  const tasks: LiveTask[] = [];
-  for (const [id, taskEpoch] of state.leases.get(workerId) ?? []) {
-    const task = taskEpoch === epoch ? state.tasks.get(id) : undefined;
-    if (task !== undefined && isLive(task)) tasks.push(task);
-  }
-  return tasks;
+export function tasksSharingEpoch(
+  state: CoordinatorState,
+  { workerId, epoch }: Pick<LeaseRef, 'workerId' | 'epoch'>,
+): LiveTask[] {
+  return [...(state.leases.get(workerId)?.get(epoch) ?? [])].map((id) => state.tasks.get(id) as LiveTask);
 }
 
 /** Returns the tasks that are leased to a worker. */
 export const tasksOf = (state: CoordinatorState, workerId: string): LiveTask[] =>
-  [...(state.leases.get(workerId)?.keys() ?? [])].map((id) => state.tasks.get(id) as LiveTask);
+  [...(state.leases.get(workerId)?.keys() ?? [])].flatMap((epoch) => tasksSharingEpoch(state, { workerId, epoch }));
+
+/** Returns the first task and the number of tasks that are still leased, for each of a worker's assignments. */
+export const assignmentsOf = (state: CoordinatorState, workerId: string): { spec: TaskSpec; tasks: number }[] =>
+  [...(state.leases.get(workerId)?.values() ?? [])].map((ids) => {
+    const [first = ''] = ids;
+    return { spec: (state.tasks.get(first) as LiveTask).spec, tasks: ids.size };
+  });
 
 /** Returns the tasks that are leased to any worker, in the order of their assignments. */
 export const leasedTasks = (state: CoordinatorState): LiveTask[] => [...state.tasks.values()].filter(isLive);
