@@ -83,6 +83,8 @@ export class Connection {
   readonly ended: Promise<RemoteError>;
   /** Session ID from the registration response. The caller of `register` sets this field. */
   sessionId = 0n;
+  /** Size limit of a report of several proofs, or 0 if the leader accepts none. It is set with `sessionId`. */
+  completionsBytesMax = 0;
   readonly #workerId: string;
   readonly #token: string | undefined;
   readonly #key: string;
@@ -150,20 +152,28 @@ export class Connection {
     return (await this.#unary(start, NOTICE_MS)).circuits;
   }
 
-  acknowledge(lease: Lease): Promise<void> {
-    return this.#report({ $case: 'acknowledgement', value: { lease } }, NOTICE_MS);
+  async acknowledge(lease: Lease): Promise<void> {
+    await this.#report({ $case: 'acknowledgement', value: { lease } }, NOTICE_MS);
   }
 
-  start(lease: Lease): Promise<void> {
-    return this.#report({ $case: 'start', value: { lease } }, NOTICE_MS);
+  async start(lease: Lease): Promise<void> {
+    await this.#report({ $case: 'start', value: { lease } }, NOTICE_MS);
   }
 
-  reportCompletion(report: ReportCompletionRequest): Promise<void> {
-    return this.#report({ $case: 'completion', value: report }, REPORT_MS);
+  async reportCompletion(report: ReportCompletionRequest): Promise<void> {
+    await this.#report({ $case: 'completion', value: report }, REPORT_MS);
   }
 
-  reportFailure(report: ReportFailureRequest): Promise<void> {
-    return this.#report({ $case: 'failure', value: report }, REPORT_MS);
+  /** Reports several proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
+  async reportCompletions(completions: ReportCompletionRequest[]): Promise<Map<number, RemoteError>> {
+    const { rejected } = await this.#report({ $case: 'completions', value: { completions } }, REPORT_MS);
+    return new Map(
+      rejected.flatMap(({ position, error }) => (error ? [[position, this.#handleError(fromErrorDetail(error))]] : [])),
+    );
+  }
+
+  async reportFailure(report: ReportFailureRequest): Promise<void> {
+    await this.#report({ $case: 'failure', value: report }, REPORT_MS);
   }
 
   /** Opens the task stream. The connection closes when the stream ends for any reason. */
@@ -202,10 +212,10 @@ export class Connection {
     return () => this.#cancels.delete(cancel);
   }
 
-  async #report(report: SendReportsRequest['report'], deadlineMs: number): Promise<void> {
+  async #report(report: SendReportsRequest['report'], deadlineMs: number): Promise<SendReportsResponse> {
     if (this.#closeReason !== undefined) throw untyped(this.#closeReason);
     try {
-      await this.#reports.send(report, deadlineMs);
+      return await this.#reports.send(report, deadlineMs);
     } catch (error) {
       throw this.#handleError(error);
     }
@@ -247,7 +257,7 @@ const untyped = (error: RemoteError): RemoteError => new RemoteError(error.code,
 type ReportsCall = ClientDuplexStream<SendReportsRequest, SendReportsResponse>;
 
 interface PendingReport {
-  readonly resolve: () => void;
+  readonly resolve: (response: SendReportsResponse) => void;
   readonly reject: (error: RemoteError) => void;
   readonly timer: NodeJS.Timeout;
 }
@@ -270,7 +280,7 @@ class ReportStream {
    * Sends a report and resolves when the coordinator acknowledges it. Rejects with the coordinator's error, the
    * stream's error or `request_timeout`.
    */
-  send(report: SendReportsRequest['report'], deadlineMs: number): Promise<void> {
+  send(report: SendReportsRequest['report'], deadlineMs: number): Promise<SendReportsResponse> {
     return new Promise((resolve, reject) => {
       this.#lastNumber += 1n;
       const number = this.#lastNumber;
@@ -300,9 +310,10 @@ class ReportStream {
     const onFailure = (reason: RemoteError): void => {
       if (this.#call === call) this.end(reason);
     };
-    call.on('data', ({ number, error }: SendReportsResponse) => {
+    call.on('data', (response: SendReportsResponse) => {
+      const { number, error } = response;
       const waiting = this.#settle(number);
-      if (error === undefined) waiting?.resolve();
+      if (error === undefined) waiting?.resolve(response);
       else waiting?.reject(fromErrorDetail(error));
     });
     call.on('error', (error) => onFailure(fromServiceError(error)));

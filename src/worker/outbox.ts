@@ -4,9 +4,11 @@
  * The outbox resends a report, across connections and leaders and without a time limit, until the coordinator
  * acknowledges it or rejects it permanently (see `isPermanentRejection`). Reports wait only in memory: if the
  * worker exits first, their leases expire and the tasks are assigned again.
+ *
+ * Proofs of one assignment that end in quick succession share a message. Each is still acknowledged or rejected by itself.
  */
 import { setMaxListeners } from 'node:events';
-import { type BackoffOptions, backoffMs, type Logger } from '../common/index.ts';
+import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../common/index.ts';
 import { type Lease, RemoteError } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import type { Connection } from './connection.ts';
@@ -15,10 +17,23 @@ import type { CompletionReport, Report } from './report.ts';
 import { leaseKey, taskLogFields } from './report.ts';
 
 /**
- * Maximum reports in flight. The limit is high enough for the leader to verify proofs in batches, and low enough that
+ * Maximum messages in flight. The limit is high enough for the leader to verify proofs in batches, and low enough that
  * resending many waiting proofs does not flood a new leader.
  */
 const SENDING_MAX = 32;
+/** Number of proofs in flight at which further groups wait. A single report, perhaps another owner's, can overtake them. */
+const PROOFS_SENDING_MAX = 240;
+/** Maximum time for which a proof waits for the next proofs of its assignment. */
+const GATHER_MS_MAX = 1_000;
+/** Upper bound on the encoded size of a proof's report, without its worker ID, backend name and public signals. */
+const COMPLETION_BYTES = 350;
+
+/** One failure, or proofs of one assignment, that are sent together. */
+interface Group {
+  readonly reports: Report[];
+  readonly addedMs: number;
+  readonly retries: number;
+}
 
 export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
@@ -29,7 +44,7 @@ export interface OutboxOptions {
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
-  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since the call to `add`. */
+  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since its group began. */
   readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;
 }
 
@@ -37,8 +52,10 @@ export class Outbox {
   readonly #options: OutboxOptions;
   readonly #pending = new Map<string, Report>();
   readonly #stop = new AbortController();
-  readonly #sendQueue: (() => void)[] = [];
-  #sending = 0;
+  /** The groups that await further proofs, by lease epoch. */
+  readonly #gathering = new Map<bigint, { readonly group: Group; readonly cancelTimer: () => void }>();
+  readonly #queue = new Set<Group>();
+  readonly #sending = { messages: 0, reports: 0 };
   #drainWaiters: (() => void)[] = [];
 
   constructor(options: OutboxOptions) {
@@ -60,16 +77,32 @@ export class Outbox {
     return this.#pending.has(key);
   }
 
+  /** Lists the newest reports first. A heartbeat may omit the last ones, which the leader has most likely settled. */
   leases(): Lease[] {
-    return [...this.#pending.values()].map(({ lease }) => lease);
+    return [...this.#pending.values()].map(({ lease }) => lease).reverse();
   }
 
-  /** Starts delivering a report. */
+  /** Starts delivering a report. A proof waits until `flush` is called for its assignment, or for `GATHER_MS_MAX`. */
   add(report: Report): void {
-    const key = leaseKey(report.lease);
+    const { clock } = this.#options;
+    const { lease } = report;
+    const key = leaseKey(lease);
     if (this.#pending.has(key)) return;
     this.#pending.set(key, report);
-    void this.#deliver(key, report);
+    const gathering = this.#gathering.get(lease.epoch);
+    const group = { reports: [report], addedMs: clock.nowMs(), retries: 0 };
+    if (report.kind === 'failure') this.#enqueue(group);
+    else if (gathering !== undefined) gathering.group.reports.push(report);
+    else this.#gathering.set(lease.epoch, { group, cancelTimer: clock.after(GATHER_MS_MAX, () => this.flush(lease)) });
+  }
+
+  /** Sends the waiting proofs of the assignment to which a lease belongs. */
+  flush({ epoch }: Lease): void {
+    const gathering = this.#gathering.get(epoch);
+    if (gathering === undefined) return;
+    this.#gathering.delete(epoch);
+    gathering.cancelTimer();
+    this.#enqueue(gathering.group);
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -85,70 +118,90 @@ export class Outbox {
   /** Stops sending. */
   close(): void {
     this.#stop.abort();
-    for (const resume of this.#sendQueue.splice(0)) resume();
+    for (const { cancelTimer } of this.#gathering.values()) cancelTimer();
   }
 
-  async #deliver(key: string, report: Report): Promise<void> {
-    const { clock, onSettled } = this.#options;
-    const startMs = clock.nowMs();
-    const settlement = await this.#send(report);
-    if (settlement === undefined) return;
-    this.#pending.delete(key);
-    onSettled(report, settlement, clock.nowMs() - startMs);
-    if (this.#pending.size === 0) for (const resolve of this.#drainWaiters.splice(0)) resolve();
+  #enqueue(group: Group): void {
+    this.#queue.add(group);
+    this.#sendQueued();
   }
 
-  /** Sends a report until it is acknowledged or permanently rejected. Returns undefined if the outbox closes first. */
-  async #send(report: Report): Promise<Settlement | undefined> {
-    const { backoff, clock, random, connected, logger } = this.#options;
-    const signal = this.#stop.signal;
-    for (let retries = 0; !signal.aborted; retries++) {
-      const release = await this.#acquireSendSlot();
-      try {
-        const connection = await connected(signal);
-        await (report.kind === 'completion' ? sendCompletion(connection, report) : sendFailure(connection, report));
-        logger.debug({ report: report.kind, ...taskLogFields(report) }, 'the coordinator acknowledged the task result');
-        return 'acknowledged';
-      } catch (thrown) {
-        if (signal.aborted) return undefined;
-        const code = thrown instanceof RemoteError ? thrown.code : 'internal';
-        const fields = { report: report.kind, ...taskLogFields(report) };
-        if (isPermanentRejection(thrown)) {
-          logger.warn(
-            { ...fields, code },
-            'the coordinator permanently rejected the task result; discarding the result',
-          );
-          return code === 'stale_lease' ? 'stale' : 'refused';
-        }
-        logger.warn(
-          { ...fields, code, tries: retries + 1 },
-          'the coordinator did not acknowledge the task result; sending the result again',
-        );
-      } finally {
-        release();
-      }
-      await sleep(clock, backoffMs(retries, backoff, random()), signal);
+  #sendQueued(): void {
+    const sending = this.#sending;
+    for (const group of this.#queue) {
+      if (sending.messages >= SENDING_MAX || this.#stop.signal.aborted) return;
+      if (group.reports.length > 1 && sending.reports >= PROOFS_SENDING_MAX) continue;
+      this.#queue.delete(group);
+      void this.#send(group);
     }
-    return undefined;
   }
 
-  async #acquireSendSlot(): Promise<() => void> {
-    if (this.#sending >= SENDING_MAX) await new Promise<void>((resolve) => this.#sendQueue.push(resolve));
-    else this.#sending += 1;
-    return () => {
-      const next = this.#sendQueue.shift();
-      if (next === undefined) this.#sending -= 1;
-      else next();
-    };
+  /** Sends one message. The reports that do not fit in it return to the queue. */
+  async #send(group: Group): Promise<void> {
+    const { reports } = group;
+    const sending = this.#sending;
+    sending.messages += 1;
+    sending.reports += reports.length;
+    let errors: ReadonlyMap<number, unknown>;
+    try {
+      const connection = await this.#options.connected(this.#stop.signal);
+      const rest = reports.splice(countThatFits(reports, connection.completionsBytesMax));
+      sending.reports -= rest.length;
+      if (rest.length > 0) this.#enqueue({ ...group, reports: rest });
+      errors = await sendMessage(connection, reports);
+    } catch (thrown) {
+      errors = new Map(reports.map((_, position) => [position, thrown]));
+    }
+    sending.messages -= 1;
+    sending.reports -= reports.length;
+    this.#sendQueued();
+    if (!this.#stop.signal.aborted) await this.#settleOrRetry(group, errors);
+  }
+
+  async #settleOrRetry({ reports, addedMs, retries }: Group, errors: ReadonlyMap<number, unknown>): Promise<void> {
+    const { backoff, clock, random, logger, onSettled } = this.#options;
+    const unsettled: Report[] = [];
+    for (const [position, report] of reports.entries()) {
+      const error = errors.get(position);
+      const code = error instanceof RemoteError ? error.code : 'internal';
+      const fields = { report: report.kind, ...taskLogFields(report) };
+      let settlement: Settlement = 'acknowledged';
+      if (!errors.has(position)) logger.debug(fields, 'the coordinator acknowledged the task result');
+      else if (isPermanentRejection(error)) {
+        logger.warn({ code, ...fields }, 'the coordinator permanently rejected the task result; discarding the result');
+        settlement = code === 'stale_lease' ? 'stale' : 'refused';
+      } else {
+        const message = 'the coordinator did not acknowledge the task result; sending the result again';
+        if (unsettled.push(report) === 1) logger.warn({ code, tries: retries + 1, ...fields }, message);
+        continue;
+      }
+      this.#pending.delete(leaseKey(report.lease));
+      onSettled(report, settlement, clock.nowMs() - addedMs);
+    }
+    if (this.#pending.size === 0) for (const resolve of this.#drainWaiters.splice(0)) resolve();
+    if (unsettled.length === 0) return;
+    await sleep(clock, backoffMs(retries, backoff, random()), this.#stop.signal);
+    this.#enqueue({ reports: unsettled, addedMs, retries: retries + 1 });
   }
 }
 
-function sendCompletion(connection: Connection, report: CompletionReport): Promise<void> {
-  const { lease, proof, publicSignals, backend } = report;
-  return connection.reportCompletion({ lease, proof, publicSignals: [...publicSignals], backend });
+/** Returns how many of a group's reports fit in one message. A single report has no size limit. */
+function countThatFits(reports: readonly Report[], bytesMax: number): number {
+  const sizes = proofsOf(reports).map(
+    ({ lease, backend, publicSignals }) =>
+      COMPLETION_BYTES + lease.workerId.length + backend.length + (ELEMENT_BYTES + 2) * publicSignals.length,
+  );
+  return Math.max(1, Math.floor(bytesMax / Math.max(COMPLETION_BYTES, ...sizes)));
 }
 
-function sendFailure(connection: Connection, report: Report & { kind: 'failure' }): Promise<void> {
-  const { lease, code, location, cacheSpace } = report;
-  return connection.reportFailure({ lease, code, cacheSpace, location: location && { callers: [], ...location } });
+const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
+  reports.filter((report) => report.kind === 'completion');
+
+/** Resolves with the errors of individual proofs by position, and rejects with an error of the whole message. */
+async function sendMessage(connection: Connection, reports: readonly Report[]): Promise<ReadonlyMap<number, unknown>> {
+  if (reports.length > 1) return await connection.reportCompletions(proofsOf(reports));
+  const [report] = reports as [Report];
+  if (report.kind === 'completion') await connection.reportCompletion(report);
+  else await connection.reportFailure({ ...report, location: report.location && { callers: [], ...report.location } });
+  return new Map();
 }

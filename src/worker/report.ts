@@ -13,7 +13,7 @@ export interface CompletionReport {
   /** The Groth16 proof in the 256-byte encoding of worker.proto. */
   readonly proof: Uint8Array;
   /** Public signals: 32 bytes each, big-endian, in the circuit's order. */
-  readonly publicSignals: readonly Uint8Array[];
+  readonly publicSignals: Uint8Array[];
   readonly backend: string;
 }
 

@@ -79,14 +79,18 @@ export class Reporter {
     });
   }
 
-  /** Reports a proof or a failure. If the task's lease was revoked, only records the outcome locally. */
-  reportResult(task: Task, result: TaskResult): void {
+  /**
+   * Reports a proof or a failure. If the task's lease was revoked, only records the outcome locally. With `expectsMore`,
+   * a proof waits for the next ones of its assignment.
+   */
+  reportResult(task: Task, result: TaskResult, expectsMore = false): void {
     if (result.kind === 'proved') this.#onProved(task, result.result);
     else if (result.kind === 'failed') this.#onFailed(task, result.error, result.outcome);
     else {
       this.#finished.set(leaseKey(task.lease), true);
       this.#count(task.circuit.circuitId, result.outcome);
     }
+    if (!expectsMore) this.outbox.flush(task.lease);
   }
 
   reportFailure(report: FailureReport, outcome: Outcome): void {

@@ -33,6 +33,8 @@ const RESTART_DELAY_MS = 500;
  * that finishes sooner, the worker sends only the results.
  */
 export const NOTICE_DELAY_MS = 200;
+/** A proof is quick if it ends within this time of the previous one in its assignment, or of the start of proving. */
+const QUICK_PROOF_MS = 200;
 /** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */
 const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
   'prover_crashed',
@@ -79,7 +81,8 @@ export interface TaskRunnerOptions {
    * circuit took that long. `task` is an unfinished task that represents the whole assignment.
    */
   readonly onLongRunning: (task: Task) => void;
-  readonly onEnd: (task: Task, end: TaskResult) => void;
+  /** `expectsMore` is true for a quick proof that is not the last of its assignment. */
+  readonly onEnd: (task: Task, end: TaskResult, expectsMore?: boolean) => void;
   readonly onStageMs: (stage: Stage, ms: number) => void;
 }
 
@@ -105,6 +108,7 @@ interface Chunk {
   running: boolean;
   /** Time at which the circuit was loaded and proving started. */
   startedAtMs: number | undefined;
+  lastProofAtMs?: number;
   hasReportedStart: boolean;
   /** Restarts the running proofs without the revoked tasks. Defined while the chunk is proving. */
   restartSoon?: (() => void) | undefined;
@@ -275,7 +279,11 @@ export class TaskRunner {
     const code = result.kind === 'failed' ? result.error.code : undefined;
     // The backend may hang, but the lease has no time left to wait for the test.
     if (code === 'prover_timeout') tester?.request();
-    if (tester === undefined || code === undefined || !BACKEND_CODES.has(code)) onEnd(task, result);
+    if (result.kind === 'proved') {
+      const isQuick = clock.nowMs() - (chunk.lastProofAtMs ?? chunk.startedAtMs ?? 0) < QUICK_PROOF_MS;
+      chunk.lastProofAtMs = clock.nowMs();
+      onEnd(task, result, isQuick && chunk.unfinished.size > 1);
+    } else if (tester === undefined || code === undefined || !BACKEND_CODES.has(code)) onEnd(task, result);
     else if (this.#draining) onEnd(task, released());
     else {
       const key = leaseKey(task.lease);

@@ -249,7 +249,7 @@ class RunningWorker implements Worker {
       onStart: (task) =>
         this.#logger.debug({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),
       onLongRunning: (task) => this.#reporter.reportStart(task),
-      onEnd: (task, result) => this.#reporter.reportResult(task, result),
+      onEnd: (task, result, expectsMore) => this.#reporter.reportResult(task, result, expectsMore),
       onStageMs: (stage, ms) => metrics.time('worker_stage_duration_seconds', ms, { stage }),
     });
     this.#intake = new AssignmentIntake({

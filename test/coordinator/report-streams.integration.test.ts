@@ -113,7 +113,7 @@ describe('SendReports', () => {
     };
     const handler = { method: 'StartTask', respond };
     const serve = createReportStreams({
-      reports: { acknowledgement: handler, start: handler, completion: handler, failure: handler },
+      reports: { acknowledgement: handler, start: handler, completion: handler as never, failure: handler },
       callerOf: () => ({ authContext: {}, joinedId: undefined, account: '', keyHash: '' }),
       recordError: (_, thrown) => thrown as Error,
     } satisfies ReportStreamsOptions);

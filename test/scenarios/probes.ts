@@ -73,9 +73,12 @@ export function acceptedProofs(network: Network, sinceMs: number): string[] {
   const lines = COORDINATORS.flatMap((name) => network.log(name).split('\n'));
   const accepted = lines
     .filter((line) => line.includes('"proof verified and accepted"'))
-    .map((line) => JSON.parse(line) as { readonly time: string | number; readonly task_id: string })
+    .map(
+      (line) =>
+        JSON.parse(line) as { readonly time: string | number; readonly task_id: string; readonly task_ids?: string[] },
+    )
     .filter(({ time }) => new Date(time).getTime() > sinceMs);
-  return [...new Set(accepted.map(({ task_id: id }) => id))];
+  return [...new Set(accepted.flatMap((line) => line.task_ids ?? line.task_id))];
 }
 
 const REPORTS_ARRIVE_MS = 150;

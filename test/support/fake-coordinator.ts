@@ -74,6 +74,10 @@ const DEFAULT_CHUNK_BYTES = 64 * 1024;
 
 export class FakeCoordinator {
   readonly calls: RecordedCall[] = [];
+  /** The number of proofs in each report that had several. `calls` lists those proofs separately. */
+  readonly groupSizes: number[] = [];
+  /** Undefined for a leader of 1.0.0-rc.1. */
+  completionsBytesMax: number | undefined = 16_384;
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
@@ -135,6 +139,7 @@ export class FakeCoordinator {
           term: this.term,
           heartbeatIntervalMs: BigInt(this.heartbeatIntervalMs),
           clusterId: this.clusterId,
+          completionsBytesMax: this.completionsBytesMax,
           condition: this.condition,
           keep: this.keep?.(request.heldLeases) ?? request.heldLeases,
           followerAddresses: this.followerAddresses,
@@ -242,10 +247,17 @@ export class FakeCoordinator {
     call.on('end', () => call.end());
     call.on('data', ({ number, report }: SendReportsRequest) => {
       if (report === undefined) return;
-      const fault = this.#record(REPORTS[report.$case], report.value, call.metadata);
-      if (fault === 'hang') return;
+      const isGroup = report.$case === 'completions';
+      if (isGroup) this.groupSizes.push(report.value.completions.length);
+      const faults = isGroup
+        ? report.value.completions.map((proof) => this.#record('reportCompletion', proof, call.metadata))
+        : [this.#record(REPORTS[report.$case], report.value, call.metadata)];
+      if (faults.includes('hang')) return;
+      const [fault] = faults;
+      const rejected = faults.flatMap((error, position) => (error ? { position, error: toErrorDetail(error) } : []));
       if (fault instanceof Error && !(fault instanceof ZkraftError)) call.emit('error', fault);
-      else call.write({ number, error: fault && toErrorDetail(fault), willRetry: false });
+      else if (isGroup) call.write({ number, error: undefined, willRetry: false, rejected });
+      else call.write({ number, error: rejected[0]?.error, willRetry: false, rejected: [] });
     });
   }
 

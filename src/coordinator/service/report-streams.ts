@@ -8,6 +8,8 @@ import type { ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
 import {
   type AcknowledgeTaskRequest,
   CoordinatorServiceService,
+  type ErrorDetail,
+  type RejectedProof,
   type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendReportsRequest,
@@ -17,6 +19,7 @@ import {
 } from '../../common/rpc/index.ts';
 import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
+import { checkCompletions } from './requests.ts';
 
 export interface Handler<Request, Response> {
   /** Value of the `method` label in metrics and logs. */
@@ -27,7 +30,8 @@ export interface Handler<Request, Response> {
 export interface ReportHandlers {
   readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
   readonly start: Handler<StartTaskRequest, object>;
-  readonly completion: Handler<ReportCompletionRequest, object>;
+  /** Responds with the outcome of each proof. */
+  readonly completion: Handler<readonly ReportCompletionRequest[], readonly PromiseSettledResult<unknown>[]>;
   readonly failure: Handler<ReportFailureRequest, { readonly willRetry: boolean }>;
 }
 
@@ -47,8 +51,19 @@ const IN_FLIGHT_MAX = 256;
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
   const { reports, callerOf, recordError } = options;
 
+  function detailOf(kind: keyof ReportHandlers, thrown: unknown): ErrorDetail {
+    recordError(reports[kind].method, thrown);
+    return toErrorDetail(thrown);
+  }
+
+  async function complete(caller: Caller, proofs: readonly ReportCompletionRequest[]): Promise<RejectedProof[]> {
+    return (await reports.completion.respond(caller, proofs)).flatMap((outcome, position) =>
+      outcome.status === 'rejected' ? { position, error: detailOf('completion', outcome.reason) } : [],
+    );
+  }
+
   async function respond(caller: Caller, { number, report }: SendReportsRequest): Promise<SendReportsResponse> {
-    const done = { number, error: undefined, willRetry: false };
+    const done = { number, error: undefined, willRetry: false, rejected: [] };
     // Ignore report types that this release does not know.
     if (report === undefined) return done;
     try {
@@ -60,14 +75,14 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
           await reports.start.respond(caller, report.value);
           return done;
         case 'completion':
-          await reports.completion.respond(caller, report.value);
-          return done;
+          return { ...done, error: (await complete(caller, [report.value]))[0]?.error };
+        case 'completions':
+          return { ...done, rejected: await complete(caller, checkCompletions(report.value)) };
         case 'failure':
           return { ...done, ...(await reports.failure.respond(caller, report.value)) };
       }
     } catch (thrown) {
-      recordError(reports[report.$case].method, thrown);
-      return { ...done, error: toErrorDetail(thrown) };
+      return { ...done, error: detailOf(report.$case === 'completions' ? 'completion' : report.$case, thrown) };
     }
   }
 
@@ -102,8 +117,11 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
   };
 }
 
-/** Message size above which a proof is copied out of its message, so that the message buffer can be freed. */
-const MESSAGE_BYTES_MAX = 16 * 1024;
+/**
+ * Size of the largest message that a proof may retain while it awaits verification. It limits a report of several
+ * proofs, to about 30 Merkle proofs. A single proof is copied out of a larger message.
+ */
+export const MESSAGE_BYTES_MAX = 16 * 1024;
 const BACKEND_CHARS_MAX = 32;
 
 const { sendReports } = CoordinatorServiceService;
@@ -121,7 +139,10 @@ export const WorkerServiceDefinition = {
     requestDeserialize(bytes: Buffer): SendReportsRequest {
       const request = sendReports.requestDeserialize(bytes);
       const { number, report } = request;
-      if (bytes.length <= MESSAGE_BYTES_MAX || report?.$case !== 'completion') return request;
+      if (bytes.length <= MESSAGE_BYTES_MAX) return request;
+      if (report?.$case === 'completions')
+        throw new RangeError(`completions exceeds ${MESSAGE_BYTES_MAX} bytes; send the proofs in several reports`);
+      if (report?.$case !== 'completion') return request;
       return { number, report: { ...report, value: detach(report.value) } };
     },
   },

@@ -46,10 +46,16 @@ export interface ReportsOptions {
   readonly now: () => number;
 }
 
+interface AcceptedProof {
+  readonly lease: LeaseRef;
+  readonly task: LiveTask;
+  readonly backend: string;
+}
+
 export class Reports {
   readonly #options: ReportsOptions;
   /** Completion reports in progress, by lease, so that a duplicate report is not verified again. */
-  readonly #verifying = new Map<string, Promise<void>>();
+  readonly #verifying = new Map<string, Promise<unknown>>();
   /** Failure reports in progress, by lease, so that a duplicate report is not proposed again. */
   readonly #failing = new Map<string, Promise<boolean>>();
   /** The proving time measured at a task's first completion report, in case the worker must send the report again. */
@@ -80,15 +86,50 @@ export class Reports {
     logger.info(this.#fields(lease, task), 'proving started');
   }
 
-  async complete(request: ReportCompletionRequest, keyHash: string): Promise<void> {
-    const lease = checkLease(request.lease);
-    if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
-    const key = keyOf(lease);
-    const running = this.#verifying.get(key);
-    if (running !== undefined) return await running;
-    const done = this.#complete(lease, request).finally(() => this.#verifying.delete(key));
-    this.#verifying.set(key, done);
-    await done;
+  /** Handles proofs of one assignment, and returns the outcome of each. A rejected proof does not affect the others. */
+  async complete(proofs: readonly ReportCompletionRequest[], keyHash: string): Promise<PromiseSettledResult<void>[]> {
+    const accepted: AcceptedProof[] = [];
+    const completeOnce = async (request: ReportCompletionRequest): Promise<void> => {
+      const lease = checkLease(request.lease);
+      if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
+      const key = keyOf(lease);
+      const running = this.#verifying.get(key);
+      if (running !== undefined) return void (await running);
+      const done = this.#complete(lease, request);
+      this.#verifying.set(key, done);
+      try {
+        const task = await done;
+        if (task !== undefined) accepted.push({ lease, task, backend: request.backend });
+      } finally {
+        this.#verifying.delete(key);
+      }
+    };
+    const outcomes = await Promise.allSettled(proofs.map(completeOnce));
+    this.#recordAccepted(accepted);
+    return outcomes;
+  }
+
+  /** Counts and logs proofs. Consecutive proofs of one request and backend share a log line. */
+  #recordAccepted(accepted: readonly AcceptedProof[]): void {
+    const { catalog, metrics, logger } = this.#options;
+    let taskIds: string[] = [];
+    for (const [i, { lease, task, backend }] of accepted.entries()) {
+      const { requestId, circuitId, circuitDigest } = task.spec;
+      const tasks = taskIds.push(lease.taskId);
+      const next = accepted[i + 1];
+      if (next?.task.spec.requestId === requestId && next.backend === backend) continue;
+      this.#suspender.recordSuccess(circuitDigest);
+      // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits,
+      // so those IDs would make the set of label values unbounded.
+      const proved = catalog.cached(circuitDigest);
+      const circuit = proved !== undefined && proved.owner === undefined ? circuitId : 'other';
+      metrics.add('coordinator_proofs_total', { circuit, backend: isBackendName(backend) ? backend : 'other' }, tasks);
+      logger.info(
+        { backend: backend.slice(0, 32), task_ids: tasks > 1 ? taskIds : undefined, ...this.#fields(lease, task) },
+        'proof verified and accepted',
+      );
+      taskIds = [];
+    }
   }
 
   /** Handles a failure report. Returns whether the task will be retried. */
@@ -152,11 +193,11 @@ export class Reports {
     return evaluateClaim(failure, earlier, fleet.ableToRun(spec, [...earlier, failure]));
   }
 
-  async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<void> {
-    const { replica, validator, catalog, leases, speeds, metrics, logger, now } = this.#options;
-    if (this.#wasCompletedUnder(lease)) return;
+  /** Verifies and commits a proof. Returns its task, or undefined if an earlier report has completed the task. */
+  async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<LiveTask | undefined> {
+    const { replica, validator, catalog, leases, speeds, logger, now } = this.#options;
+    if (this.#wasCompletedUnder(lease)) return undefined;
     const task = await this.#liveTask(lease);
-    const fields = this.#fields(lease, task);
     leases.renew(lease, now());
     // Measure the time before verification, which is not the worker's work.
     const version = catalog.cached(task.spec.circuitDigest);
@@ -173,7 +214,7 @@ export class Reports {
       this.#options.progress.recordStep('verification', error);
       if (!isTransient(error)) throw thrown;
       logger.warn(
-        { ...fields, err: error },
+        { ...this.#fields(lease, task), err: error },
         'verification is temporarily unavailable; the worker will resubmit the proof',
       );
       throw asRetryable(error);
@@ -187,21 +228,8 @@ export class Reports {
       publicSignals: Buffer.concat(request.publicSignals).toString('base64'),
       provingMs,
     });
-    if (events[0]?.kind !== 'completed') {
-      if (this.#wasCompletedUnder(lease)) return;
-      await this.#rejectStale(lease);
-    }
-    const { circuitId, circuitDigest } = task.spec;
-    this.#suspender.recordSuccess(circuitDigest);
-    // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits, so
-    // those IDs would make the set of label values unbounded.
-    const proved = catalog.cached(circuitDigest);
-    const circuit = proved !== undefined && proved.owner === undefined ? circuitId : 'other';
-    metrics.add('coordinator_proofs_total', {
-      circuit,
-      backend: isBackendName(request.backend) ? request.backend : 'other',
-    });
-    logger.info({ backend: request.backend.slice(0, 32), ...fields }, 'proof verified and accepted');
+    if (events[0]?.kind === 'completed') return task;
+    return this.#wasCompletedUnder(lease) ? undefined : await this.#rejectStale(lease);
   }
 
   async #badProof(lease: LeaseRef, task: Task, reason: string): Promise<never> {

@@ -1,10 +1,19 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import { type ErrorCode, SLOTS_MAX, toHex, type WorkerFigures, ZkraftError } from '../../common/index.ts';
+import {
+  ELEMENT_BYTES,
+  type ErrorCode,
+  SLOTS_MAX,
+  toHex,
+  type WorkerFigures,
+  ZkraftError,
+} from '../../common/index.ts';
 import {
   type CircuitPreparation,
   type Lease,
   type RegisterWorkerRequest,
   RemoteError,
+  type ReportCompletionRequest,
+  type ReportCompletionsRequest,
   type WorkerUsage,
 } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
@@ -67,6 +76,19 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
       rejectField(`held_leases[${i}].worker_id`, 'must be the ID of the calling worker');
     return checked;
   });
+}
+
+/** Checks a report of several proofs. The caller is authorised once, for the worker that the first lease names. */
+export function checkCompletions({ completions }: ReportCompletionsRequest): ReportCompletionRequest[] {
+  const first = completions[0]?.lease ?? rejectField('completions[0].lease', 'is missing');
+  for (const [i, { lease, publicSignals }] of completions.entries()) {
+    if (lease?.workerId !== first.workerId || lease.epoch !== first.epoch)
+      rejectField(`completions[${i}].lease`, 'must belong to the same assignment as the first lease');
+    // Thousands of empty signals would stay in memory until the report's other proofs are verified.
+    if (publicSignals.some(({ length }) => length !== ELEMENT_BYTES))
+      rejectField(`completions[${i}].public_signals`, `must have ${ELEMENT_BYTES} bytes each`);
+  }
+  return completions;
 }
 
 export function checkSlots(slots: number): number {

@@ -22,7 +22,7 @@ export interface ProofValidatorOptions {
   readonly catalog: Pick<CircuitCatalog, 'verifying'>;
   readonly metrics: CoordinatorMetrics;
   /**
-   * Maximum number of one owner's queued proofs. Default 1,024. A queue that is too small wastes CPU time, because workers resend
+   * Maximum number of one owner's queued proofs. Default 4,096. A queue that is too small wastes CPU time, because workers resend
    * each proof that is rejected with `overloaded`.
    */
   readonly queueMax?: number;
@@ -58,7 +58,7 @@ export class ProofValidator {
 
   constructor(options: ProofValidatorOptions) {
     this.#options = options;
-    const { verifier, metrics, queueMax = 1_024, waitMs = 25, timeoutMs = 30_000 } = options;
+    const { verifier, metrics, queueMax = 4_096, waitMs = 25, timeoutMs = 30_000 } = options;
     const onBatch = (proofs: number): void => metrics.observe('coordinator_verify_batch_proofs', proofs);
     this.#queue = new VerificationQueue({ verifier, queueMax, waitMs, timeoutMs, onBatch });
   }

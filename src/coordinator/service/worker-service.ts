@@ -15,7 +15,6 @@ import {
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
-  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
   type SendHeartbeatResponse,
@@ -42,7 +41,7 @@ import {
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
 import { type Caller, certificateName, identify, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
 import type { CallLimits } from './call-limits.ts';
-import { createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
+import { createReportStreams, type Handler, MESSAGE_BYTES_MAX, type ReportHandlers } from './report-streams.ts';
 import type { Reports } from './reports.ts';
 import { asRetryable } from './reports.ts';
 import {
@@ -189,7 +188,12 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     return { method, respond };
   }
 
-  /** Wraps the handler of a report. A stale report counts as a call, because rejecting it needs a quorum. */
+  /** Counts a report on a stale lease as a call, because rejecting it needs a quorum. */
+  function countIfStale({ state }: Replica, lease: Lease | undefined, account: string): void {
+    if (taskUnder(state, checkLease(lease)) === undefined) limits.spend('calls', account);
+  }
+
+  /** Wraps the handler of a report on one lease. */
   function reportHandler<Request extends { lease: Lease | undefined }, Response>(
     method: string,
     handle: (reports: Reports, request: Request, keyHash: string) => Promise<Response>,
@@ -198,7 +202,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       method,
       (request) => request.lease?.workerId,
       ({ replica, reports }, request, { keyHash, account }) => {
-        if (taskUnder(replica.state, checkLease(request.lease)) === undefined) limits.spend('calls', account);
+        countIfStale(replica, request.lease, account);
         return handle(reports, request, keyHash);
       },
     );
@@ -278,6 +282,7 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       keep: kept.map(toWire),
       notice: noticeFor(leader, command.worker),
       condition: conditionFor(leader, id),
+      completionsBytesMax: MESSAGE_BYTES_MAX,
       followerAddresses: followerAddresses(replica),
     };
   }
@@ -404,10 +409,18 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       await reports.start(checkLease(request.lease), keyHash);
       return {};
     }),
-    completion: reportHandler('ReportCompletion', async (reports, request: ReportCompletionRequest, keyHash) => {
-      await reports.complete(request, keyHash);
-      return {};
-    }),
+    completion: {
+      method: 'ReportCompletion',
+      async respond(caller, proofs) {
+        const { replica, reports } = requireLeading();
+        requireWorkerId(replica.state, caller, proofs[0]?.lease?.workerId);
+        for (const { lease } of proofs) countIfStale(replica, lease, caller.account);
+        const outcomes = await reports.complete(proofs, caller.keyHash);
+        const accepted = outcomes.filter(({ status }) => status === 'fulfilled').length;
+        metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, accepted);
+        return outcomes;
+      },
+    },
     failure: reportHandler('ReportFailure', async (reports, request: ReportFailureRequest, keyHash) => ({
       willRetry: await reports.fail(request, keyHash),
     })),

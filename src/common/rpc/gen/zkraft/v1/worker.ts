@@ -141,7 +141,14 @@ export interface RegisterWorkerResponse {
   notice: string;
   /** host:port of every other coordinator */
   followerAddresses: string[];
-  condition?: WorkerCondition | undefined;
+  condition?:
+    | WorkerCondition
+    | undefined;
+  /**
+   * Maximum size of a SendReportsRequest with `completions`. If it is absent, the worker must not send such a report,
+   * which the leader would acknowledge and ignore.
+   */
+  completionsBytesMax?: number | undefined;
 }
 
 export interface SendHeartbeatRequest {
@@ -215,8 +222,8 @@ export interface ReceiveTasksResponse {
 }
 
 /**
- * A chunk: one or more tasks of the same owner, kind and circuit, which together occupy one worker slot. The worker
- * reports results per task, but one acknowledgement or start report covers the entire chunk.
+ * A chunk: one or more tasks of the same owner, kind and circuit, which together occupy one worker slot. Each task
+ * has its own result, but one acknowledgement or start report covers the entire chunk.
  */
 export interface TaskAssignment {
   /** maximum duration of this attempt, measured from the start of proving */
@@ -282,6 +289,11 @@ export interface ReportCompletionRequest {
   backend: string;
 }
 
+/** Submits several proofs of one assignment. The leader accepts or rejects each by itself, and then responds once. */
+export interface ReportCompletionsRequest {
+  completions: ReportCompletionRequest[];
+}
+
 /**
  * Reports a failed attempt. The leader responds after it has committed the failure. The report has no free text,
  * because an error message could quote private input.
@@ -343,6 +355,7 @@ export interface SendReportsRequest {
     | { $case: "start"; value: StartTaskRequest }
     | { $case: "completion"; value: ReportCompletionRequest }
     | { $case: "failure"; value: ReportFailureRequest }
+    | { $case: "completions"; value: ReportCompletionsRequest }
     | undefined;
 }
 
@@ -354,6 +367,14 @@ export interface SendReportsResponse {
     | undefined;
   /** for a failure report: whether the task will be retried */
   willRetry: boolean;
+  /** for `completions`: unless `error` is set, all other proofs were accepted */
+  rejected: RejectedProof[];
+}
+
+export interface RejectedProof {
+  /** zero-based position in the report */
+  position: number;
+  error: ErrorDetail | undefined;
 }
 
 export interface FetchArtifactRequest {
@@ -1010,6 +1031,7 @@ function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
     notice: "",
     followerAddresses: [],
     condition: undefined,
+    completionsBytesMax: undefined,
   };
 }
 
@@ -1047,6 +1069,9 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     if (message.condition !== undefined) {
       WorkerCondition.encode(message.condition, writer.uint32(74).fork()).join();
+    }
+    if (message.completionsBytesMax !== undefined) {
+      writer.uint32(80).uint32(message.completionsBytesMax);
     }
     return writer;
   },
@@ -1126,6 +1151,14 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             }
 
             message.condition = WorkerCondition.decode(reader, reader.uint32());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.completionsBytesMax = reader.uint32();
             continue;
           }
         }
@@ -2272,6 +2305,52 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
   },
 };
 
+function createBaseReportCompletionsRequest(): ReportCompletionsRequest {
+  return { completions: [] };
+}
+
+export const ReportCompletionsRequest: MessageFns<ReportCompletionsRequest> = {
+  encode(message: ReportCompletionsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.completions) {
+      ReportCompletionRequest.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportCompletionsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportCompletionsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.completions.push(ReportCompletionRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBaseReportFailureRequest(): ReportFailureRequest {
   return { lease: undefined, code: "", location: undefined, cacheSpace: undefined };
 }
@@ -2604,6 +2683,9 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
       case "failure":
         ReportFailureRequest.encode(message.report.value, writer.uint32(42).fork()).join();
         break;
+      case "completions":
+        ReportCompletionsRequest.encode(message.report.value, writer.uint32(50).fork()).join();
+        break;
     }
     return writer;
   },
@@ -2664,6 +2746,14 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
             message.report = { $case: "failure", value: ReportFailureRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.report = { $case: "completions", value: ReportCompletionsRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2678,7 +2768,7 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
 };
 
 function createBaseSendReportsResponse(): SendReportsResponse {
-  return { number: 0n, error: undefined, willRetry: false };
+  return { number: 0n, error: undefined, willRetry: false, rejected: [] };
 }
 
 export const SendReportsResponse: MessageFns<SendReportsResponse> = {
@@ -2694,6 +2784,9 @@ export const SendReportsResponse: MessageFns<SendReportsResponse> = {
     }
     if (message.willRetry !== false) {
       writer.uint32(24).bool(message.willRetry);
+    }
+    for (const v of message.rejected) {
+      RejectedProof.encode(v!, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -2733,6 +2826,71 @@ export const SendReportsResponse: MessageFns<SendReportsResponse> = {
             }
 
             message.willRetry = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.rejected.push(RejectedProof.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseRejectedProof(): RejectedProof {
+  return { position: 0, error: undefined };
+}
+
+export const RejectedProof: MessageFns<RejectedProof> = {
+  encode(message: RejectedProof, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.position !== 0) {
+      writer.uint32(8).uint32(message.position);
+    }
+    if (message.error !== undefined) {
+      ErrorDetail.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RejectedProof {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRejectedProof();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.position = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = ErrorDetail.decode(reader, reader.uint32());
             continue;
           }
         }
