@@ -29,6 +29,7 @@ export const problem = Type.Object(
         'worker_excluded',
         'worker_test_failed',
         'gpu_stopped',
+        'network_saturated',
       ],
       { description: 'kind of problem; only the SDK reports gateway_unavailable' },
     ),

@@ -1081,7 +1081,8 @@ export interface Problem {
     | 'attempts_failing'
     | 'worker_excluded'
     | 'worker_test_failed'
-    | 'gpu_stopped';
+    | 'gpu_stopped'
+    | 'network_saturated';
   /** With an error, the network cannot prove or cannot be reached. */
   severity: 'error' | 'warning';
   /** What is wrong, in a few words. */

@@ -52,6 +52,10 @@ export class SharedResource {
     return this.#used;
   }
 
+  heldBy(owner: string): number {
+    return this.#held.get(owner) ?? 0;
+  }
+
   /** Returns whether `acquire` would succeed. */
   hasRoom(owner: string, amount = 1): boolean {
     return (this.#held.get(owner) ?? 0) + amount <= this.#shareOf(owner);

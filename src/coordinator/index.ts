@@ -342,8 +342,12 @@ class CoordinatorNode implements Coordinator {
     const replica = this.#replica;
     if (replica === undefined || !(await this.#isUpToDate(replica, leaderChanges))) return;
     const now = () => performance.now();
+    const { verifier } = this.#options;
+    const validator = new ProofValidator({ verifier, catalog: this.#catalog, metrics: this.#metrics });
     const leader = new Leader({
       replica,
+      validator,
+      busyMs: () => performance.eventLoopUtilization().active,
       store: this.#options.store,
       catalog: this.#catalog,
       streams: this.#streams,
@@ -359,12 +363,6 @@ class CoordinatorNode implements Coordinator {
     await leader.start();
     if (this.#leader !== leader) return;
     const { heartbeats, leases, deliveries, scheduler, fleet, policy } = leader;
-    const { verifier } = this.#options;
-    const validator = new ProofValidator({
-      verifier,
-      catalog: this.#catalog,
-      metrics: this.#metrics,
-    });
     const reports = new Reports({
       replica,
       validator,

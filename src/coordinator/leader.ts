@@ -7,7 +7,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
 import { quarantineError } from '../common/rpc/index.ts';
-import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
+import {
+  capacityKey,
+  type DatabaseClock,
+  type PendingCount,
+  type ScheduledVersion,
+  type SchedulingStore,
+} from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
 import { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
@@ -16,6 +22,7 @@ import type { LeaderLimits } from './options.ts';
 import { ProgressMonitor } from './progress.ts';
 import { DatabaseOwnership } from './projection/index.ts';
 import type { Replica } from './replica.ts';
+import { SAMPLE_INTERVAL_MS, SaturationMonitor } from './saturation.ts';
 import {
   ALL_OWNERS,
   type BreakerFailure,
@@ -41,7 +48,13 @@ import {
   scopeOf,
   WorkerSpeeds,
 } from './scheduler/index.ts';
-import { CircuitSuspender, CRASH_CODES, mayBeCircuitCrash, type TaskStreams } from './service/index.ts';
+import {
+  CircuitSuspender,
+  CRASH_CODES,
+  mayBeCircuitCrash,
+  type ProofValidator,
+  type TaskStreams,
+} from './service/index.ts';
 import {
   assignmentsOf,
   claimsUnprovable,
@@ -64,6 +77,9 @@ export interface LeaderOptions {
   readonly store: SchedulingStore;
   readonly catalog: CircuitCatalog;
   readonly streams: TaskStreams;
+  readonly validator: Pick<ProofValidator, 'waiting' | 'waitingOf'>;
+  /** Returns the total time for which the main thread has not been idle. */
+  readonly busyMs: () => number;
   readonly limits: LeaderLimits;
   /** Fingerprint that join tokens carry. Undefined if there is no worker CA. */
   readonly caFingerprint?: string | undefined;
@@ -100,6 +116,7 @@ export class Leader {
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
   readonly #preemptor: Preemptor;
+  readonly #saturation: SaturationMonitor;
   readonly #admin: WorkerAdmin;
   readonly #options: LeaderOptions;
   readonly #evicted = new EvictedTasks();
@@ -184,6 +201,8 @@ export class Leader {
       fleet: this.fleet,
       evicted: this.#evicted,
       speeds: this.speeds,
+      seemsReady: (id) => this.#database.projector.isUnwritten(id) && replica.state.tasks.get(id)?.phase !== 'pending',
+      unverifiedOf: (owner) => options.validator.waitingOf(owner),
       retry,
       pollIntervalMs: limits['coordinator.poll_interval'],
       outboxMax: limits.outboxMax,
@@ -203,7 +222,16 @@ export class Leader {
       speeds,
       evicted: this.#evicted,
     });
-    this.progress = new ProgressMonitor({ ...options, scheduler, policy, fleet, leases, wallNow });
+    this.#saturation = new SaturationMonitor(options);
+    this.progress = new ProgressMonitor({
+      ...options,
+      saturation: this.#saturation,
+      scheduler,
+      policy,
+      fleet,
+      leases,
+      wallNow,
+    });
     this.#database = new DatabaseOwnership({
       replica,
       store,
@@ -296,6 +324,7 @@ export class Leader {
     this.status.start();
     this.#admin.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
+    this.#every(SAMPLE_INTERVAL_MS, () => this.#saturation.sample());
     this.#every(PREEMPTION_INTERVAL_MS, () => this.#database.isOwned && void this.#preemptor.run());
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
     void this.#countQueueUntilClosed();
@@ -343,6 +372,7 @@ export class Leader {
     } else {
       void this.#raiseVersion();
       void this.#publishCapacity();
+      if (this.#database.projector.hasDueLeases) this.#database.projector.wake();
       this.#monitor.sweep();
     }
   }
@@ -669,7 +699,7 @@ export class Leader {
   async #countQueue(startMs: number): Promise<void> {
     const { store, catalog } = this.#options;
     try {
-      const pending = await store.countPending();
+      const pending = this.#withoutDeferred(await store.countPending());
       await catalog.refresh([...new Set(pending.map(({ circuitDigest }) => circuitDigest))]);
       this.#backlog = new Backlog(pending, catalog, startMs);
       this.#queueDepth = 0;
@@ -700,6 +730,15 @@ export class Leader {
     }
   }
 
+  #withoutDeferred(pending: readonly PendingCount[]): PendingCount[] {
+    const counts = new Map(pending.map((count) => [`${count.circuitDigest}/${count.owner}`, { ...count }]));
+    for (const { spec } of this.#database.projector.deferredTasks()) {
+      const count = counts.get(`${spec.circuitDigest}/${spec.owner}`);
+      if (count !== undefined) count.tasks -= 1;
+    }
+    return [...counts.values()].filter(({ tasks }) => tasks > 0);
+  }
+
   /** Returns undefined unless the latest count of the pending tasks succeeded. */
   queueGauges(): QueueGauges | undefined {
     if (!this.#backlog) return undefined;
@@ -715,7 +754,8 @@ export class Leader {
       const assignments = assignmentsOf(state, id).map(({ spec }) => this.fleet.taskViewOf(spec).cost);
       return [{ pool, slots, memoryBytes, assignments, isEligible: eligible.has(id) }];
     });
-    const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present);
+    const isSaturated = this.#saturation.stage !== undefined;
+    const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present, isSaturated);
     return {
       coordinator_queue_depth: [{ value: this.#queueDepth }],
       coordinator_queue_seconds: [{ value: queuedMs / 1_000 }],

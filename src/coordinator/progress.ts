@@ -13,6 +13,7 @@ import {
 } from '../store/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
 import type { Replica } from './replica.ts';
+import type { SaturationMonitor } from './saturation.ts';
 import {
   type Fleet,
   type LeaseTable,
@@ -31,7 +32,8 @@ export interface ProgressMonitorOptions {
   readonly catalog: Pick<CircuitCatalog, 'cached'>;
   readonly fleet: Pick<Fleet, 'workers'>;
   readonly policy: Pick<SchedulingPolicy, 'choose'>;
-  readonly scheduler: Pick<Scheduler, 'reservations' | 'results'>;
+  readonly scheduler: Pick<Scheduler, 'reservations' | 'hasRoom'>;
+  readonly saturation: Pick<SaturationMonitor, 'stage'>;
   readonly leases: Pick<LeaseTable, 'ageMs'>;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
@@ -173,7 +175,7 @@ export class ProgressMonitor {
   /** Asks the policy about the next tasks of some owners. Makes no query unless a slot has stayed free. */
   async #findUnassigned(runnable: readonly PendingCount[], all: readonly PendingCount[], workers: WorkerView[]) {
     const { replica, store, catalog, policy, scheduler, now, wallNow } = this.#options;
-    const owners = [...new Set(runnable.map(({ owner }) => owner))].filter((owner) => scheduler.results.hasRoom(owner));
+    const owners = [...new Set(runnable.map(({ owner }) => owner))].filter((owner) => scheduler.hasRoom(owner));
     const others = new Set(all.map(({ circuitDigest }) => circuitDigest));
     for (const { circuitDigest } of runnable) others.delete(circuitDigest);
     const lanes = owners.sort().slice(0, SAMPLE_MAX).flatMap(readyFromStart);
@@ -207,6 +209,7 @@ export class ProgressMonitor {
     const failing = this.#failing();
     return {
       ...this.#checked,
+      saturated: this.#options.saturation.stage,
       failing_step: step && { step: step[0], error: step[1].error },
       unassigned: task && { task_id: task[0], worker_id: task[1].workerId, ms: nowMs - task[1].firstMs },
       failing_network: failing.get(NETWORK)?.attempts,

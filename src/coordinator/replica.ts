@@ -46,6 +46,8 @@ export interface ReplicaOptions {
 const STATE_HASH_INTERVAL = 16;
 
 export class Replica {
+  /** Number of this node's proposals that await their outcome. */
+  proposing = 0;
   readonly log: ReplicatedLog<readonly StateEvent[]>;
   readonly #now: () => number;
   readonly #logger: Logger;
@@ -97,8 +99,13 @@ export class Replica {
     if (decodeCommand(data) === undefined) {
       throw new ZkraftError('internal', `the leader built a malformed ${body.kind} command and did not propose it`);
     }
-    const applied = await this.log.propose(data, options);
-    return { index: applied.index, events: applied.result };
+    this.proposing += 1;
+    try {
+      const applied = await this.log.propose(data, options);
+      return { index: applied.index, events: applied.result };
+    } finally {
+      this.proposing -= 1;
+    }
   }
 
   /**

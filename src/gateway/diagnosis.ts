@@ -9,6 +9,7 @@ import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type {
   FailedAttempts,
   HealthFacts,
+  LeaderStage,
   LeaderStep,
   OwnedCircuit,
   PublishedStatus,
@@ -66,7 +67,7 @@ export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
 
 /**
  * Returns the problems, errors first. Only an administrator gets the details, the real remedies and the warnings, except
- * that every caller is warned about the workers, because its own tasks may wait.
+ * that every caller is warned about the workers and saturation, because its own tasks may wait.
  */
 export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boolean): Problem[] {
   const live = liveOf(facts.services);
@@ -100,7 +101,9 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     releaseProblem(live),
   ].filter((one) => typeof one === 'object');
   const errors = found.filter(({ severity }) => severity === 'error');
-  const warnings = found.filter(({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker'));
+  const warnings = found.filter(
+    ({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker' || code === 'network_saturated'),
+  );
   if (isAdmin) return [...errors, ...warnings];
   const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
   return [...errors, ...warnings].map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
@@ -312,6 +315,25 @@ const STEPS: Readonly<Record<LeaderStep, string>> = {
   results: 'store results',
 };
 
+const STAGES: Readonly<Record<LeaderStage, Pick<Problem, 'detail' | 'remedy'>>> = {
+  thread: {
+    detail: "The leader's main thread is always busy.",
+    remedy: 'Submit batches or jobs instead of single tasks, and give the coordinators fast cores of their own.',
+  },
+  verification: {
+    detail: 'Proofs arrive faster than the leader verifies them.',
+    remedy: 'Give the coordinators more cores. The leader verifies on half of them, up to four.',
+  },
+  log: {
+    detail: 'Results arrive faster than the coordinators replicate them.',
+    remedy: 'Give the coordinators faster disks, and a faster network between them.',
+  },
+  database: {
+    detail: 'Results arrive faster than PostgreSQL stores them.',
+    remedy: 'Give PostgreSQL faster cores and disks, and enough memory for its indexes.',
+  },
+};
+
 /** Says what the leader has observed, and does not guess at a cause. The first error hides its possible effects. */
 function progressProblems(symptoms: Symptoms): Problem[] {
   const { failing_step: step, failing_network: network, failing_circuits: circuits = [], unassigned } = symptoms;
@@ -337,7 +359,13 @@ function progressProblems(symptoms: Symptoms): Problem[] {
     const summary = "A circuit's recent attempts have failed";
     problems.push({ ...problem, severity: 'warning', summary, detail: `${problem.detail}${cause}${more}` });
   }
-  const { unstarted, unschedulable = [] } = symptoms;
+  const { saturated, unstarted, unschedulable = [] } = symptoms;
+  if (saturated) {
+    const summary = 'The network limits the rate, so more workers would not help';
+    // A leader of a later release may name another stage.
+    const advice = STAGES[saturated] ?? { remedy: 'See the capacity guide.' };
+    problems.push({ code: 'network_saturated', severity: 'warning', summary, ...advice });
+  }
   if (unstarted) {
     problems.push({
       ...stalled,

@@ -13,6 +13,7 @@ export {
 export type {
   FailedAttempts,
   HealthFacts,
+  LeaderStage,
   LeaderStep,
   MonitoringStore,
   OwnedCircuit,

@@ -70,8 +70,8 @@ describe('chunkSize', () => {
   test("chunkSize respects the worker's chunk limit and the limit on leases per worker", () => {
     assert.equal(chunkSize(worker, 0.01), 128);
     assert.equal(chunkSize({ ...worker, chunkMax: 10 }, 1), 10);
-    assert.equal(chunkSize({ ...worker, slots: 64 }, 1), 8);
-    assert.equal(chunkSize({ ...worker, slots: 256 }, 1), 2);
+    assert.equal(chunkSize({ ...worker, slots: 64 }, 1), 15);
+    assert.equal(chunkSize({ ...worker, slots: 256 }, 1), 3);
   });
 });
 

@@ -12,7 +12,7 @@ test("a projector that finds another cluster's database stays paused, even if a 
     replica: {
       log: { readIndex: async () => 0 },
       status: () => ({ clusterId: 'own', predecessors: [], commitIndex: 0 }),
-      state: { projectedIndex: 0, outbox: new Map() },
+      state: { projectedIndex: 0, outbox: new Map(), tasks: new Map() },
     },
     store: {
       claimCluster: async () => {

@@ -16,7 +16,10 @@ const proved = (lease: Lease, proof = proofs.proof) =>
   [{ lease, proof, publicSignals: proofs.signals, backend: 'wasm' }] as const;
 
 /** Creates a connection. After `register` is called, `leases` collects the lease of each assignment received. */
-async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), token = '' } = {}) {
+async function connect(
+  fixture: CoordinatorFixture,
+  { key = 'a'.repeat(64), token = '', slots = 4, chunkMax = 0 } = {},
+) {
   const connection = new Connection({
     address: `127.0.0.1:${fixture.coordinator.grpcPort}`,
     workerId: 'w1',
@@ -30,13 +33,13 @@ async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), toke
       workerId: 'w1',
       protocol: 1,
       softwareVersion: VERSION,
-      slots: 4,
+      slots,
       backends: [{ name: 'wasm', device: '' }],
       cachedCircuits: [],
       heldLeases: [],
       host: 'test',
       lostTerm: 0n,
-      chunkMax: 0,
+      chunkMax,
       taskKinds: ['merkle'],
       memoryBytes: 2n ** 40n,
     });
@@ -48,7 +51,65 @@ async function connect(fixture: CoordinatorFixture, { key = 'a'.repeat(64), toke
   return { connection, leases, register };
 }
 
+/** Connects a worker, and lets it obtain a chunk of four tasks. */
+async function holdChunk(fixture: CoordinatorFixture) {
+  const { connection, leases, register } = await connect(fixture, { slots: 1, chunkMax: 4 });
+  const rows = Array.from({ length: 5 }, () => fixture.submit({ groupKey: 'job' }));
+  await register();
+  await fixture.until(() => leases.length > 0);
+  const [first] = leases as [Lease];
+  await connection.reportCompletion(...proved(first));
+  await fixture.until(() => leases.at(-1)?.epoch !== first.epoch);
+  const chunk = leases.slice(-4) as [Lease, Lease, Lease, Lease];
+  await connection.acknowledge(chunk[0]);
+  const completed = () => chunk.map(({ taskId }) => rows.find(({ id }) => id === taskId)?.status === 'completed');
+  return { connection, chunk, completed };
+}
+
 describe('SendReports', () => {
+  coordinatorTest(
+    "an invalid or stale proof in a chunk's report completes no task, and fails no other",
+    async (fixture) => {
+      const { connection, chunk, completed } = await holdChunk(fixture);
+      // Exchanging A and C leaves both points on the curve.
+      const forged = Buffer.concat(
+        [
+          [192, 256],
+          [64, 192],
+          [0, 64],
+        ].map(([from, to]) => proofs.proof.subarray(from, to)),
+      );
+      const rejected = await connection.reportCompletions([
+        ...proved(chunk[0]),
+        ...proved(chunk[1], forged),
+        ...proved({ ...chunk[2], attempt: 2 }),
+        ...proved(chunk[3]),
+      ]);
+      assert.deepEqual(
+        [...rejected].map(([position, { code }]) => `${position} ${code}`),
+        ['1 proof_invalid', '2 stale_lease'],
+      );
+      await fixture.until(() => completed()[0] === true && completed()[3] === true);
+      assert.deepEqual(completed(), [true, false, false, true]);
+      connection.end(new RemoteError('shutting_down', 'over'));
+    },
+  );
+
+  coordinatorTest(
+    "a chunk's report is rejected if it names another worker, or would hold too much memory",
+    async (fixture) => {
+      const { connection, chunk } = await holdChunk(fixture);
+      const [valid] = proved(chunk[0]);
+      for (const [change, message] of [
+        [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
+        [{ publicSignals: [new Uint8Array()] }, /32 bytes each/],
+        [{ proof: new Uint8Array(20_000) }, /exceeds 16384 bytes/],
+      ] as [object, RegExp][])
+        await assert.rejects(connection.reportCompletions([valid, { ...valid, ...change }]), message);
+      connection.end(new RemoteError('shutting_down', 'over'));
+    },
+  );
+
   coordinatorTest(
     'the coordinator responds to each report separately, so a stale report does not affect the others',
     async (fixture) => {

@@ -138,6 +138,8 @@ export class Simulation {
       retry: { attemptsMax: 1, backoffBaseMs: 0, backoffCapMs: 0 },
       pollIntervalMs: 0,
       outboxMax: Number.POSITIVE_INFINITY,
+      seemsReady: () => false,
+      unverifiedOf: () => 0,
       ownsDatabase: () => true,
       wallNow: now,
       metrics: createMetrics(),

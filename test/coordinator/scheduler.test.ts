@@ -439,15 +439,20 @@ describe('the saved position of the queue scan (ReadyMarks)', () => {
     pass(marks, [d], [d]);
     marks.finish(5);
     marks.finish(9);
+    marks.inserted();
     assert.deepEqual(startOf(marks), FIRST);
     assert.deepEqual(startOf(marks, 9)?.createdAt, new Date(60_000 - MARK_LAG_MS));
   });
 
-  test('the scan position lags behind the newest task, so that an insert that commits late is not missed', () => {
+  test('an insert moves the scan position behind the newest task, so that an insert that commits late is not missed', () => {
     const marks = new ReadyMarks('alice');
     pass(marks, [a, b, c]);
+    assert.deepEqual(startOf(marks), c);
+    marks.inserted();
+    pass(marks, []);
     assert.deepEqual(startOf(marks), { ...FIRST, createdAt: new Date(12_000 - MARK_LAG_MS) });
-    pass(marks, [d], [d]);
+    pass(marks, [c, d], [d]);
+    marks.inserted();
     assert.deepEqual(startOf(marks), c);
   });
 

@@ -165,6 +165,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     showing({ failing_network: ATTEMPTS, failing_circuits: [ATTEMPTS] }),
   ],
   ['warning attempts_failing', /age of the owner acme/, showing({ failing_circuits: [ATTEMPTS] })],
+  ['warning network_saturated', /faster than the leader verifies/, showing({ saturated: 'verification' })],
   ['warning tasks_unschedulable', /the 3 MiB/, showing({ unschedulable: [{ circuit: AGE, needed_bytes: 3e6 }] })],
   [
     'warning no_circuit_key',

@@ -580,7 +580,7 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     edits: [
       {
         file: 'src/coordinator/scheduler/scheduler.ts',
-        find: '!this.results.hasRoom(account.owner)',
+        find: '!this.#results.hasRoom(account.owner)',
         replace: 'false',
       },
     ],

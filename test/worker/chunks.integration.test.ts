@@ -62,11 +62,14 @@ const cancel = (leader: FakeCoordinator, lease: Lease): void =>
 const nth = (leases: readonly Lease[], n: number): Lease => leases[n] as Lease;
 
 describe('chunks', () => {
-  it('a worker proves a chunk in one slot, sends one start report and reports each proof as it completes', async () => {
-    const { leader, worker, allow } = await setUp();
+  it('a worker proves a chunk in one slot, sends one start report and reports a slow proof as it ends', async () => {
+    const clock = new FakeClock();
+    const { leader, prover, worker, allow } = await setUp({ clock });
     const { assignment, leases } = chunkOf(3);
     leader.assign(assignment);
-    await leader.until(() => leader.of('startTask').length === 1, 'proving has started');
+    await leader.until(() => prover.active > 0, 'proving has started');
+    await clock.advance(200);
+    await leader.until(() => leader.of('startTask').length === 1, 'the start is reported');
     assert.deepEqual([worker.state().running, worker.state().queued], [1, 0]);
     allow(0);
     await leader.until(
@@ -82,6 +85,44 @@ describe('chunks', () => {
       new Set(leases.map((l) => l.taskId)),
     );
     assert.equal(leader.of('startTask').length, 1);
+  });
+
+  for (const [title, bytesMax, groupSizes] of [
+    ['quick proofs share a report', 16_384, [7]],
+    ["a report stays within the leader's size limit", 1_500, [3, 3]],
+    ['a leader of 1.0.0-rc.1 receives each proof by itself', undefined, []],
+  ] as const) {
+    it(title, async () => {
+      const leader = Object.assign(await coordinatorWithCircuit(), { completionsBytesMax: bytesMax });
+      await registeredWorker(leader, { prover: fakeProver(), clock: new FakeClock() });
+      leader.assign(chunkOf(7).assignment);
+      await leader.until(() => leader.completions.length === 7, 'all proofs are reported');
+      assert.deepEqual(leader.groupSizes, groupSizes);
+    });
+  }
+
+  it('a quick proof waits at most a second for the rest of its chunk', async () => {
+    const clock = new FakeClock();
+    const { leader, worker, allow } = await setUp({ clock });
+    for (const leafIndex of [0, 1]) allow(leafIndex);
+    leader.assign(chunkOf(3).assignment);
+    await leader.until(() => worker.state().reports_pending === 2, 'two proofs wait');
+    await clock.advance(1_000);
+    await leader.until(() => leader.completions.length === 2, 'they are reported');
+    allow(2);
+  });
+
+  it('a worker sends again only those proofs of a report that the leader could not take', async () => {
+    const clock = new FakeClock();
+    const { leader, worker } = await setUp({ clock, prover: fakeProver() });
+    const faults = [undefined, new ZkraftError('overloaded', 'busy'), new ZkraftError('stale_lease', 'ended')];
+    leader.injectFault = (name) => (name === 'reportCompletion' ? faults.shift() : undefined);
+    leader.assign(chunkOf(4).assignment);
+    await leader.until(() => worker.state().proofs_completed === 2, 'two proofs are accepted');
+    await clock.advance(200);
+    await leader.until(() => worker.state().reports_pending === 0, 'all proofs are settled');
+    assert.deepEqual(leader.completions.slice(4), [leader.completions[1]]);
+    assert.equal(worker.state().proofs_completed, 3);
   });
 
   it('a worker advertises its maximum chunk size and its task kinds when it registers', async () => {

@@ -48,11 +48,14 @@ type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
  * A task counts for only one pool, so that one task does not start a worker in each. Among the pools that could run it,
  * those that are limited to owners fill up first, and then those with the least memory. A task that suits no pool counts
  * for `NO_POOL`, unless it is too large for every worker there.
+ *
+ * While the network is saturated, no pool needs more workers than it has, except for a first one that can prove.
  */
 export function estimateDemand(
   queue: readonly QueuedWork[],
   pools: readonly Pool[],
   workers: readonly PresentWorker[],
+  isSaturated = false,
 ): Demand {
   const present = workers.filter(({ isEligible }) => isEligible);
   const ordered = pools
@@ -80,8 +83,9 @@ export function estimateDemand(
     }
   }
   const wantedBy = ({ name, load }: typeof rest): number => {
+    const useful = isSaturated ? Math.min(load, present.filter(({ pool }) => pool === name).length || 1) : load;
     // A sum of fractions can exceed a whole number by a rounding error.
-    const needed = Math.max(0, Math.ceil(load - 1e-9));
+    const needed = Math.max(0, Math.ceil(useful - 1e-9));
     // An autoscaler counts an ineligible worker as a replica, so a pool with work needs another in its place.
     return needed > 0 ? needed + workers.filter(({ pool, isEligible }) => pool === name && !isEligible).length : 0;
   };

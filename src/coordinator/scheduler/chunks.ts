@@ -8,7 +8,6 @@
  * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
 
-import { SLOTS_MAX } from '../../common/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
@@ -32,13 +31,19 @@ const ONE_THREAD_CHUNK_MS = 24_000;
 const INITIAL_CHUNK_SIZE = 4;
 const CHUNK_SIZE_MAX = 128;
 /**
- * Maximum leased tasks per worker. A heartbeat may list at most 1,024 leases, including those of finished tasks whose
- * reports are not yet acknowledged. Half of that capacity is reserved for the finished tasks.
+ * Maximum leased tasks per worker, with those in its spare slot. A worker lists up to 1,000 leases in a heartbeat, among
+ * them a few that have just ended.
  */
-export const WORKER_LEASES_MAX = SLOTS_MAX;
+export const WORKER_LEASES_MAX = 980;
+/**
+ * A pass spreads a group over this many slots. It takes further slots only for chunks with `SPREAD_CHUNK_MS` of work,
+ * because the leader would spend more time on hundreds of tiny assignments than they save.
+ */
+const SPREAD_SLOTS = 64;
+const SPREAD_CHUNK_MS = 700;
 
 export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
-  const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / slots));
+  const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / (slots + 1)));
   if (msPerProof === undefined) return Math.max(1, Math.min(limit, INITIAL_CHUNK_SIZE));
   const tasksIn = (ms: number): number => Math.round(ms / Math.max(1, msPerProof));
   const wanted = Math.max(tasksIn(CHUNK_MS), Math.min(EFFICIENT_CHUNK_SIZE, tasksIn(SLOW_CHUNK_MS)));
@@ -139,6 +144,13 @@ export class ChunkPlan {
 
   hasRoomForCircuit(circuitDigest: string): boolean {
     return (this.#circuitRoom.get(circuitDigest) ?? 0) > 0;
+  }
+
+  /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. */
+  isSpread(row: ReadyTask, proofMs: number): boolean {
+    const group = this.#chunks.length < SPREAD_SLOTS ? undefined : this.#groups.get(groupOf(row));
+    if (group?.open.first === undefined || group.chunks.length < SPREAD_SLOTS) return false;
+    return (group.open.first.rows.length + 1) * proofMs <= SPREAD_CHUNK_MS;
   }
 
   /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */

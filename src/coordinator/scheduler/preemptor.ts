@@ -90,7 +90,7 @@ export class Preemptor {
   /** Makes room for one of an owner's next tasks, if the owner is entitled to it. Returns whether it did. */
   async #serve(owner: string, weightOf: (owner: string) => number): Promise<boolean> {
     const { scheduler, policy, fleet, now } = this.#options;
-    if (!scheduler.results.hasRoom(owner)) return false;
+    if (!scheduler.hasRoom(owner)) return false;
     const window = this.#options.evicted.open();
     try {
       const rows = await this.#nextTasks(owner);

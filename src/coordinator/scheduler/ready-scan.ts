@@ -90,8 +90,8 @@ function highest(lanes: readonly Lane[], { rank, nowMs }: ReadyScanOptions): Lan
 }
 
 /**
- * Overlap between scheduling passes. The queue of each priority is ordered by creation time. A pass starts at a
- * position at least this much older than the newest task that earlier passes saw.
+ * Overlap between scheduling passes. The queue of each priority is ordered by creation time. After an insert, a pass
+ * starts at a position at least this much older than the newest task that earlier passes saw.
  *
  * A task gets its creation time when its insert starts, so the task can become visible after newer tasks. If an insert
  * takes longer than the overlap, the next poll finds the task by scanning from the head of the queue. A larger overlap
@@ -122,9 +122,15 @@ export class ReadyMarks {
   readonly #skipped = new Set<number>();
   #newestMs = 0;
   #isFrozen = false;
+  #mustOverlap = false;
 
   constructor(owner: string) {
     this.#start = readyFromStart(owner);
+  }
+
+  /** Makes the next pass look back by `MARK_LAG_MS`. */
+  inserted(): void {
+    this.#mustOverlap = true;
   }
 
   /** Starts a pass and returns its start position for each priority. */
@@ -133,11 +139,13 @@ export class ReadyMarks {
     this.#skipped.clear();
     this.#isFrozen = false;
     const latest = new Date(Math.max(0, this.#newestMs - MARK_LAG_MS));
-    return this.#start.map((start) => {
+    for (const start of this.#mustOverlap ? this.#start : []) {
       const mark = this.#marks.get(start.priority);
-      if (mark === undefined) return start;
-      return mark.createdAt <= latest ? mark : { ...start, createdAt: latest };
-    });
+      if (mark !== undefined && mark.createdAt > latest)
+        this.#marks.set(start.priority, { ...start, createdAt: latest });
+    }
+    this.#mustOverlap = false;
+    return this.#start.map((start) => this.#marks.get(start.priority) ?? start);
   }
 
   /** Records that the pass reached a task. Tasks of one priority must be visited in queue order. */

@@ -34,12 +34,12 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
-import { ReadyReader } from './ready-reader.ts';
+import { ReadyReader, type ReadyReaderOptions } from './ready-reader.ts';
 import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
 import { Reservations } from './reservations.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
-export interface SchedulerOptions {
+export interface SchedulerOptions extends Pick<ReadyReaderOptions, 'seemsReady'> {
   readonly replica: Pick<Replica, 'state' | 'propose'>;
   readonly store: Pick<SchedulingStore, 'readyTasks' | 'readyOwners'>;
   readonly encryptionKey: Pick<EncryptionKeyCheck, 'isUsable'>;
@@ -55,6 +55,8 @@ export interface SchedulerOptions {
    * database.
    */
   readonly outboxMax: number;
+  /** Returns the number of an owner's proofs that await verification. */
+  readonly unverifiedOf: (owner: string) => number;
   /** Returns whether the leader currently owns the database. */
   readonly ownsDatabase: () => boolean;
   /** Monotonic clock, in milliseconds. */
@@ -85,8 +87,11 @@ const PASS_MS_MIN = 4;
  * needed because a pass can take very long if the process was suspended.
  */
 const PAUSE_MS_MAX = 1_000;
-/** Maximum number of task IDs that the ready-task query excludes. */
-const EXCLUDED_MAX = 256;
+/**
+ * Number of proofs awaiting verification at which their owner gets no more slots. Further leases would only make the
+ * replicated state larger, and keep the slots from other owners.
+ */
+const UNVERIFIED_MAX = 1_024;
 /** Maximum number of tasks that a pass collects before it leases them. */
 const PLANNED_MAX = 4_096;
 /** Minimum interval between two log messages about tasks with an unsupported payload. */
@@ -166,13 +171,13 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
 
 export class Scheduler {
   readonly counts: SchedulerCounts = { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 };
-  /** Whether the last pass that read the queue found an owner at its share of `RESULT_BYTES_MAX`. */
+  /** Whether the last pass that read the queue found an owner for which `hasRoom` is false. */
   isThrottled = false;
   readonly fair = new FairQueue();
   /** The tasks that have reserved a worker. A reservation outlasts the turn of the task's owner. */
   readonly reservations = new Reservations();
   /** An upper bound on each owner's public signals. It is counted again only when it is large, which is rare. */
-  results: SharedResource;
+  #results: SharedResource;
   readonly #options: SchedulerOptions;
   /** Digests of circuits that have pending tasks, but are unknown, suspended or too large for every worker. */
   readonly #blocked = new FairCache<true>(BLOCKED_LIMITS);
@@ -198,7 +203,7 @@ export class Scheduler {
   constructor(options: SchedulerOptions) {
     this.#options = options;
     this.#reader = new ReadyReader({ ...options, fair: this.fair });
-    this.results = this.#countResults();
+    this.#results = this.#countResults();
   }
 
   start(): void {
@@ -225,8 +230,19 @@ export class Scheduler {
 
   /** Notifies the scheduler that an owner has new tasks. */
   inserted(owner: string): void {
-    this.fair.activate(owner);
+    this.fair.activate(owner).marks.inserted();
     this.wake();
+  }
+
+  /** Returns whether the leader can take more results of an owner. */
+  hasRoom(owner: string): boolean {
+    return this.#results.hasRoom(owner) && this.#options.unverifiedOf(owner) < UNVERIFIED_MAX;
+  }
+
+  #mustThrottle({ owner }: Account): boolean {
+    const isFull = !this.hasRoom(owner);
+    this.isThrottled ||= isFull;
+    return isFull;
   }
 
   /** Schedules a pass that starts at the head of every owner's queue instead of at the saved scan positions. */
@@ -313,7 +329,7 @@ export class Scheduler {
     const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
     if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
     this.#unusableSlots = Math.max(0, this.#unusableSlots - fleet.refresh());
-    if (this.results.used > RESULT_BYTES_MAX / 4) this.results = this.#countResults();
+    if (this.#results.used > RESULT_BYTES_MAX / 4) this.#results = this.#countResults();
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
     const excluded = await this.#stillBlocked();
@@ -370,7 +386,7 @@ export class Scheduler {
       if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row, pass);
       if (!this.#mayContinue()) return;
       // The task may have been cancelled during the lookup.
-      if (!this.reservations.delete(row.id) || !this.results.hasRoom(row.owner)) continue;
+      if (!this.reservations.delete(row.id) || !this.#results.hasRoom(row.owner)) continue;
       pass.reserved.set(row.id, workerId);
       this.#mustWait(row, this.fair.activate(row.owner), pass);
     }
@@ -386,12 +402,12 @@ export class Scheduler {
         return;
       }
       const scan = pass.scans.get(account);
-      if (account.isDedicated) this.fair.setAside(account);
+      if (account.isDedicated || (scan === undefined && this.#mustThrottle(account))) this.fair.setAside(account);
       else if (scan !== undefined) await this.#considerHead(scan, pass);
       else {
         const turns = this.fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
         await this.#openScans(
-          turns.filter(({ isDedicated }) => !isDedicated),
+          turns.filter((next) => !next.isDedicated && !this.#mustThrottle(next)),
           pass,
         );
       }
@@ -405,7 +421,7 @@ export class Scheduler {
     const turns = this.fair.limitedTurns(index.ownersWithFreeSlots());
     // The loop also visits the owners that it appends.
     for (const [i, account] of turns.entries()) {
-      if (!canPlace(account)) continue;
+      if (!canPlace(account) || this.#mustThrottle(account)) continue;
       if (!pass.scans.has(account)) await this.#openScans(turns.slice(i, i + OWNERS_PER_QUERY_MAX), pass);
       const scan = pass.scans.get(account) as Scan;
       const { limitedTurn } = account;
@@ -440,9 +456,8 @@ export class Scheduler {
       activation: account.activation,
       from: account.marks.begin(),
     }));
-    const except = this.#unprojectedTasks();
     const positions = starts.flatMap(({ from }) => from);
-    const page = await store.readyTasks(positions, pageRows, { except, exceptCircuits: [...pass.excluded] });
+    const page = await store.readyTasks(positions, pageRows, { exceptCircuits: [...pass.excluded] });
     const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows };
     for (const { account, activation, from } of starts) {
       account.chunkRows = 0;
@@ -452,7 +467,6 @@ export class Scheduler {
       const onLaneEnd = (priority: number): unknown =>
         excluded.size > 0 && !scan.hasDeferred && account.marks.finish(priority);
       const filter = (): ReadyFilter => ({
-        except,
         exceptCircuits: [...excluded],
         exceptUnconfirmed: scan.unconfirmed >= UNCONFIRMED_MAX,
       });
@@ -487,7 +501,7 @@ export class Scheduler {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
     if (row === undefined) return this.fair.setAside(account);
-    if (!this.results.hasRoom(account.owner)) {
+    if (!this.#results.hasRoom(account.owner)) {
       this.isThrottled = true;
       scan.head = undefined;
       return this.fair.setAside(account);
@@ -531,15 +545,6 @@ export class Scheduler {
     if (!pass.plannedMs.has(account)) this.fair.serve(account);
     pass.plannedMs.set(account, (pass.plannedMs.get(account) ?? 0) + ms);
     this.fair.charge(account, ms);
-  }
-
-  /**
-   * Returns the IDs of the most recently leased or finished tasks. The ready-task query excludes these tasks, because
-   * the database may still show them as ready.
-   */
-  #unprojectedTasks(): string[] {
-    const { outbox, tasks } = this.#options.replica.state;
-    return [...outbox.keys()].slice(-EXCLUDED_MAX).filter((id) => tasks.get(id)?.phase !== 'pending');
   }
 
   /** Counts the public signals that the replicated state will hold if all leased tasks complete. */
@@ -594,7 +599,7 @@ export class Scheduler {
     const circuit = pass.circuits.get(row.circuitDigest);
     if (circuit === undefined) return false;
     if (this.#isSupported(row) && this.#place(row, circuit, account, pass)) {
-      this.results.count(row.owner, resultBytes(circuit));
+      this.#results.count(row.owner, resultBytes(circuit));
       return false;
     }
     if (pass.plan.tasks > 0) this.#lookahead.skipped();
@@ -606,7 +611,8 @@ export class Scheduler {
     const { policy, fleet, speeds, now } = this.#options;
     const { circuitDigest, failures } = row;
     const task = taskViewOf(row, circuit);
-    const worker = this.#choose(task, row, pass);
+    const isSpread = failures === undefined && pass.plan.isSpread(row, speeds.estimateMs(circuit));
+    const worker = isSpread ? undefined : this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);
       const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest)) : 1;
@@ -739,6 +745,7 @@ export class Scheduler {
         return false;
       }
       this.counts.tasksAssigned += rows.length;
+      this.#reader.leased(rows);
       // The preemptor may have reserved a worker for one of these tasks during the pass.
       for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');

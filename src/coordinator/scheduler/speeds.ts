@@ -95,7 +95,9 @@ export class WorkerSpeeds {
     if (work === undefined) return;
     work.completed += 1;
     if (!isLast) return;
-    const msPerProof = Math.min(elapsedMs, (nowMs - work.startedMs) / work.completed);
+    // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
+    const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
+    const msPerProof = Math.min(elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);
     this.#running.delete(epoch);

@@ -118,6 +118,10 @@ export class VerificationQueue {
     return this.#waiting.length;
   }
 
+  waitingOf(owner: string): number {
+    return this.#places.heldBy(owner);
+  }
+
   /**
    * Queues a proof and resolves with its result.
    *

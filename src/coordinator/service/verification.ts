@@ -68,6 +68,10 @@ export class ProofValidator {
     return this.#queue.waiting;
   }
 
+  waitingOf(owner: string): number {
+    return this.#queue.waitingOf(owner);
+  }
+
   /**
    * Validates a proof against its task. If `isWanted` returns false, skips verification and resolves with undefined.
    */

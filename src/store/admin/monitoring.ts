@@ -88,6 +88,8 @@ interface DelayedTask {
 
 /** The ways in which tasks currently do not become proofs, as src/coordinator/progress.ts observes them. */
 export interface Symptoms {
+  /** The stage that limits the rate of proofs, if the workers do not. */
+  readonly saturated?: LeaderStage | undefined;
   readonly failing_step?: { readonly step: LeaderStep; readonly error: string } | undefined;
   /** A task that stays pending although a free worker may run it. */
   readonly unassigned?: DelayedTask | undefined;
@@ -99,6 +101,9 @@ export interface Symptoms {
   /** Pending tasks that no worker may run, by circuit and task owner. `needed_bytes` is null if no worker serves the owner. */
   readonly unschedulable?: readonly { readonly circuit: OwnedCircuit; readonly needed_bytes: number | null }[];
 }
+
+/** A part of the network through which every proof passes: the leader's main thread or verifier, Raft or PostgreSQL. */
+export type LeaderStage = 'thread' | 'verification' | 'log' | 'database';
 
 /** The leader's description of the cluster. The database stores it as JSON, and gateways pass it on. */
 export interface PublishedStatus {

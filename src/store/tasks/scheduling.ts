@@ -140,12 +140,14 @@ const PAGE_ROWS_MAX = 10_000;
  * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
  * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
  * `is_dedicated` depends on the lane instead of the row, so that PostgreSQL reads `owners` once for each lane.
+ * Thousands of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
  */
 const READY = `
 SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS lane (priority, created_at, id, owner)
 CROSS JOIN LATERAL (
   SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('lane.owner')} AS is_dedicated FROM tasks
-  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id <> ALL($6::uuid[]) AND circuit_digest <> ALL($7::bytea[])
+  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest($6::uuid[]))
+    AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
     AND ($9::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
     AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority

@@ -74,10 +74,33 @@ class SimulatedLog {
   readonly peers = async () => [];
 }
 
+/** Accepts every proof after `VERIFY_MS`, but at most one every `proofMs`. */
+class SimulatedValidator {
+  proofMs = 0;
+  readonly #clock: VirtualClock;
+  #freeAtMs = 0;
+
+  constructor(clock: VirtualClock) {
+    this.#clock = clock;
+  }
+
+  get waiting(): number {
+    return Math.max(0, this.#freeAtMs - this.#clock.nowMs) / (this.proofMs || 1);
+  }
+
+  readonly waitingOf = () => this.waiting;
+
+  async validate() {
+    this.#freeAtMs = Math.max(this.#freeAtMs, this.#clock.nowMs) + this.proofMs;
+    await this.#clock.sleep(this.#freeAtMs - this.#clock.nowMs + VERIFY_MS);
+    return { ok: true };
+  }
+}
+
 export class Network {
   readonly clock = new VirtualClock();
   readonly store = new SimulatedStore(this.clock);
-  readonly validator = { validate: () => this.clock.sleep(VERIFY_MS).then(() => ({ ok: true })) };
+  readonly validator = new SimulatedValidator(this.clock);
   readonly workers: SimulatedWorker[] = [];
   /** The slot time that passed while tasks were waiting: `idle`, or by the way in which its attempt ended. */
   readonly slotMs = new Map<string, number>();
@@ -138,6 +161,8 @@ export class Network {
     const leader = new Leader({
       ...shared,
       store,
+      validator: this.validator,
+      busyMs: () => 0,
       limits: LIMITS,
       clock: new DatabaseClock(store.time),
       random: () => this.random.below(1_000) / 1_000,
@@ -215,6 +240,10 @@ export class Network {
       isBad ? written?.errorCode !== 'unsatisfied_constraint' : written?.status !== 'completed',
     );
     assert.equal(wrong.length, 0, `${wrong.length} tasks ended wrongly, such as ${JSON.stringify(wrong[0]?.written)}`);
+  }
+
+  workersWanted(): number | undefined {
+    return this.#leader?.queueGauges()?.coordinator_workers_wanted[0]?.value;
   }
 
   symptoms(): Symptoms {
