@@ -187,19 +187,22 @@ export const OPTIONS = {
     },
     circuit: optional('With --url: ID of the circuit [default: the Merkle circuit nearest to depth 20]', text),
     measures: option(
-      'List of throughput, failover, fairness, isolation and proving',
+      'List of throughput, failover, fairness, isolation, proving and job',
       'throughput',
-      names(['throughput', 'failover', 'fairness', 'isolation', 'proving']),
+      names(['throughput', 'failover', 'fairness', 'isolation', 'proving', 'job']),
     ),
     seconds: optional(
       'Duration of each step [default: throughput and --url 15, fairness 60, isolation 90]',
       count(600),
     ),
-    workers: option('throughput: numbers of workers', '1,8,64', ascending(WORKERS_MAX)),
+    workers: optional(
+      'Numbers of workers [default: throughput 1,8,64; job 1,8, with 64 slots each]',
+      ascending(WORKERS_MAX),
+    ),
     rate: optional('throughput: tasks/s in the latency steps [default: half the peak rate]', count(100_000)),
     history: optional('throughput: numbers of stored tasks to test with, such as 1000,5000', ascending(ROWS_MAX)),
     tasks: optional(
-      'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]; with --url: size of the only backlog',
+      'throughput: tasks in an extra long run that records memory use; fairness: size of each backlog [default: 20000]; job: rows [default: 30000]; with --url: size of the only backlog',
       count(ROWS_MAX),
     ),
     runs: optional('Samples [default: failover 10, fairness, isolation and --url 5, proving 3]', smallCount),

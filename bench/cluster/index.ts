@@ -7,10 +7,11 @@ import { deployed } from './deployed.ts';
 import { failover } from './failover.ts';
 import { fairness } from './fairness.ts';
 import { isolation } from './isolation.ts';
+import { job } from './job.ts';
 import { proving } from './proving.ts';
 import { throughput } from './throughput.ts';
 
-const MEASURES = { throughput, failover, fairness, isolation, proving };
+const MEASURES = { throughput, failover, fairness, isolation, proving, job };
 
 /** Returns the results of all measures, under the headline of the first. */
 export async function cluster(options: Options<'cluster'>, context: BenchContext): Promise<Findings> {

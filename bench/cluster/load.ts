@@ -18,6 +18,14 @@ const SLOTS = 16;
 const CERTIFICATE_DAYS = 2;
 const DRAIN_MS_MAX = 60_000;
 
+/** Issues a worker's certificate from the CA of the cluster in `dir`. */
+export async function issueWorker(dir: string, name: string) {
+  const certs = join(dir, 'certs', 'grpc');
+  const options = { dir: certs, force: true, now: new Date(), days: CERTIFICATE_DAYS };
+  const { certFile, keyFile } = await writeCertificate(name, [], options);
+  return { name, certFile, keyFile, caFile: join(certs, 'ca.crt') };
+}
+
 export class Load {
   readonly #cluster: BenchCluster;
   readonly #signal: AbortSignal;
@@ -46,15 +54,7 @@ export class Load {
   async prepare(workersMax: number): Promise<void> {
     const { dir, gatewayUrl, coordinators } = this.#cluster;
     const statements = await proveStatements(join(dir, 'artifacts'), this.#signal);
-    const certs = join(dir, 'certs', 'grpc');
-    const workers = await Promise.all(
-      Array.from({ length: workersMax }, async (_, i) => {
-        const name = `bench-${i + 1}`;
-        const issueOptions = { dir: certs, force: false, now: new Date(), days: CERTIFICATE_DAYS };
-        const { certFile, keyFile } = await writeCertificate(name, [], issueOptions);
-        return { name, certFile, keyFile, caFile: join(certs, 'ca.crt') };
-      }),
-    );
+    const workers = await Promise.all(Array.from({ length: workersMax }, (_, i) => issueWorker(dir, `bench-${i + 1}`)));
     await this.#clients.call('start', { gatewayUrl, leaves: statements.map(({ leaves }) => leaves) });
     await this.#workers.call('start', { dir, coordinators, slots: SLOTS, workers, statements });
   }

@@ -28,6 +28,7 @@ import { Stability } from './stability.ts';
 import { DEPTH } from './tree-shape.ts';
 
 const SECONDS = 15;
+const WORKERS = [1, 8, 64];
 const WARM_UP_SECONDS = 5;
 /** Number of times that the long run records memory use. */
 const SAMPLES = 10;
@@ -38,7 +39,7 @@ export function throughput(options: Options<'cluster'>, context: BenchContext): 
     const load = new Load(cluster, context.signal);
     try {
       context.onProgress(0, 'precomputing proofs');
-      await load.prepare(Math.max(...options.workers));
+      await load.prepare(Math.max(...(options.workers ?? WORKERS)));
       return asSimulated(SIMULATED, await new Throughput(cluster, load, options, context).run());
     } finally {
       await load.close();
@@ -69,7 +70,7 @@ class Throughput {
   }
 
   async run(): Promise<Findings> {
-    const { workers, history = [], tasks } = this.#options;
+    const { workers = WORKERS, history = [], tasks } = this.#options;
     const { database } = this.#cluster;
     let best = 0;
     await this.#endStep('starting the cluster');
@@ -188,7 +189,7 @@ class Throughput {
   }
 
   #step(stage: string): void {
-    const { workers, history = [], tasks } = this.#options;
+    const { workers = WORKERS, history = [], tasks } = this.#options;
     const steps = 2 + 2 * workers.length + history.length + (tasks === undefined ? 0 : SAMPLES);
     this.#context.onProgress(this.#stepsDone++ / steps, stage);
   }

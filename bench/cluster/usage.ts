@@ -13,19 +13,27 @@ export interface Usage {
 /** Unit of CPU times in proc(5). It is 10 ms on every Linux platform that Node supports. */
 const TICK_MS = 10;
 const PARENT = 1;
-const OWN_TICKS = [11, 12] as const;
 /** Indices of the CPU time fields in the result of `processStatFields`: the process's own time and that of reaped children. */
-const ALL_TICKS = [11, 12, 13, 14] as const;
+const OWN_TICKS = [11, 12] as const;
+const CHILDREN_TICKS = [13, 14] as const;
+
+const cpuMsIn = (fields: readonly string[] | undefined, indices: readonly number[]): number =>
+  TICK_MS * indices.reduce((sum, i) => sum + Number(fields?.[i] ?? 0), 0);
+
+export const mainThreadCpuMs = (pid: number): number => cpuMsIn(processStatFields(`${pid}/task/${pid}`), OWN_TICKS);
+
+/** Returns the CPU time of this process's children that have exited. */
+export const exitedChildrenCpuMs = (): number => cpuMsIn(processStatFields('self'), CHILDREN_TICKS);
 
 /** Returns a process's usage, or `undefined` if the process or /proc does not exist. */
 export function usageOf(pid: number, includeExitedChildren = false): Usage | undefined {
   const fields = processStatFields(pid);
   if (fields === undefined) return undefined;
-  const ticks = (includeExitedChildren ? ALL_TICKS : OWN_TICKS).reduce((sum, i) => sum + Number(fields[i]), 0);
+  const cpuMs = cpuMsIn(fields, OWN_TICKS) + (includeExitedChildren ? cpuMsIn(fields, CHILDREN_TICKS) : 0);
   const status = tryReadFile(`/proc/${pid}/status`) ?? '';
   const megabytes = (name: string): number =>
     Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) / 1024;
-  return { cpuMs: ticks * TICK_MS, rssMb: megabytes('VmRSS'), peakRssMb: megabytes('VmHWM') };
+  return { cpuMs, rssMb: megabytes('VmRSS'), peakRssMb: megabytes('VmHWM') };
 }
 
 /**

@@ -11,12 +11,21 @@ import { ConnectionTurns } from './connection-turns.ts';
 import { PrecomputedProver } from './precomputed-prover.ts';
 import type { Statement } from './statements.ts';
 
+interface WorkerFiles extends Readonly<Record<'name' | 'certFile' | 'keyFile' | 'caFile', string>> {
+  /** Directory for the worker's key and downloads. Default: it keeps no key, and reads the cluster's artifacts. */
+  readonly dataDir?: string;
+}
+
 interface WorkersConfig {
   readonly dir: string;
   /** host:port of each coordinator. */
   readonly coordinators: readonly string[];
   readonly slots: number;
-  readonly workers: readonly Readonly<Record<'name' | 'certFile' | 'keyFile' | 'caFile', string>>[];
+  /** See `PrecomputedProver`. */
+  readonly proofMs?: number;
+  /** Memory that each worker offers. Default: what this machine has. */
+  readonly memoryBytes?: number;
+  readonly workers: readonly WorkerFiles[];
   readonly statements: readonly Statement[];
 }
 
@@ -39,14 +48,16 @@ const circuits = new Map<string, Promise<CircuitArtifacts>>();
 let progressTimer: NodeJS.Timeout | undefined;
 
 async function start(n: number, clock: Clock): Promise<Worker> {
-  const { certFile, keyFile, caFile, name } = config.workers[n] ?? unknownWorker(n);
+  const { certFile, keyFile, caFile, name, dataDir } = config.workers[n] ?? unknownWorker(n);
   const credentials = ChannelCredentials.createSsl(readFileSync(caFile), readFileSync(keyFile), readFileSync(certFile));
   return await startWorker({
     id: name,
     coordinatorAddresses: config.coordinators,
     prover,
     concurrency: config.slots,
-    artifacts: await openDirectoryArtifacts(join(config.dir, 'artifacts')),
+    artifacts: await openDirectoryArtifacts(join(dataDir ?? config.dir, 'artifacts')),
+    ...(dataDir && { keyDir: dataDir }),
+    ...(config.memoryBytes && { memoryBytes: config.memoryBytes }),
     access: () => ({ credentials }),
     loadCircuit: (artifacts, pinned) => {
       const loading = circuits.get(pinned.digest) ?? loadCircuit(artifacts, pinned);
@@ -66,13 +77,14 @@ const unknownWorker = (n: number): never => {
 const methods = {
   start(given: WorkersConfig): void {
     config = given;
-    prover = new PrecomputedProver(config.statements, config.slots);
+    prover = new PrecomputedProver(config.statements, config.slots, config.proofMs);
   },
   addWorkers(total: number): void {
     for (; added < total; added += 1) workers.add(String(added), start.bind(undefined, added));
   },
   connections: () => workers.report(),
   proved: () => prover.proofCount,
+  itemsPerAssignment: () => prover.proofCount / prover.callCount,
   reportProgress(isOn: boolean): void {
     clearInterval(progressTimer);
     if (isOn) progressTimer = setInterval(() => notify(prover.proofCount), PROGRESS_INTERVAL_MS);

@@ -62,6 +62,21 @@ describe('bench cluster: throughput', () => {
   });
 });
 
+it('the job measure gives the simulated rate of each fleet, and the CPU time of each part', async () => {
+  const report = await benchReport('cluster', '--measures', 'job', '--workers', '1,2', '--tasks', '1000');
+  assert.ok([report.headline, ...report.results].every(({ simulated }) => simulated));
+  const fleets = rowsOf(report, /rate of one job/);
+  assert.equal(fleets.map(({ name }) => name).join(), '1 host,2 hosts');
+  for (const figure of ['rows_per_s', 'capacity_percent', 'items_per_assignment']) assertAbove(fleets, figure, 0);
+  assertAbove(fleets, 'wal_bytes', 256);
+  if (process.platform !== 'linux') return;
+  const parts = rowsOf(report, /CPU time per row, 2 hosts/);
+  assertAbove(parts, 'cpu_ms', 0);
+  const [total = 0, mainThread = 0, leader = 0, ...others] = valuesOf(parts, 'cpu_ms').reverse();
+  assert.ok(mainThread < leader);
+  assert.ok(Math.abs(others.reduce((sum, ms) => sum + ms, leader) / total - 1) < 0.001);
+});
+
 it('the failover measure injects faults that stop proving until an election, and the cluster recovers', async () => {
   const report = await benchReport('cluster', '--measures', 'failover', '--runs', '1');
   const faults = rowsOf(report, /leader's fault/);

@@ -10,8 +10,8 @@ it('absent flags take their defaults', () => {
   const { threads, ...prove } = parseFlags(OPTIONS.prove, {});
   assert.deepEqual(prove, { depth: 20, kernel: ['auto'], runs: 5, launches: 3, node: undefined });
   assert.ok(threads >= 1);
-  const { measures, workers, history, tasks } = parseFlags(OPTIONS.cluster, {});
-  assert.deepEqual([measures, workers, history, tasks], [['throughput'], [1, 8, 64], undefined, undefined]);
+  const { measures, batch, history, tasks } = parseFlags(OPTIONS.cluster, {});
+  assert.deepEqual([measures, batch, history, tasks], [['throughput'], 100, undefined, undefined]);
 });
 
 it('flags are parsed as integers and comma-separated lists', () => {

@@ -111,7 +111,7 @@ export function tryReadFile(path: string): string | undefined {
  * Returns the fields of /proc/PID/stat that follow the command name, which can contain spaces and parentheses. Index 0
  * is field 3 of proc(5). Returns undefined if the process or /proc does not exist.
  */
-export function processStatFields(pid: number | 'self'): string[] | undefined {
+export function processStatFields(pid: number | 'self' | `${number}/task/${number}`): string[] | undefined {
   const text = tryReadFile(`/proc/${pid}/stat`);
   return text?.slice(text.lastIndexOf(')') + 2).split(' ');
 }
