@@ -282,7 +282,7 @@ export class TaskRunner {
     if (result.kind === 'proved') {
       const isQuick = clock.nowMs() - (chunk.lastProofAtMs ?? chunk.startedAtMs ?? 0) < QUICK_PROOF_MS;
       chunk.lastProofAtMs = clock.nowMs();
-      onEnd(task, result, isQuick && chunk.unfinished.size > 1);
+      onEnd(task, result, isQuick && chunk.unfinished.size > 1 && !this.#draining);
     } else if (tester === undefined || code === undefined || !BACKEND_CODES.has(code)) onEnd(task, result);
     else if (this.#draining) onEnd(task, released());
     else {

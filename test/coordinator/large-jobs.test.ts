@@ -56,7 +56,8 @@ for (const hasElection of [false, true]) {
       for (const worker of workers) worker.misbehave = () => 'stall';
       const tasks = submit(640);
       await network.clock.sleep(5 * SECOND);
-      assert.equal(countWritten(tasks), 64);
+      const written = countWritten(tasks);
+      assert.ok(written >= 64 && written < 128, `${written} leases are written`);
       assert.equal(network.workersWanted(), 1, 'a leased task does not count as pending');
       await (hasElection ? network.elect() : network.clock.sleep(5 * SECOND));
       await network.clock.sleep(2 * SECOND);

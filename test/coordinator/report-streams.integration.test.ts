@@ -103,7 +103,7 @@ describe('SendReports', () => {
       for (const [change, message] of [
         [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
         [{ publicSignals: [new Uint8Array()] }, /32 bytes each/],
-        [{ proof: new Uint8Array(20_000) }, /exceeds 16384 bytes/],
+        [{ proof: new Uint8Array(20_000) }, /deserializing/],
       ] as [object, RegExp][])
         await assert.rejects(connection.reportCompletions([valid, { ...valid, ...change }]), message);
       connection.end(new RemoteError('shutting_down', 'over'));

@@ -140,8 +140,7 @@ export const WorkerServiceDefinition = {
       const request = sendReports.requestDeserialize(bytes);
       const { number, report } = request;
       if (bytes.length <= MESSAGE_BYTES_MAX) return request;
-      if (report?.$case === 'completions')
-        throw new RangeError(`completions exceeds ${MESSAGE_BYTES_MAX} bytes; send the proofs in several reports`);
+      if (report?.$case === 'completions') throw new RangeError(`completions exceeds ${MESSAGE_BYTES_MAX} bytes`);
       if (report?.$case !== 'completion') return request;
       return { number, report: { ...report, value: detach(report.value) } };
     },
