@@ -249,6 +249,13 @@ async function checkDatabase(
       { field: 'replace-database', remedy: 'use an empty database' },
     );
   }
+  if (schemaVersion < schema_version) {
+    throw new ZkraftError(
+      'target_not_empty',
+      `database ${name} has schema version ${schemaVersion}, older than version ${schema_version} in the backup, so a restore could not drop all of its objects`,
+      { field: 'replace-database', remedy: 'use an empty database, or first run zkraft admin migrate up' },
+    );
+  }
   if (schemaVersion > schema_version) {
     throw new ZkraftError(
       'target_not_empty',

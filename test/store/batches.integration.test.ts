@@ -43,6 +43,33 @@ describe('batches', () => {
   const page = (id: string, after: number | undefined, limit = 100, waitMs = 0) =>
     store.batches.batchResults('alice', id, { after, limit, waitMs });
 
+  test('one write finishes the items of several batches and owners, and a deletion leaves none of their rows', async () => {
+    const trees = [{ id: randomUUID(), version: 1 }];
+    const ids = [await insert('a', [1, 2], { trees }), await insert('b', [1, 2, 3], { trees, owner: 'bob' })];
+    const [a = [], b = []] = await Promise.all(ids.map(itemsOf));
+    const errorMessage = 'arrêté: "{NULL,\\}" 🙂';
+    const completedAtMs = 1_800_000_000_789;
+    await project(completed(item(b, 0), 0));
+    await project(
+      completed(item(a, 0), 0),
+      failed(item(a, 1), 0, { errorMessage, completedAtMs }),
+      completed(item(b, 1), 0),
+    );
+    const rows = async (text: string) => (await client.query({ text, rowMode: 'array' })).rows;
+    assert.deepEqual(await rows('SELECT completed, failed, ended_at FROM batches ORDER BY owner'), [
+      [1, 1, new Date(completedAtMs)],
+      [2, 0, null],
+    ]);
+    assert.equal((await page(item(ids, 0), 0))?.items[0]?.errorMessage, errorMessage);
+    assert.equal(
+      (await rows('SELECT owner, seq, subject FROM events ORDER BY 1, 2')).join(' '),
+      'alice,1,item alice,2,item alice,3,batch bob,1,item bob,2,item',
+    );
+    await client.query(`DELETE FROM batches WHERE owner = 'alice'`);
+    for (const table of ['task_inputs', 'task_trees'])
+      assert.deepEqual((await rows(`SELECT task_id FROM ${table} ORDER BY 1`)).flat(), b);
+  });
+
   test('readyTasks reports the input size of batch items, single tasks and resubmitted tasks', async () => {
     await insert('sized', [1, 2]);
     await store.tasks.insert(sampleTask('single'));

@@ -159,7 +159,7 @@ describe('Keyring', () => {
     const nowMs = performance.now();
     const clock = t.mock.method(performance, 'now', () => nowMs);
     await reader.scheduling.inputs([(await writer.tasks.insert(sampleTask('before'))).task.id]);
-    await database.query('testing', 'TRUNCATE tasks, data_keys CASCADE');
+    await database.query('testing', 'TRUNCATE tasks, task_inputs, data_keys CASCADE');
     const unavailable = { code: 'database_unavailable' };
     await assert.rejects(writer.tasks.insert(sampleTask('no task key')), unavailable);
     const { task } = await fresh.tasks.insert(sampleTask('after'));
@@ -179,7 +179,7 @@ describe('Keyring', () => {
     const nowMs = performance.now();
     t.mock.method(performance, 'now', () => nowMs);
     await stale.tasks.insert(sampleTask('before'));
-    await database.query('testing', 'TRUNCATE tasks, data_keys CASCADE');
+    await database.query('testing', 'TRUNCATE tasks, task_inputs, data_keys CASCADE');
     await fresh.tasks.insert(task);
     await fresh.batches.insertBatch(batch);
     // The requests start together, so that each of them takes the stale key.

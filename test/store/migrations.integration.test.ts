@@ -79,6 +79,30 @@ describe('migrations', () => {
     assert.equal(await describeSchema(url), created);
   });
 
+  test('reverting to version 1 restores its schema, without checking the existing rows', async () => {
+    const url = await empty();
+    await migrate(url, 'up', { to: 1 });
+    const initial = await describeSchema(url);
+    await migrate(url, 'up');
+    await migrate(url, 'down', { to: 1 });
+    assert.equal((await describeSchema(url)).replaceAll(' NOT VALID', ''), initial);
+  });
+
+  test('migration 2 yields to a reader that locks the inputs before the tasks', async (t) => {
+    const url = await empty();
+    await migrate(url, 'up', { to: 1 });
+    const reader = new Client({ connectionString: url });
+    await reader.connect();
+    t.after(() => reader.end());
+    // The shorter timeout makes the reader the victim of a lasting deadlock.
+    await reader.query(`SET deadlock_timeout = '700ms'; BEGIN; SELECT FROM task_inputs`);
+    const migrating = migrate(url, 'up', { to: 2 });
+    const blocked = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))';
+    await eventually(async () => assert.equal((await reader.query(blocked)).rowCount, 1));
+    await reader.query('SELECT FROM tasks; COMMIT');
+    assert.equal((await migrating).current, 2);
+  });
+
   test("another application's tables of the same names, and the role's own search path, do not matter", async () => {
     const url = await empty();
     await execute(

@@ -61,7 +61,8 @@ const LOCK_WAIT_MS = 120_000;
  */
 const TABLE_LOCK_MS = 1_500;
 const TABLE_LOCK_RETRY_MS = 2_000;
-const LOCK_NOT_AVAILABLE = '55P03';
+/** The codes `lock_not_available` and `deadlock_detected`. */
+const LOCK_FAILURES: readonly unknown[] = ['55P03', '40P01'];
 const SCHEMA_ACCESS = `
 SELECT id IS NOT NULL AS found, quote_ident(current_user) AS role,
   EXISTS (SELECT FROM pg_proc WHERE proname = 'zkraft_count_tasks' AND pronamespace = to_regnamespace('public')) AS in_public,
@@ -159,7 +160,7 @@ export async function createSchema(client: ClientBase): Promise<void> {
   if (!found) await client.query(`CREATE SCHEMA ${SCHEMA}`);
 }
 
-/** Runs one migration. After a lock timeout, pauses so that blocked queries can proceed, and tries again. */
+/** Runs one migration. If it cannot get a lock, pauses so that blocked queries can proceed, and tries again. */
 async function runOne(client: ClientBase, migration: Migration, direction: 'up' | 'down'): Promise<void> {
   const { version, name, checksum, compatibleFrom } = migration;
   for (const endMs = performance.now() + LOCK_WAIT_MS; ; await sleep(TABLE_LOCK_RETRY_MS)) {
@@ -172,7 +173,7 @@ async function runOne(client: ClientBase, migration: Migration, direction: 'up' 
       return;
     } catch (error) {
       await client.query('ROLLBACK').catch(() => {});
-      if ((error as { code?: string }).code === LOCK_NOT_AVAILABLE && performance.now() < endMs) continue;
+      if (LOCK_FAILURES.includes((error as { code?: string }).code) && performance.now() < endMs) continue;
       const mapped = mapPgError(error, `running ${name}.${direction}.sql`);
       if (mapped.retryable && mapped.code === 'database_unavailable') throw mapped;
       // Migrations contain no user data, so PostgreSQL's message is safe to show.

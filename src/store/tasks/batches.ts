@@ -12,6 +12,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fromHex, ZkraftError } from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
+import { bytesArray, plainArray, textArray } from '../arrays.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { taskRowBytes } from '../storage.ts';
@@ -128,12 +129,12 @@ WITH batch AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
                      request_id, group_key, trees, link, input_bytes, storage_bytes, metadata)
-  SELECT given.id, batch.id, given.number - 1, given.payload, owner, content_hash, true,
+  SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, $12::bytea, coalesce(given.trees, batch.trees), given.link,
+         priority, request_id, $12::bytea, coalesce(given.trees::jsonb, batch.trees), given.link,
          octet_length(given.ciphertext), given.storage_bytes, $22::jsonb
-  FROM batch, unnest($9::uuid[], $10::jsonb[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[],
-                     $14::jsonb[])
+  FROM batch, unnest($9::uuid[], $10::text[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[],
+                     $14::text[])
     WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, trees, number)
 ), inputs AS (
   INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
@@ -222,17 +223,18 @@ export class BatchStore {
     const operation = 'inserting a batch';
     const { owner, idempotencyKey: key } = batch;
     const dataKey = await this.#keyring.tasks();
-    const run = this.#database.runner(operation);
+    // Encrypt first. The items' creation time is the start of the transaction, and the leader expects a prompt commit.
+    const insert = prepareInsert(id, batch, dataKey);
     const foundId =
       key === undefined
-        ? await insertOnce(id, batch, dataKey, run)
+        ? await insert(this.#database.runner(operation))
         : await this.#database
             .transaction(operation, async (runInTransaction) => {
               const requestHash = keyedRequestHash(dataKey, owner, batch.requestHash ?? batch.contentHash);
               const claim: KeyClaim = { owner, key, requestHash, id, column: 'batch_id' };
               const earlierId = await claimKey(claim, runInTransaction);
               if (earlierId !== undefined) return earlierId;
-              const storedId = await insertOnce(id, batch, dataKey, runInTransaction);
+              const storedId = await insert(runInTransaction);
               if (storedId !== id) await rebindKey(claim, storedId, runInTransaction);
               return storedId;
             })
@@ -367,23 +369,25 @@ export class BatchStore {
 
 /** Inserts a batch as part of the caller's transaction, and returns its ID or that of an identical batch. */
 export const insertBatchWith = (run: Run, batch: NewBatch, taskKey: DataKey): Promise<string> =>
-  insertOnce(batchId(), batch, taskKey, run);
+  prepareInsert(batchId(), batch, taskKey)(run);
 
-/** Inserts the batch unless it is a duplicate. Returns `id`, or the ID of the existing batch. */
-async function insertOnce(id: string, batch: NewBatch, key: DataKey, run: Run): Promise<string> {
+/** Encrypts a batch. The returned function inserts it unless it is a duplicate, and returns `id` or the existing ID. */
+function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) => Promise<string> {
   const values = valuesOf(id, batch, key);
-  for (let tries = 0; tries < TRIES_MAX; tries++) {
-    const [inserted] = await run(INSERT, values);
-    if (inserted) return id;
-    const [same] = await run(FIND_SAME, [batch.owner, keyedContentHash(key, batch)]);
-    if (same?.is_cancelling === true) throw cancellationPending('batch');
-    if (same) return same.id as string;
-  }
-  throw new ZkraftError(
-    'database_unavailable',
-    'could not store the batch because an identical batch was modified concurrently',
-    { remedy: 'retry the request' },
-  );
+  return async (run) => {
+    for (let tries = 0; tries < TRIES_MAX; tries++) {
+      const [inserted] = await run(INSERT, values);
+      if (inserted) return id;
+      const [same] = await run(FIND_SAME, [batch.owner, keyedContentHash(key, batch)]);
+      if (same?.is_cancelling === true) throw cancellationPending('batch');
+      if (same) return same.id as string;
+    }
+    throw new ZkraftError(
+      'database_unavailable',
+      'could not store the batch because an identical batch was modified concurrently',
+      { remedy: 'retry the request' },
+    );
+  };
 }
 
 function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
@@ -400,19 +404,19 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
     fromHex(batch.circuitDigest),
     batch.priority,
     batch.requestId,
-    ids,
-    items.map(({ payload }) => JSON.stringify(payload)),
-    inputs.map(({ ciphertext }) => ciphertext),
+    plainArray(ids),
+    textArray(items.map(({ payload }) => JSON.stringify(payload))),
+    bytesArray(inputs.map(({ ciphertext }) => ciphertext)),
     groupKeyOf(key, batch),
     JSON.stringify(batch.trees),
-    items.map(({ trees }) => JSON.stringify(trees)),
+    textArray(items.map(({ trees }) => JSON.stringify(trees))),
     batch.keyId ?? null,
     batch.fromVersion ?? null,
     items.map(({ link }) => link?.circuit_id),
     items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest)),
     items.map(({ link }) => link && JSON.stringify(link)),
-    inputs.map(({ remainder }) => remainder),
-    items.map((item) => taskRowBytes(item, batch)),
+    bytesArray(inputs.map(({ remainder }) => remainder)),
+    plainArray(items.map((item) => taskRowBytes(item, batch))),
     JSON.stringify(batch.metadata),
   ];
 }

@@ -11,6 +11,7 @@ import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts'
 import type { FailureHistory } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
+import { bytesArray, plainArray, textArray, timeArray } from '../arrays.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import { databaseTime } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
@@ -209,7 +210,7 @@ WITH moved AS (
 ), decided AS (
   SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
                        $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
-                       $16::text[], $17::text[], $18::jsonb[], $28::bigint[])
+                       $16::text[], $17::text[], $18::text[], $28::bigint[])
     AS row (id, fence_index, status, attempt, worker_id, lease_epoch, not_before, started_at, completed_at, proof,
             public_signals, error_code, error_message, failures, proving_ms)
 ), written AS (
@@ -219,13 +220,13 @@ WITH moved AS (
     not_before = decided.not_before, started_at = decided.started_at,
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
-    failures = coalesce(decided.failures, tasks.failures),
+    failures = coalesce(decided.failures::jsonb, tasks.failures),
     fence_generation = moved.generation, fence_index = decided.fence_index
   FROM moved, decided
   WHERE tasks.id = decided.id
     AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
-  RETURNING tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
+  RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
 ), statistics AS (${countOutcomes('written')}
 ), counted AS (
   -- The fence admits each change only once, so a repeated write counts nothing.
@@ -243,9 +244,10 @@ WITH moved AS (
   FROM moved, unnest($19::uuid[], $20::bigint[], $21::text[], $22::timestamptz[], $23::int[], $24::text[],
                      $25::text[], $26::text[], $27::text[])
     AS events (task_id, log_index, kind, at, attempt, worker_id, code, message, request_id)
-  -- A finished task can be deleted at any time, which would violate the foreign key. Lock such a task, or skip its event
+  -- A finished task can be deleted at any time, which would leave its new event behind. Lock such a task, or skip its event
   -- if the deletion has begun. Do not lock unfinished tasks: a locking read omits rows that this statement has updated.
-  WHERE (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
+  WHERE events.task_id IN (SELECT id FROM written)
+    OR (SELECT status NOT IN ('completed', 'failed', 'cancelled') FROM tasks WHERE tasks.id = events.task_id)
     OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
   ON CONFLICT DO NOTHING
 )
@@ -603,16 +605,16 @@ function columnsOf(rows: readonly TaskProjection[]): unknown[] {
     plainArray(rows.map((row) => row.fenceIndex)),
     plainArray(rows.map((row) => row.status)),
     plainArray(rows.map((row) => row.attempt)),
-    rows.map((row) => row.workerId),
+    textArray(rows.map((row) => row.workerId)),
     plainArray(rows.map((row) => row.leaseEpoch)),
     timeArray(rows.map((row) => row.notBeforeMs)),
     timeArray(rows.map((row) => row.startedAtMs)),
     timeArray(rows.map((row) => row.completedAtMs)),
     bytesArray(rows.map((row) => row.proof)),
     bytesArray(rows.map((row) => row.publicSignals)),
-    rows.map((row) => row.errorCode),
-    rows.map((row) => row.errorMessage),
-    rows.map(({ failures }) => (failures === undefined ? null : JSON.stringify(failures))),
+    textArray(rows.map((row) => row.errorCode)),
+    textArray(rows.map((row) => row.errorMessage)),
+    textArray(rows.map(({ failures }) => (failures === undefined ? null : JSON.stringify(failures)))),
   ];
 }
 
@@ -623,29 +625,9 @@ function eventColumnsOf(events: readonly TaskEvent[]): unknown[] {
     plainArray(events.map((event) => event.kind)),
     timeArray(events.map((event) => event.atMs)),
     plainArray(events.map((event) => event.attempt)),
-    events.map((event) => event.workerId),
-    events.map((event) => event.code),
-    events.map((event) => event.message),
-    events.map((event) => event.requestId),
+    textArray(events.map((event) => event.workerId)),
+    textArray(events.map((event) => event.code)),
+    textArray(events.map((event) => event.message)),
+    textArray(events.map((event) => event.requestId)),
   ];
 }
-
-/**
- * Formats a PostgreSQL array literal from already formatted elements. This is faster than passing an array to `pg`,
- * which quotes every element and converts times to the local time zone.
- */
-const arrayLiteral = (elements: readonly (string | number)[]): string => `{${elements.join(',')}}`;
-
-/**
- * Formats a PostgreSQL array literal without quoting. Each element must be null, or non-empty and free of commas,
- * spaces, quotes, braces and backslashes.
- */
-const plainArray = (elements: readonly (string | number | null)[]): string =>
-  arrayLiteral(elements.map((element) => element ?? 'NULL'));
-
-/** Formats a PostgreSQL array literal of timestamps from times in milliseconds since the Unix epoch. */
-const timeArray = (times: readonly (number | null)[]): string =>
-  arrayLiteral(times.map((ms) => (ms === null ? 'NULL' : new Date(ms).toISOString())));
-
-const bytesArray = (elements: readonly (Uint8Array | null)[]): string =>
-  arrayLiteral(elements.map((bytes) => (bytes === null ? 'NULL' : `\\\\x${toHex(bytes)}`)));
