@@ -9,6 +9,7 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
 import { type ErrorCode, pickSetupStatus, setupLabel, ZkraftError } from '../common/core/index.ts';
 import { checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
@@ -40,7 +41,16 @@ const BATCH_ROWS = 500;
 const BATCH_BYTES_MAX = 512 * 1024;
 /** Size that each path adds to a row, for the values that the gateway puts in place of its references. */
 const PATH_BYTES = 512;
-const BATCHES_MAX = 8;
+/** Default limit of the window: the batches that are submitted ahead of the results. It is 32,000 rows of the usual size. */
+const BATCHES_MAX = 64;
+/**
+ * The window has this many batches, and one more for each that ended in the last `RECENT_MS`. A large fleet thus doubles
+ * it in each round, and a small one does not get hours of work that the owner's other tasks would wait behind.
+ */
+const BATCHES_MIN = 8;
+const RECENT_MS = 60_000;
+/** Maximum number of submissions in progress. The client, the gateway and PostgreSQL can each work on one. */
+const SUBMISSIONS_MAX = 3;
 /** Number of rows that the gateway must reject before the job attributes an error to the template. */
 const SAMPLE_ROWS = 10;
 /** Maximum time that an aborted job spends on cancelling its batches. */
@@ -80,7 +90,7 @@ export interface JobOptions {
   readonly signal?: AbortSignal;
   /** Maximum rows per batch, 1 to 1000. Default 500. A resumed job keeps its original batch size. */
   readonly batchRows?: number;
-  /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 8. */
+  /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 64. A slow network gets fewer. */
   readonly batchesMax?: number;
   readonly onProgress?: (progress: { readonly proved: number; readonly total: number }) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
@@ -439,11 +449,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
   const retriesMax = Number.POSITIVE_INFINITY;
   // Submissions do not use the caller's signal: an aborted job needs their responses to cancel the batches.
   const submitting = new AbortController();
-  const aborted = new Promise<never>((_, reject) => {
-    if (signal?.aborted) reject(cancelled(signal));
-    signal?.addEventListener('abort', () => reject(cancelled(signal)), { signal: submitting.signal });
-  });
-  aborted.catch(() => {});
+  setMaxListeners(0, submitting.signal);
   /** The codes and fields of the errors that are known to affect only some rows. */
   const rowFaults = new Set<string>();
 
@@ -464,9 +470,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     return kind.submit(items, pin, shared, { signal: submitting.signal, retriesMax, idempotencyKey });
   }
 
-  async function submit({ offset, members }: Group<Item>, previous: Promise<unknown> | undefined): Promise<Batch> {
-    // Submit one batch at a time, so that the network proves the batches in the order in which the job reads them.
-    await previous;
+  async function submit({ offset, members }: Group<Item>): Promise<Batch> {
     const batch = { offset, size: members.length, rejected: new Map<number, JobResult>() };
     for (let first = members[0]; first !== undefined; first = members[0]) {
       const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${members.length}`;
@@ -543,7 +547,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     const after = first === 0 ? {} : { after: first - 1 };
     for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
       if (result.position !== next++) return;
-      yield { ...result, taskId: result.task_id, publicSignals: result.public_signals };
+      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
     }
   }
 
@@ -559,24 +563,42 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     }
   }
 
-  async function cancel(batch: Promise<Batch>): Promise<void> {
-    const { taskId } = await batch;
+  async function cancel(batch: Promise<Batch | undefined>): Promise<void> {
+    const taskId = (await batch)?.taskId;
     if (taskId !== undefined) await client.cancelTask(taskId, { signal: submitting.signal });
   }
 
-  const batches: Promise<Batch>[] = [];
-  async function collectOldest(): Promise<void> {
-    await collect(await Promise.race([aborted, batches[0] as Promise<Batch>]));
-    batches.shift();
+  const groups = groupsOf(pipeline, pass);
+  /** The window, oldest first. A place after the last batch of the pass resolves to undefined. */
+  const batches: Promise<Batch | undefined>[] = [];
+  let lastTurn: Promise<unknown> = Promise.resolve();
+
+  /**
+   * Adds a place to the window. Its rows are read only in its turn, so the window holds few rows in memory. Turns are
+   * taken in order, so fewer than `SUBMISSIONS_MAX` batches can overtake one that waits for a quota or has been refused.
+   */
+  function extendWindow(): void {
+    const [previous, earlier] = [batches.at(-1), batches.at(-SUBMISSIONS_MAX)];
+    const turn = lastTurn.then(async () => {
+      // Until a batch has determined the circuit version, submit one at a time.
+      await (circuitOf(job) === undefined ? previous : earlier);
+      return await groups.next();
+    });
+    lastTurn = turn;
+    const batch = turn.then(({ done, value }) => (done ? undefined : submit(value)));
+    batch.catch(() => {});
+    batches.push(batch);
   }
 
   try {
-    for await (const group of groupsOf(pipeline, pass)) {
-      const batch = submit(group, batches.at(-1));
-      batch.catch(() => {});
-      if (batches.push(batch) === batchesMax) await collectOldest();
+    for (let endsMs: number[] = []; ; batches.shift()) {
+      while (batches.length < Math.min(batchesMax, BATCHES_MIN + endsMs.length)) extendWindow();
+      const oldest = await unlessAborted(batches[0] as Promise<Batch | undefined>, signal);
+      if (oldest === undefined) return;
+      await collect(oldest);
+      const nowMs = performance.now();
+      endsMs = [...endsMs.slice(-batchesMax).filter((endMs) => nowMs - endMs < RECENT_MS), nowMs];
     }
-    while (batches.length > 0) await collectOldest();
   } finally {
     if (signal?.aborted) {
       const timer = setTimeout(() => submitting.abort(), CANCEL_MS);
@@ -584,5 +606,17 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
       clearTimeout(timer);
     }
     submitting.abort();
+    await groups.return();
   }
+}
+
+/** Settles like `work`, or rejects when `signal` aborts. A race with one lasting promise would retain every result. */
+function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (signal === undefined) return work;
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(cancelled(signal));
+    if (signal.aborted) return abort();
+    signal.addEventListener('abort', abort);
+    void work.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort));
+  });
 }

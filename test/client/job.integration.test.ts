@@ -170,6 +170,34 @@ test('a job retries after backlog_full and rate_limited, and keeps batchesMax ba
   assert.equal(gateway.unreadMax, 2);
 });
 
+test('the window of a job grows by one batch for each that has ended, from 8 to 64', async (t) => {
+  const { out, gateway } = await setUp(t);
+  const onProgress = ({ proved = 0 }) => {
+    // The next results arrive only when the window is full.
+    assert.equal(gateway.batches.length, gateway.holdUntilBatches);
+    gateway.holdUntilBatches = Math.min(125, proved + Math.min(64, 8 + proved));
+  };
+  const request = { tree_id: 't', items: itemsOf(125), out };
+  await proveItems(createClient({ url: gateway.url }), request, { batchRows: 1, onProgress });
+  assert.equal(gateway.unreadMax, 64);
+});
+
+test('only two batches overtake one that waits for the pending task limit', async (t) => {
+  const { out, gateway, submitted, signals } = await setUp(t);
+  let rejectionsLeft = 20;
+  const client = createClient({
+    url: gateway.url,
+    retry: { initialMs: 1, capMs: 1 },
+    fetch: async (url, init) =>
+      String(init?.body).includes('"101"') && (gateway.batches.length < 3 || rejectionsLeft-- > 0)
+        ? Response.json({ code: 'backlog_full', error: 'full' }, { status: 429 })
+        : await fetch(url, init),
+  });
+  await proveItems(client, { tree_id: 't', items: itemsOf(20), out }, { batchRows: 1 });
+  assert.equal(submitted().indexOf(1), 3);
+  assert.deepEqual(signals(), signalsOf(20));
+});
+
 test('a resumed job discards an incomplete result line, keeps its tree version and batch size, and submits no item twice', async (t) => {
   const { gateway, run, crashAt, signals, submitted, resultsPath } = await setUp(t);
   await crashAt(7);
@@ -178,7 +206,10 @@ test('a resumed job discards an incomplete result line, keeps its tree version a
   const { trees, provedNow, kept } = await run({ batchRows: 5 });
   assert.deepEqual({ trees, provedNow, kept }, { trees: [{ tree_id: 't', version: 3 }], provedNow: 13, kept: 7 });
   assert.deepEqual(signals(), signalsOf(20));
-  assert.deepEqual(submitted(), [...Array(20).keys()]);
+  assert.deepEqual(
+    submitted().sort((a, b) => a - b),
+    [...Array(20).keys()],
+  );
 });
 
 test('each rerun of a job retries only the failed items, even after a crash during the retry', async (t) => {
@@ -407,7 +438,7 @@ if (FULL_SIZE) {
     const args = ['--url', gateway.url, '--circuit', 'c', '--template', template, '--rows', rows, '--out', out];
     const { code, stderr } = await zkraft(['submit', ...args], { NODE_OPTIONS: '--max-old-space-size=64' });
     assert.equal(code, 0, stderr);
-    assert.ok(gateway.unreadMax <= 8);
+    assert.ok(gateway.unreadMax <= 64);
     let row = 0;
     for await (const line of createInterface(createReadStream(resultsPath))) {
       assert.ok(line.startsWith(`{"row":${row},`) && line.includes(hashOf(row++)), `row ${row}`);
