@@ -244,13 +244,10 @@ export class JobDirectory {
   }
 
   async #runPass(name: string, path: string, rows: readonly number[], prove: (pass: JobPass) => Promise<void>) {
-    let done = 0;
-    if (this.#isResumed) {
-      const scan = await scanResults(path, rows);
-      this.proved += scan.proved;
-      done = scan.proved + scan.failed.length;
-      if (done === rows.length) return scan;
-    }
+    const tally = this.#isResumed ? await scanResults(path, rows) : new Tally();
+    this.proved += tally.proved;
+    let done = tally.proved + tally.failed.length;
+    if (this.#isResumed && done === rows.length) return tally;
     let file: number | undefined;
     // The file is opened at the first result, because until then `path` can belong to the job that a restart replaces.
     const write = (action: (file: number) => void): void => {
@@ -277,7 +274,11 @@ export class JobDirectory {
         error,
       });
       write((fd) => appendFileSync(fd, `${line}\n`));
-      if (proof === undefined) return;
+      if (proof === undefined) {
+        tally.addFailure(Buffer.from(line).toString('latin1'));
+        return;
+      }
+      tally.proved += 1;
       this.proved += 1;
       this.provedNow += 1;
     };
@@ -287,7 +288,7 @@ export class JobDirectory {
     } finally {
       if (file !== undefined) closeSync(file);
     }
-    return await scanResults(path, rows);
+    return tally;
   }
 
   /** Forgets a job that has no tasks, so that a corrected job can use the directory. */
@@ -320,35 +321,52 @@ async function* readLines(path: string): AsyncGenerator<string, void> {
   }
 }
 
+/** The outcomes in the file of one pass. */
+class Tally {
+  proved = 0;
+  readonly failed: number[] = [];
+  readonly failures: JobFailure[] = [];
+  readonly #hash = createHash('sha256');
+
+  get failuresDigest(): string {
+    return this.#hash.copy().digest('hex').slice(0, 16);
+  }
+
+  /** Counts the line of a failed row, as `readLines` yields it. */
+  addFailure(line: string): void {
+    const result: { row: number } & JobResult = JSON.parse(line);
+    const { row } = result;
+    this.failed.push(row);
+    this.#hash.update(line);
+    const [code, error] = [result.code ?? '', Buffer.from(result.error ?? '', 'latin1').toString()];
+    const same = this.failures.find((failure) => failure.code === code && failure.error === error);
+    if (same === undefined) {
+      if (this.failures.length < REASONS_MAX) this.failures.push({ code, error, count: 1, rows: [row] });
+    } else if (same.count++ < REASON_ROWS_MAX) same.rows.push(row);
+  }
+}
+
 /** Checks and counts the results in a file, and removes an incomplete last line that a crash left behind. */
 async function scanResults(path: string, rows: readonly number[]) {
-  const failed: number[] = [];
-  const failures: JobFailure[] = [];
-  const hash = createHash('sha256');
+  const tally = new Tally();
   let count = 0;
   if (await exists(path)) {
     let bytes = 0;
     for await (const line of readLines(path)) {
       const row = rows[count++];
-      const result = parseObject<{ row?: number; status?: string } & JobResult>(line);
+      const result = parseObject<{ row?: number; status?: string }>(line);
       if (row === undefined || result?.row !== row) {
         const message = `line ${count} of ${path} is damaged`;
         const remedy = 'delete that line and all later lines, then run the job again';
         throw new ZkraftError('file_invalid', message, { field: 'out', remedy });
       }
       bytes += line.length + 1;
-      if (result.status === 'completed') continue;
-      failed.push(row);
-      hash.update(line);
-      const [code, error] = [result.code ?? '', Buffer.from(result.error ?? '', 'latin1').toString()];
-      const same = failures.find((failure) => failure.code === code && failure.error === error);
-      if (same === undefined) {
-        if (failures.length < REASONS_MAX) failures.push({ code, error, count: 1, rows: [row] });
-      } else if (same.count++ < REASON_ROWS_MAX) same.rows.push(row);
+      if (result.status === 'completed') tally.proved += 1;
+      else tally.addFailure(line);
     }
     await truncate(path, bytes);
   }
-  return { proved: count - failed.length, failed, failures, failuresDigest: hash.digest('hex').slice(0, 16) };
+  return tally;
 }
 
 /** Yields the lines of `path`, with the lines at the `retried` rows replaced by the lines of `retryPath`. */

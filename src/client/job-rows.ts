@@ -260,7 +260,12 @@ export function bindTemplate(
     const parts = Object.entries(value).map(([key, item]) => [key, compile(item, [...keys, key])] as const);
     // The public signals are a flat list, in which an array takes as many positions as it has values.
     if (Array.isArray(value)) return (row) => parts.map(([, fill]) => fill(row)).flat(section === 'input' ? 0 : 1);
-    return (row) => Object.fromEntries(parts.map(([key, fill]) => [key, fill(row)]));
+    return (row) => {
+      // The copy has every key as its own property, so even an assignment to `__proto__` only sets a value.
+      const filled: Record<string, unknown> = { ...value };
+      for (const [key, fill] of parts) filled[key] = fill(row);
+      return filled;
+    };
   }
   const fill = compile(exactJson(checkTemplate(template), 'template'), []);
   return (row) => {
