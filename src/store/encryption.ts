@@ -3,7 +3,7 @@
  * for each tree. The table `data_keys` holds each data key wrapped (encrypted) with a master key, which is never in the
  * database. See docs/design/store.md.
  */
-import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto';
+import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, randomFillSync } from 'node:crypto';
 import { FairCache, ZkraftError } from '../common/index.ts';
 import type { Database, Row, Run } from './database.ts';
 
@@ -50,7 +50,9 @@ export class DataKey {
    * another.
    */
   encrypt(identity: string, plaintext: Uint8Array): Buffer {
-    const header = Buffer.concat([Buffer.of(RECORD_FORMAT), this.fingerprint, randomBytes(SALT_BYTES + NONCE_BYTES)]);
+    const header = Buffer.allocUnsafe(HEADER_BYTES);
+    header.set(this.fingerprint, header.writeUInt8(RECORD_FORMAT));
+    randomFillSync(header, 1 + FINGERPRINT_BYTES);
     const cipher = createCipheriv(CIPHER, ...this.#keyAndNonce(header)).setAAD(Buffer.from(identity));
     return Buffer.concat([header, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
   }

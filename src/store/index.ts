@@ -90,6 +90,7 @@ export {
   type BatchRow,
   type BatchStore,
   CHAIN_LINKS_MAX,
+  type ItemResult,
   type ResultsPage,
 } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';

@@ -19,6 +19,7 @@ import {
   sha256Hex,
   toBytesBE,
   unpackElements,
+  writeElement,
   ZkraftError,
 } from '../common/index.ts';
 import { type CircuitManifest, PUBLIC_SIGNALS_MAX } from '../prover/artifacts/types.ts';
@@ -95,17 +96,12 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
         'send fewer values, or raise server.body_limit_bytes',
       );
     }
-    const record = Buffer.alloc(valuesAt + length * ELEMENT_BYTES);
-    record.write(name, record.writeUInt16BE(name.length), 'latin1');
+    const record = Buffer.allocUnsafe(valuesAt + length * ELEMENT_BYTES);
+    record.writeUInt16BE(name.length);
+    for (let i = 0; i < name.length; i++) record[2 + i] = name.charCodeAt(i);
     record.writeUInt32BE(length, valuesAt - 4);
     for (let i = 0; i < length; i++) {
-      record.write(
-        valueAt(i, 'input.')
-          .toString(16)
-          .padStart(2 * ELEMENT_BYTES, '0'),
-        valuesAt + i * ELEMENT_BYTES,
-        'hex',
-      );
+      writeElement(record, valuesAt + i * ELEMENT_BYTES, valueAt(i, 'input.'));
       if (++converted % VALUES_PER_TURN === 0) await nextTurn();
     }
     signals.set(name, { name, nameHash: signalNameHash(name), length, record });
@@ -136,7 +132,7 @@ export function circuitTask(
   const inputs = new Map<number, Uint8Array>();
   for (const { position, signal } of locateInputs(manifest, signals)) {
     if (position >= count) break;
-    const { values } = readRecord(signal.record, 0);
+    const values = signal.record.subarray(SIGNAL_HEADER_BYTES + signal.name.length);
     for (let i = 0; i < signal.length; i++) {
       inputs.set(position + i, values.subarray(i * ELEMENT_BYTES, (i + 1) * ELEMENT_BYTES));
     }

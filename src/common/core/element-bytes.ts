@@ -3,7 +3,7 @@
  *
  * The little-endian encodings of snarkjs files are handled in src/prover/formats.
  */
-import { readInteger, viewOf, writeInteger } from './byte-views.ts';
+import { readInteger, viewOf } from './byte-views.ts';
 import { ZkraftError } from './errors.ts';
 import { R } from './field.ts';
 
@@ -25,17 +25,22 @@ export function fromBytesBE(bytes: Uint8Array): bigint {
   return value;
 }
 
+/** Writes `value`, which must be in [0, 2^256), as 32 big-endian bytes at offset `at`. */
+export function writeElement(bytes: Uint8Array, at: number, value: bigint): void {
+  scratchView.setBigUint64(0, value >> 192n);
+  scratchView.setBigUint64(8, value >> 128n);
+  scratchView.setBigUint64(16, value >> 64n);
+  scratchView.setBigUint64(24, value);
+  for (let i = 0; i < ELEMENT_BYTES; i++) {
+    bytes[at + i] = scratch[i] as number;
+    scratch[i] = 0;
+  }
+}
+
 /** Encodes each value as 32 big-endian bytes and concatenates the results. */
 export function packElements(values: readonly bigint[]): Uint8Array {
   const bytes = new Uint8Array(values.length * ELEMENT_BYTES);
-  try {
-    values.forEach((value, i) => {
-      writeInteger(scratchView, 0, value);
-      bytes.set(scratch.reverse(), i * ELEMENT_BYTES);
-    });
-  } finally {
-    scratch.fill(0);
-  }
+  for (let i = 0; i < values.length; i++) writeElement(bytes, i * ELEMENT_BYTES, values[i] as bigint);
   return bytes;
 }
 

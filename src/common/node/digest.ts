@@ -3,14 +3,15 @@ import { createHash } from 'node:crypto';
 
 export const DIGEST_HEX = /^[0-9a-f]{64}$/;
 
+const hashOf = (parts: readonly (Uint8Array | string)[]) =>
+  parts.reduce((hash, part) => hash.update(part), createHash('sha256'));
+
 export function sha256(...parts: readonly (Uint8Array | string)[]): Uint8Array {
-  const hash = createHash('sha256');
-  for (const part of parts) hash.update(part);
-  return new Uint8Array(hash.digest());
+  return new Uint8Array(hashOf(parts).digest());
 }
 
 export function sha256Hex(...parts: readonly (Uint8Array | string)[]): string {
-  return toHex(sha256(...parts));
+  return hashOf(parts).digest('hex');
 }
 
 export function toHex(bytes: Uint8Array): string {

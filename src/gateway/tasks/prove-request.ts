@@ -101,7 +101,8 @@ export async function parseProveRequest(
     const { signals, expected } = await encode(paths.withPlaceholders(item, i));
     const encoded = Buffer.concat(signals.map(({ record }) => record));
     hash.update(JSON.stringify([encoded.length, expected?.map(String), paths.identity(i)])).update(encoded);
-    return { signals, expected };
+    // An item with references is encoded again, with their values.
+    return body.paths ? undefined : { signals, expected };
   });
   return {
     hash: hash.digest(),
@@ -121,10 +122,10 @@ export async function parseProveRequest(
       bytes = 0;
       const tasks = await mapItems(parsed, isBatch, async (literal, i) => {
         const filled = body.paths && paths.withValues(items[i] as ItemValues, i, limits);
-        const { signals, expected } = filled ? await encode(filled) : literal;
+        const { signals, expected } = literal ?? (await encode(filled as ItemValues));
         const task = circuitTask(manifest, signals, expected);
         if (filled?.unpadded) throw filled.unpadded;
-        return { ...task, trees: paths.treesOf(i) };
+        return { trees: paths.treesOf(i), ...task };
       });
       // The group is constant, because all tasks with the same owner and circuit can share proving work.
       return { circuit, group: '', trees: paths.treesOf(), content: contentOf(tasks, isBatch, paths.provingOrder()) };

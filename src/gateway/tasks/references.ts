@@ -178,8 +178,9 @@ export class RequestPaths {
       opened.set(selector.tree, tree).set(tree.id, tree);
       const { version = tree.version, root } = selector.at;
       const at = root === undefined || (root === tree.root && tree.syncBase === undefined) ? { version } : { root };
-      const source = sources.get(sourceKey(tree.id, at)) ?? { tree, at, selectors: [] };
-      sources.set(sourceKey(tree.id, at), source);
+      const key = sourceKey(tree.id, at);
+      const source = sources.get(key) ?? { tree, at, selectors: [] };
+      sources.set(key, source);
       source.selectors.push(selector);
     }
     for (const source of sources.values()) await this.#readSource(source.tree, source.at, source.selectors);
@@ -211,7 +212,7 @@ export class RequestPaths {
             'raise it',
           );
         }
-        this.#found.set(selector, { ...path, siblings, tree, shape });
+        this.#found.set(selector, { tree, shape, ...path, siblings });
       }
     }
   }
@@ -269,7 +270,7 @@ export class RequestPaths {
       if (values > limits.valuesMax) {
         throw inputError(place, `makes the references stand for more than ${limits.valuesMax} values; use fewer`);
       }
-      return Array.from({ length }, (_, i) => value[i] ?? 0);
+      return length === value.length ? value : value.concat(new Array(length - value.length).fill(0));
     });
     return { ...replaced, ...(unpadded && { unpadded }) };
   }
@@ -329,13 +330,13 @@ function readSelector(name: string, path: PathSelector, field: string): Selector
   const root = path.root === undefined ? undefined : parseElement(path.root, `${field}.root`, 'invalid_request');
   const selector = { name, field, tree: path.tree_id, at: { version: path.version, root }, padTo: path.pad_to };
   if (path.leaf_index !== undefined) {
-    return { ...selector, target: { leafIndex: path.leaf_index, field: `${field}.leaf_index` } };
+    return { target: { leafIndex: path.leaf_index, field: `${field}.leaf_index` }, ...selector };
   }
   const target =
     path.key === undefined
       ? { leaf: parseElement(path.leaf, `${field}.leaf`, 'invalid_leaf'), field: `${field}.leaf` }
       : { key: parseElement(path.key, `${field}.key`, 'invalid_entry'), field: `${field}.key` };
-  return { ...selector, target };
+  return { target, ...selector };
 }
 
 /** Copies an item, with the result of `valueFor` in place of each string that begins with `$`. */
@@ -346,10 +347,12 @@ function replaceReferences(
 ): ItemValues {
   const isReference = (value: unknown): value is string => typeof value === 'string' && value.startsWith('$');
   const resolve = (text: string, place: string, signal?: string): FieldValue => {
-    const [name, field = '', ...rest] = text.slice(1).split('.', 3);
+    const dot = text.indexOf('.');
+    const name = dot < 0 ? text.slice(1) : text.slice(1, dot);
+    const field = text.slice(name.length + 2);
     const selector = selectors.find((candidate) => candidate.name === name);
     if (selector === undefined) throw inputError(place, 'begins with $, but names no path; add the path to paths');
-    if (FIELDS.has(field) && rest.length === 0) return valueFor({ selector, field, place, signal });
+    if (FIELDS.has(field)) return valueFor({ selector, field, place, signal });
     throw inputError(place, `refers to an unknown field of a path; use one of ${FIELD_NAMES.join(', ')}`);
   };
   const copy = (value: unknown, name: string, isWholeSignal: boolean): unknown => {

@@ -4,7 +4,7 @@ import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, setupStatusOf, unpackElements, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { builtInCircuit, decodeProofUnchecked, transitionCalldata } from '../../prover/internal.ts';
-import type { BatchRow, TaskRow, TaskSummary } from '../../store/index.ts';
+import type { BatchRow, ItemResult, TaskRow, TaskSummary } from '../../store/index.ts';
 import { kindOf } from '../../tasks/index.ts';
 import { verificationKeyUrl } from '../circuits/cache.ts';
 
@@ -27,10 +27,10 @@ export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>)
 export function statementOf(row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>) {
   const builtIn = row.payload.kind === 'circuit' ? builtInCircuit(row.circuitId) : undefined;
   return {
-    ...kindOf(row.payload).describe(row.payload, row.input),
-    ...(builtIn && { circuit_type: builtIn.type, ...treeOf(row) }),
     circuit_id: row.circuitId,
     circuit_version: row.circuitDigest,
+    ...kindOf(row.payload).describe(row.payload, row.input),
+    ...(builtIn && { circuit_type: builtIn.type, ...treeOf(row) }),
     // The roots are omitted, because the root of a small tree discloses its leaves.
     ...(hasPaths(row)
       ? { trees: (row.trees ?? []).map(({ id, version }) => ({ tree_id: id, version })) }
@@ -39,7 +39,7 @@ export function statementOf(row: Pick<TaskRow, 'payload' | 'input' | 'trees' | '
 }
 
 /** Returns the response fields that describe why a task failed. */
-export const failureOf = (row: TaskSummary) => ({
+export const failureOf = (row: Pick<TaskRow, 'errorMessage' | 'errorCode' | 'fault'>) => ({
   ...(row.errorMessage === undefined ? {} : { error: row.errorMessage }),
   ...(row.errorCode === undefined ? {} : { code: row.errorCode }),
   ...(row.fault === undefined ? {} : { fault: row.fault }),
@@ -121,14 +121,14 @@ function keysOf(
 }
 
 /** Returns the published data of a link of a transition chain and, once the link is proved, its calldata. */
-export function linkOf({ link, proof }: TaskRow): Pick<TaskResponse, 'link' | 'calldata'> {
+export function linkOf({ link, proof }: ItemResult): Pick<TaskResponse, 'link' | 'calldata'> {
   if (link === undefined) return {};
   return { link, ...(proof && { calldata: transitionCalldata(link, decodeProofUnchecked(proof)) }) };
 }
 
 /** Returns the proof and public signals of a completed task. `circuit`, the task's version, names the signals. */
 export function resultOf(
-  row: TaskRow,
+  row: ItemResult,
   circuit?: PinnedCircuit,
 ): Pick<TaskResponse, 'proof' | 'public_signals' | 'named_public_signals'> {
   invariant(row.proof && row.publicSignals, 'a completed task must have a proof and public signals');

@@ -10,6 +10,7 @@ import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   type BatchRow,
+  type ItemResult,
   isTerminal,
   type Metadata,
   type ResultsPage,
@@ -379,7 +380,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   );
 }
 
-function describeBatchItem(row: TaskRow, circuit: PinnedCircuit | undefined): schemas.BatchResultJson {
+function describeBatchItem(row: ItemResult, circuit: PinnedCircuit | undefined): schemas.BatchResultJson {
   return {
     position: row.batchItem?.position ?? 0,
     ...statementOf(row),

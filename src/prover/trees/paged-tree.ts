@@ -176,8 +176,14 @@ export async function readPaths(
   const pages = await load(state, pagesOnPaths(state.shape, state.size, leafIndices), read);
   const zeroRoots = await hasher.zeroRoots(state.shape);
   const paths: TreePath[] = [];
+  // Neighbouring leaves share most of their siblings, so decode a node only if it differs from the last at its height.
+  const last: { index: number; value: bigint }[] = [];
+  const node = (height: number, index: number): bigint => {
+    if (last[height]?.index !== index) last[height] = { index, value: fromBytesBE(nodeAt(pages, height, index)) };
+    return last[height].value;
+  };
   for (const leafIndex of leafIndices) {
-    paths.push(pathIn(state, pages, zeroRoots, leafIndex));
+    paths.push(pathOf(state, node, zeroRoots, leafIndex));
     if (paths.length % ITEMS_PER_TURN === 0) await nextTurn();
   }
   return paths;

@@ -97,8 +97,11 @@ function* flattenSignal(name: string, value: unknown): Generator<FlatSignal> {
       else items.push(item);
     };
     append(value);
-    const valueAt = (i: number, fieldPrefix = ''): bigint =>
-      readValue(items[i], fieldPrefix + (Array.isArray(value) ? `${name}[${i}]` : name));
+    const valueAt = (i: number, fieldPrefix = ''): bigint => {
+      const item = items[i];
+      if (typeof item === 'bigint' && item >= 0n && item < R) return item;
+      return readValue(item, fieldPrefix + (Array.isArray(value) ? `${name}[${i}]` : name));
+    };
     yield { name, length: items.length, valueAt };
   } else if (Array.isArray(value)) {
     for (const [i, item] of value.entries()) yield* flattenSignal(`${name}[${i}]`, item);
@@ -179,5 +182,7 @@ export function fnv1a64(name: string): { readonly high: number; readonly low: nu
 /** Returns the hash by which a witness calculator identifies an input signal, as 16 hex digits. */
 export function signalNameHash(name: string): string {
   const { high, low } = fnv1a64(name);
-  return high.toString(16).padStart(8, '0') + low.toString(16).padStart(8, '0');
+  // V8 formats small integers several times faster than those of 32 bits.
+  const hex = (bits: number): string => (bits & 0xffff).toString(16).padStart(4, '0');
+  return hex(high >>> 16) + hex(high) + hex(low >>> 16) + hex(low);
 }

@@ -32,11 +32,9 @@ import {
   isUuid,
   lastFaultOf,
   optional,
-  TASK_COLUMNS,
   TASK_STATUSES,
   type TaskRow,
   type TaskStatus,
-  taskRowOf,
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
@@ -102,9 +100,16 @@ export interface ResultsQuery {
   readonly waitMs: number;
 }
 
+/** The statement and the outcome of a finished item. */
+export type ItemResult = Pick<
+  TaskRow,
+  'id' | 'owner' | 'status' | 'circuitId' | 'circuitDigest' | 'payload' | 'input' | 'trees' | 'batchItem'
+> &
+  Pick<TaskRow, 'proof' | 'publicSignals' | 'link' | 'errorCode' | 'errorMessage' | 'fault'>;
+
 export interface ResultsPage {
   /** Finished items in request order, stopping before the first unfinished one. */
-  readonly items: readonly TaskRow[];
+  readonly items: readonly ItemResult[];
   readonly size: number;
 }
 
@@ -181,6 +186,17 @@ LEFT JOIN LATERAL (
   WHERE status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
 ) AS failure ON true
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
+
+/** Reads up to $3 items after position $2. The first unfinished item is the last row. */
+const RESULTS = `
+SELECT id, owner, status, circuit_id, encode(circuit_digest, 'hex') AS circuit_digest, payload, trees, batch_id, position,
+  proof, public_signals, link, error_code, error_message, failures, ${SMALL_INPUT_COLUMN}
+FROM (
+  SELECT *, sum(coalesce(octet_length(public_signals), 0)) OVER so_far AS page_bytes,
+    min(position) FILTER (WHERE status IN ('pending', 'assigned', 'in_progress')) OVER so_far AS first_unfinished
+  FROM tasks WHERE batch_id = $1 AND position > $2 AND position <= $2::int + $3::int AND ${IS_CURRENT_ITEM}
+  WINDOW so_far AS (ORDER BY position ROWS UNBOUNDED PRECEDING)) AS tasks
+WHERE page_bytes <= ${PAGE_SIGNAL_BYTES_MAX} AND position = coalesce(first_unfinished, position) ORDER BY position`;
 
 /**
  * Marks a batch's unfinished items for cancellation. The statement skips locked items, because waiting for them could
@@ -315,19 +331,11 @@ export class BatchStore {
         signal,
       );
     }
-    const rows = await this.#database.query(
-      operation,
-      `SELECT * FROM (
-         SELECT ${TASK_COLUMNS}, ${SMALL_INPUT_COLUMN},
-           sum(coalesce(octet_length(public_signals), 0)) OVER (ORDER BY position ROWS UNBOUNDED PRECEDING) AS page_bytes
-         FROM tasks WHERE batch_id = $1 AND position > $2 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT $3) AS page
-       WHERE page_bytes <= ${PAGE_SIGNAL_BYTES_MAX} ORDER BY position`,
-      [id, after, limit],
-    );
+    const rows = await this.#database.query(operation, RESULTS, [id, after, limit]);
     // An empty result means that the batch was deleted after its size was read.
     if (rows.length === 0) return undefined;
-    const open = rows.findIndex((row) => !isTerminal(row.status as TaskStatus));
-    return { items: await withInputs(this.#keyring, open === -1 ? rows : rows.slice(0, open), taskRowOf), size };
+    const finished = rows.filter((row) => isTerminal(row.status as TaskStatus));
+    return { items: await withInputs(this.#keyring, finished, itemResultOf), size };
   }
 
   /** Requests cancellation of all unfinished items. */
@@ -425,6 +433,23 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
 const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
 
 const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
+
+const itemResultOf = (row: Row): ItemResult => ({
+  id: row.id,
+  owner: row.owner,
+  status: row.status,
+  circuitId: row.circuit_id,
+  circuitDigest: row.circuit_digest,
+  payload: row.payload,
+  trees: row.trees ?? undefined,
+  batchItem: { batchId: row.batch_id, position: row.position },
+  proof: row.proof ?? undefined,
+  publicSignals: row.public_signals ?? undefined,
+  link: row.link ?? undefined,
+  errorCode: row.error_code ?? undefined,
+  errorMessage: row.error_message ?? undefined,
+  ...(row.status === 'failed' && lastFaultOf(row)),
+});
 
 function batchRowOf(row: Row): BatchRow {
   const counts = Object.fromEntries(

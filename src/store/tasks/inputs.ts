@@ -80,7 +80,7 @@ export const groupKeyOf = (key: DataKey, { owner, circuitDigest, group }: Submis
  * Converts rows that include an input column, and adds each input that can be decrypted. A missing or wrong master key,
  * or a corrupt input, is not an error here, because statuses and proofs must stay readable.
  */
-export async function withInputs<T>(
+export async function withInputs<T extends object>(
   keyring: Keyring,
   rows: readonly Row[],
   convert: (row: Row) => T,
@@ -93,7 +93,7 @@ export async function withInputs<T>(
   }
   return rows.map((row) => {
     const input = key && decryptInput(key, row);
-    return { ...convert(row), ...(input && { input }) };
+    return Object.assign(convert(row), input && { input });
   });
 }
 

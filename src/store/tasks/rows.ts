@@ -163,9 +163,9 @@ function commonFieldsOf(row: Row): Omit<ReadyTask, 'groupKey' | 'inputBytes'> {
 
 export function taskRowOf(row: Row): TaskRow {
   return {
-    ...taskSummaryOf(row),
     proof: optional(row.proof, bytes),
     publicSignals: optional(row.public_signals, bytes),
+    ...taskSummaryOf(row),
     ...(row.link && { link: row.link }),
   };
 }
