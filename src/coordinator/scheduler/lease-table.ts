@@ -4,7 +4,7 @@
  * Callers pass in monotonic time in milliseconds. The table is not replicated: a new leader does not know when leases
  * were last renewed, so it gives each lease a full timeout.
  */
-import type { LeaseRef } from '../state/index.ts';
+import type { LeaseRef, LiveTask } from '../state/index.ts';
 import type { Deadlines } from './circuit-limits.ts';
 
 export interface LeaseLimits extends Deadlines {
@@ -152,12 +152,13 @@ export class LeaseTable {
   }
 
   /**
-   * Returns the leases whose assignments a worker has not acknowledged. The leader resends those assignments when the
+   * Returns the leases of those `tasks` whose assignments are unacknowledged. The leader resends them when their
    * worker opens a task stream. `sendsMax` excludes the assignments that this leader has sent more often.
    */
-  undelivered(workerId: string, sendsMax = Number.POSITIVE_INFINITY): LeaseRef[] {
-    return [...this.#entries.values()]
-      .filter((entry) => entry.lease.workerId === workerId && !entry.delivered && entry.sends <= sendsMax)
+  undelivered(tasks: readonly LiveTask[], sendsMax = Number.POSITIVE_INFINITY): LeaseRef[] {
+    return tasks
+      .flatMap(({ spec }) => this.#entries.get(spec.id) ?? [])
+      .filter((entry) => !entry.delivered && entry.sends <= sendsMax)
       .map((entry) => entry.lease);
   }
 

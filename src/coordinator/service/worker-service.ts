@@ -35,6 +35,7 @@ import {
   type LeaseRef,
   mayAct,
   sameLease,
+  tasksOf,
   taskUnder,
   type Worker,
 } from '../state/index.ts';
@@ -262,8 +263,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     limits.spend('Raft entries', caller.account);
     // The previous leader may have failed between committing an assignment and sending it, which is not the worker's
     // fault. The leases that this leader has not sent therefore stay, and are sent when the task stream opens.
-    const isListed = (lease: LeaseRef): boolean => command.held.some((listed) => sameLease(listed, lease));
-    const unsent = leader.leases.undelivered(id, 0).filter((lease) => !isListed(lease));
+    const listed = new Map(command.held.map((lease) => [`${lease.epoch} ${lease.taskId}`, lease]));
+    const isListed = (lease: LeaseRef): boolean => sameLease(listed.get(`${lease.epoch} ${lease.taskId}`), lease);
+    const unsent = leader.leases.undelivered(tasksOf(replica.state, id), 0).filter((lease) => !isListed(lease));
     const hasJoined = caller.joinedId !== undefined;
     const { index, events } = await replica.propose({ ...command, hasJoined, held: [...command.held, ...unsent] });
     const [event] = events;
@@ -371,7 +373,8 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       leader.fleet.touch(worker.id);
       metrics.add('coordinator_rpc_total', { method: 'ReceiveTasks', code: 'ok' });
       logger.info({ worker_id: worker.id, session: worker.sessionId }, 'task stream opened');
-      for (const lease of leader.leases.undelivered(worker.id)) leader.deliveries.send(lease);
+      for (const lease of leader.leases.undelivered(tasksOf(leader.replica.state, worker.id)))
+        leader.deliveries.send(lease);
       leader.scheduler.wake();
     } catch (thrown) {
       call.emit('error', recordError('ReceiveTasks', thrown));

@@ -37,7 +37,6 @@ import {
   type RejectReason,
   type RetryRule,
   type StateEvent,
-  sameLease,
   setWorker,
   type Task,
   tasksOf,
@@ -168,7 +167,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   if (command.hasJoined && !state.joined.has(worker.id)) return [{ kind: 'worker_revoked', workerId: worker.id }];
   // A worker could otherwise exceed its limit on tasks by keeping one long chunk and getting more slots for short ones.
   const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.chunkMax !== worker.chunkMax;
-  const held = isResized ? [] : command.held;
+  const held = new Set(isResized ? [] : command.held.map((lease) => taskUnder(state, lease)));
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
   const kept: LeaseRef[] = [];
@@ -176,7 +175,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const events: StateEvent[] = [];
   for (const task of tasksOf(state, worker.id)) {
     const lease = liveLease(task);
-    const holds = lease !== undefined && held.some((claim) => sameLease(lease, claim));
+    const holds = lease !== undefined && held.has(task);
     if (holds && (epochs.size < loadMaxOf(state, worker) || epochs.has(lease.epoch))) {
       kept.push(lease);
       epochs.add(lease.epoch);
