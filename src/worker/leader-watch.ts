@@ -4,12 +4,16 @@
  * A frozen or partitioned leader closes no connection, and heartbeats need several seconds to detect it. The worker
  * therefore keeps one `WatchLeader` call open to each follower, which responds as soon as it knows a later leader.
  */
+import { backoffMs } from '../common/index.ts';
 import { RemoteError, type WatchLeaderRequest } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import type { Connection } from './connection.ts';
 
-/** Mean delay before the worker calls a follower again. */
-const RETRY_MS = 1_000;
+/**
+ * Delay before the worker calls a follower again. It grows while the calls fail early, because a failed leader stays
+ * in the list of followers, and the whole fleet would otherwise connect to it in the second in which it restarts.
+ */
+const BACKOFF = { initialMs: 1_500, capMs: 15_000 };
 const FOLLOWERS_MAX = 16;
 
 export interface LeaderWatchOptions {
@@ -48,10 +52,12 @@ export class LeaderWatch {
   /** Calls one follower until it names a new leader. Ignores errors, because heartbeats remain as a fallback. */
   async #watch(address: string, signal: AbortSignal): Promise<void> {
     const { onReplaced, clock, random } = this.#options;
-    while (!signal.aborted) {
+    for (let retries = 0; !signal.aborted; retries += 1) {
+      const startMs = clock.nowMs();
       const leaderAddress = await this.#call(address, signal).catch(() => undefined);
       if (leaderAddress !== undefined && !signal.aborted) return onReplaced(leaderAddress);
-      await sleep(clock, RETRY_MS * (0.5 + random()), signal);
+      if (clock.nowMs() - startMs >= BACKOFF.capMs) retries = 0;
+      await sleep(clock, backoffMs(retries, BACKOFF, random()), signal);
     }
   }
 
