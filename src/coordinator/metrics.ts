@@ -22,7 +22,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_workers_dead: {
     type: 'gauge',
-    help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and are about to be removed. Always 0 on a non-leader.',
+    help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and await removal. Always 0 on a non-leader.',
   },
   coordinator_workers_ejected: {
     type: 'gauge',

@@ -162,12 +162,12 @@ export class LeaseTable {
       .map((entry) => entry.lease);
   }
 
-  sweep(nowMs: number): LeaseAction[] {
+  sweep(nowMs: number, mayExpire = true): LeaseAction[] {
     const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {
       if (entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS) continue;
       const action = this.#dueAction(entry, nowMs);
-      if (action === undefined) continue;
+      if (action === undefined || (action.kind === 'expire' && !mayExpire)) continue;
       if (action.kind === 'expire') entry.expiryProposedMs = nowMs;
       actions.push(action);
     }

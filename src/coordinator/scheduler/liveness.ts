@@ -3,6 +3,7 @@ import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
+  type CoordinatorState,
   isForgettable,
   type LeaseRef,
   type LiveTask,
@@ -52,6 +53,46 @@ export class HeartbeatTable {
   }
 }
 
+/** Limits of the grace period. On two cores shared with the coordinators, a worker returned every 44 to 160 ms. */
+const GRACE = { perWorkerMs: 250, msMax: 300_000 };
+
+/**
+ * The time after an election in which the workers are still registering again. A worker's silence then shows only that
+ * the coordinators are busy, even if that worker has already returned.
+ *
+ * The period ends when no inherited worker has returned for `quietMs`, or at the limits in `GRACE`. Only a worker's
+ * first registration counts as a return.
+ */
+class GracePeriod {
+  readonly #quietMs: number;
+  /** A session ID is a log index, so no inherited session has a higher ID than this. */
+  readonly #startIndex: number;
+  #awaitedWorkers: number;
+  #lastReturnMs: number;
+  #latestEndMs: number;
+
+  constructor({ index, workers }: CoordinatorState, quietMs: number, nowMs: number) {
+    this.#quietMs = quietMs;
+    this.#startIndex = index;
+    this.#awaitedWorkers = workers.size;
+    this.#lastReturnMs = nowMs;
+    this.#latestEndMs = nowMs + Math.min(GRACE.msMax, GRACE.perWorkerMs * workers.size);
+  }
+
+  extend(pausedMs: number): void {
+    this.#lastReturnMs += pausedMs;
+    this.#latestEndMs += pausedMs;
+  }
+
+  /** Records the returns since the previous call, and returns whether the period is over. */
+  hasEnded({ workers }: CoordinatorState, nowMs: number): boolean {
+    const awaited = [...workers.values()].filter(({ sessionId }) => sessionId <= this.#startIndex).length;
+    if (awaited < this.#awaitedWorkers) this.#lastReturnMs = nowMs;
+    this.#awaitedWorkers = awaited;
+    return nowMs >= Math.min(this.#latestEndMs, this.#lastReturnMs + this.#quietMs);
+  }
+}
+
 export interface LivenessMonitorOptions {
   readonly replica: Replica;
   readonly heartbeats: HeartbeatTable;
@@ -72,8 +113,8 @@ const isLastAttempt = ({ attempt, failures, retry }: LiveTask): boolean =>
   attempt - (failures?.excused ?? 0) >= retry.attemptsMax;
 
 /**
- * Enforces lease and heartbeat deadlines. The monitor extends the deadlines by the time for which the leader was
- * stalled or not serving.
+ * Enforces lease and heartbeat deadlines, except during the grace period. The monitor extends the deadlines by the time
+ * for which the leader was stalled or not serving.
  */
 export class LivenessMonitor {
   /** Interval at which the leader must call `sweep`, `skipSweep` or `resetDeadlines`. */
@@ -81,16 +122,18 @@ export class LivenessMonitor {
   readonly #options: LivenessMonitorOptions;
   readonly #removing = new Set<string>();
   #lastSweepMs = 0;
+  #grace: GracePeriod | undefined;
 
   constructor(options: LivenessMonitorOptions) {
     this.#options = options;
     this.intervalMs = Math.max(20, Math.min(1_000, options.heartbeatTimeoutMs / 20, options.deliveryTimeoutMs / 5));
   }
 
-  /** Gives every worker and lease in the replicated state a full timeout, starting now. */
+  /** Gives every worker and lease in the replicated state a full timeout, and starts a grace period. */
   resetDeadlines(): void {
-    const { replica, heartbeats, leases, now } = this.#options;
+    const { replica, heartbeats, leases, heartbeatTimeoutMs, now } = this.#options;
     const nowMs = now();
+    this.#grace = new GracePeriod(replica.state, heartbeatTimeoutMs, nowMs);
     this.#lastSweepMs = nowMs;
     for (const worker of replica.state.workers.values()) heartbeats.seen(worker.id, nowMs);
     for (const task of leasedTasks(replica.state))
@@ -108,8 +151,11 @@ export class LivenessMonitor {
     const { replica, heartbeats, leases, heartbeatTimeoutMs, reassignTimeoutMs, now } = this.#options;
     const nowMs = now();
     this.#compensateForPause(nowMs);
+    if (this.#grace?.hasEnded(replica.state, nowMs)) this.#grace = undefined;
+    const mayExpire = this.#grace === undefined;
+    for (const action of leases.sweep(nowMs, mayExpire)) this.#execute(action);
+    if (!mayExpire) return;
     this.#forgetUnregistered(nowMs);
-    for (const action of leases.sweep(nowMs)) this.#execute(action);
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
     for (const worker of replica.state.workers.values()) {
@@ -186,6 +232,7 @@ export class LivenessMonitor {
   }
 
   #extend(pausedMs: number, nowMs: number): void {
+    this.#grace?.extend(pausedMs);
     this.#options.leases.extendDeadlines(pausedMs, nowMs);
     this.#options.heartbeats.extendDeadlines(pausedMs, nowMs);
   }

@@ -263,6 +263,13 @@ export class Network {
     return seen;
   }
 
+  /** Returns a list to which the state machine's events of the given kinds are added. */
+  watchEvents(...kinds: StateEvent['kind'][]): StateEvent[] {
+    const seen: StateEvent[] = [];
+    this.#shared.replica.subscribe((event) => kinds.includes(event.kind) && seen.push(event));
+    return seen;
+  }
+
   isEjected({ id }: SimulatedWorker): boolean {
     return this.#leader?.status.conditionOf(id).state === 'ejected';
   }

@@ -145,10 +145,10 @@ export class SimulatedWorker {
     this.#network.clock.after(RESTART_MS, () => this.start());
   }
 
-  /** Closes the connection and registers again, keeping the leases. */
-  reconnect(): void {
+  /** Closes the connection and registers again after `delayMs`, keeping the leases. */
+  reconnect(delayMs = RECONNECT_MS): void {
     this.#disconnect();
-    const connecting = this.#network.clock.after(RECONNECT_MS, () => {
+    const connecting = this.#network.clock.after(delayMs, () => {
       const request = {
         host: '',
         lostTerm: 0n,
