@@ -1,6 +1,9 @@
 /**
  * Follows deploy.md, upgrade.md and recover.md with the `npm pack` tarball, as a normal user, on machines that are network namespaces.
  * The operator's commands come from the guides, with depth 4. The tests share one network and depend on their order.
+ *
+ * If ZKRAFT_TEST_PREVIOUS_TARBALL is the path of an earlier release's tarball, the network is deployed from that instead,
+ * and the only further test is an upgrade to this build and back.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -15,14 +18,16 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inc } from 'semver';
+import { checkResults } from '../../bench/cluster/simulated-job.ts';
 import type { Task } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT, parseJoinToken, VERSION } from '../../src/common/index.ts';
 import { findBinaries } from '../../src/dev/postgres/binaries.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
+import { createProver } from '../../src/prover/index.ts';
 import { type Machine, Machines, USER, WITHOUT_NAMESPACES } from '../support/network/machines.ts';
 import { HANG_TIMEOUT_MS, type TestProcess } from '../support/network/process.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
@@ -44,6 +49,19 @@ const AUTHORIZE = '--header "Authorization: Bearer $(cat cluster/operator/api-ke
 const CLOSED = /curl: \((16|18|35|52|55|56)\)/;
 const RAFT = '--config cluster/operator/settings.yaml';
 
+const PREVIOUS_TARBALL = process.env.ZKRAFT_TEST_PREVIOUS_TARBALL;
+const JOB_ROWS = 1_500;
+/** A job whose batches are small, so that it submits some in every step of an upgrade. */
+const JOB = `
+import { readFileSync } from 'node:fs';
+import { createClient } from 'zkraft/client';
+import { proveItems } from 'zkraft/client/node';
+const client = createClient({ url: process.argv.slice(2), apiKey: readFileSync('cluster/operator/api-key', 'utf8').trim() });
+await client.createTree({ name: 'members', depth: 4 });
+await client.appendLeaves('members', [11n, 22n, 33n]);
+const items = Array.from({ length: ${JOB_ROWS} }, (_, row) => ({ leaf_index: row % 3, external_hash: String(row) }));
+await proveItems(client, { tree_id: 'members', items, out: 'job' }, { batchRows: 8 });`;
+
 /** Returns a shell code block of a guide, by its heading and its position below that heading. */
 function guide(heading: string, index = 0): string {
   const section = GUIDES.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
@@ -60,6 +78,21 @@ async function eventually<T>(attempt: () => Promise<T>): Promise<T> {
     } catch (error) {
       if (Date.now() > endMs) throw error;
     }
+  }
+}
+
+/** Pauses workers for four fifths of the time that `action` takes. They always hold leases, but a small job lasts. */
+async function whileSlowed(workers: readonly TestProcess[], action: () => Promise<void>): Promise<void> {
+  let ticks = 0;
+  const send = (signal: NodeJS.Signals): void => {
+    for (const worker of workers) worker.signal(signal);
+  };
+  const timer = setInterval(() => send(++ticks % 5 === 0 ? 'SIGCONT' : 'SIGSTOP'), 100);
+  try {
+    await action();
+  } finally {
+    clearInterval(timer);
+    send('SIGCONT');
   }
 }
 
@@ -233,8 +266,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
   }
 
   before(async () => {
-    app = new Application();
-    await app.install([]);
+    app = new Application(PREVIOUS_TARBALL ? {} : undefined);
+    await app.install(PREVIOUS_TARBALL ? [resolve(PREVIOUS_TARBALL)] : []);
     chmodSync(app.directory, 0o755);
     // Copy Node, because the user may have no access to its directory.
     copyFileSync(process.execPath, app.path('node_modules/.bin/node'));
@@ -273,6 +306,69 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Connect clients'));
     for (const host of hosts) await assertProved(host, await submit(host));
   });
+
+  if (PREVIOUS_TARBALL) {
+    it('a job of the previous release loses nothing during an upgrade to this build and a rollback', async (t) => {
+      const build = new Application();
+      t.after(() => build.remove());
+      await build.install([]);
+      chmodSync(build.directory, 0o755);
+      next = build.path('node_modules/zkraft');
+      const machine = await machines.add('10.0.0.11');
+      await install(machine, next);
+      const newer = await machine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
+      const urls = hosts.map(({ address }) => `https://${address}:8080`).join(' ');
+      const job = operator.start(
+        `NODE_EXTRA_CA_CERTS=cluster/operator/ca.crt exec node ${app.write('job.mjs', JOB)} ${urls}`,
+      );
+      const query = (sql: string) => operator.run(`psql '${DATABASE}' --no-align --tuples-only --command "${sql}"`);
+      const items = 'FROM zkraft.tasks WHERE batch_id IS NOT NULL';
+      const proved = `${items} AND status = 'completed'`;
+
+      /** Waits until the workers of both releases have each proved a further row. */
+      async function assertProgress(step: string): Promise<void> {
+        const leader = await settled();
+        const workers = `SELECT count(DISTINCT worker_id) ${proved} AND completed_at > '${new Date().toISOString()}'`;
+        await eventually(async () => assert.ok(job.hasExited || (await query(workers)) === '2', `stalled ${step}`));
+        assert.ok(!job.hasExited, job.failure(`ended ${step}`));
+        console.error(`${step}: ${await query(`SELECT count(*) ${proved}`)} rows are proved, and ${leader} leads`);
+      }
+      async function replaceEach(release: string | undefined, action: string): Promise<void> {
+        for (const host of hosts) {
+          await install(host, release);
+          await copyAndStart(host);
+          await assertProgress(`after the ${action} of ${host.address}`);
+        }
+      }
+      await whileSlowed([worker, newer], async () => {
+        await assertProgress('before the upgrade');
+        await operator.run(guide('Upgrade'));
+        await install(operator, next);
+        console.error(await migrationStatus());
+        await operator.run(guide('Upgrade', 1));
+        assert.doesNotMatch(await migrationStatus(), /pending/);
+        await assertProgress('after the migration');
+        await replaceEach(next, 'upgrade');
+        await install(operator);
+        await operator.run(guide('Roll back'));
+        await replaceEach(undefined, 'rollback');
+      });
+
+      assert.equal(await job.waitForExit(10 * HANG_TIMEOUT_MS), 0, job.tail());
+      assert.equal(await query(`SELECT status, count(*) ${items} GROUP BY status`), `completed|${JOB_ROWS}`);
+      const file = join(operator.home, 'job/results.jsonl');
+      await checkResults(file, JOB_ROWS);
+      const lines = readFileSync(file, 'utf8').trim().split('\n');
+      const claims = lines.map((line, row) => {
+        const { proof, public_signals: publicSignals } = JSON.parse(line);
+        assert.equal(publicSignals.at(-1), String(row));
+        return { proof, publicSignals };
+      });
+      await using prover = await createProver({ threads: 1 });
+      assert.deepEqual(await prover.verifyBatch(key as VerificationKey, claims), []);
+    });
+    return;
+  }
 
   it("each host runs its units' ExecStart lines, without privileges", () => {
     for (const [host, { pid }] of scripts) {
