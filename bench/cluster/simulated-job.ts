@@ -115,11 +115,13 @@ async function writeRows(file: string, rows: number): Promise<void> {
 /** Rejects with `bench_failed` unless a job's results.jsonl has exactly one completed result for each row, in order. */
 export async function checkResults(file: string, rows: number): Promise<void> {
   let count = 0;
+  const tasks = new Set<string>();
   for await (const line of createInterface({ input: createReadStream(file) })) {
-    const { row, status, error } = JSON.parse(line);
+    const { row, status, error, task_id: taskId } = JSON.parse(line);
     if (row !== count) throw failure(`the results have row ${row} in the place of row ${count}`);
     if (status !== 'completed') throw failure(`row ${row} was not proved: ${error ?? status}`);
     count += 1;
+    if (tasks.add(taskId).size < count) throw failure(`row ${row} has the task of an earlier row`);
   }
   if (count !== rows) throw failure(`the job has ${count} results for ${rows} rows`);
 }

@@ -36,7 +36,7 @@ export const GROUPS: readonly Group[] = [
     jobs: 2,
   },
   { name: 'prover', paths: /^(prover|endurance)\//, needs: ['browser', 'npm registry', 'Debian archive'], jobs: 2 },
-  { name: 'client', paths: /^client\/|^cli\/job|^scenarios\/follow/, needs: ['npm registry'] },
+  { name: 'client', paths: /^client\/|^cli\/job|^scenarios\/(follow|large-job)/, needs: ['npm registry'] },
   { name: 'trees', paths: /^(cli|gateway|scenarios)\/.*(tree|transition|key-proofs)/, needs: [] },
   {
     name: 'circuits',

@@ -220,7 +220,7 @@ function environmentWithoutSettings(): NodeJS.ProcessEnv {
  *
  * See also src/launch/gc-tuning.ts.
  */
-const memoryTuning = (): NodeJS.ProcessEnv => ({
+export const memoryTuning = (): NodeJS.ProcessEnv => ({
   MALLOC_ARENA_MAX: process.env.MALLOC_ARENA_MAX ?? '2',
   NODE_OPTIONS: `--max-semi-space-size=4 --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
 });

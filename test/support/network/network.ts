@@ -10,9 +10,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client as PgClient } from 'pg';
 import { stringify } from 'yaml';
+import { DEFAULT_SETTINGS } from '../../../src/config/index.ts';
 import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
 import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
-import { waitForVoters } from '../../../src/dev/cluster/up.ts';
+import { memoryTuning, waitForVoters } from '../../../src/dev/cluster/up.ts';
 import { merkleCircuitId } from '../../../src/prover/internal.ts';
 import { migrate, openStore } from '../../../src/store/index.ts';
 import { start } from '../cli.ts';
@@ -44,6 +45,8 @@ export interface NetworkOptions {
   readonly workerPreload?: string;
   /** Additional environment variables for the gateways and coordinators. */
   readonly env?: NodeJS.ProcessEnv;
+  /** Whether the services keep their default settings. The network then has no workers, partitions or failpoints. */
+  readonly production?: boolean;
   /** Number of gateways. Defaults to 1. */
   readonly gateways?: 1 | 2 | 3;
   /** Whether PostgreSQL has a synchronous standby. The services then get a URL with both hosts. */
@@ -130,8 +133,10 @@ export class Network {
 
   private constructor(dir: string, first: number, options: NetworkOptions) {
     const ports = { gateway: first, grpc: first + 3, http: first + 6, raft: first + 9, worker: first + 12 };
-    const counts = { coordinators: COORDINATORS.length, workers: WORKERS.length, workerConcurrency: 1 };
-    const plan = planCluster({ dir, ports, raftTimeout: RAFT_TIMEOUT, ...counts });
+    const shape = options.production
+      ? { workers: 0, raftTimeout: `${DEFAULT_SETTINGS['coordinator.raft.election_timeout']}ms` }
+      : { workers: WORKERS.length, raftTimeout: RAFT_TIMEOUT };
+    const plan = planCluster({ dir, ports, coordinators: COORDINATORS.length, workerConcurrency: 1, ...shape });
     const gateway = plan.find(({ kind }) => kind === 'gateway') as PlannedProcess;
     for (let i = 1; i < (options.gateways ?? 1); i++) {
       const port = ports.gateway + i;
@@ -183,7 +188,7 @@ export class Network {
     await migrate({ connectionString: this.connectionString }, 'up');
     await this.#publishKeys();
     await ensureCertificates(this.dir, this.#plan, new Date());
-    this.#links = await PeerLinks.open(COORDINATORS.map((_, i) => this.#ports.raft + i));
+    if (!this.#options.production) this.#links = await PeerLinks.open(COORDINATORS.map((_, i) => this.#ports.raft + i));
     await Promise.all(COORDINATORS.map((name) => this.component(name).start()));
   }
 
@@ -316,7 +321,7 @@ export class Network {
   async stop(): Promise<void> {
     const gateways = [...this.components.keys()].filter((name) => name.startsWith('gateway'));
     for (const name of [...WORKERS, ...gateways, ...COORDINATORS, 'postgres'] as const)
-      await this.component(name).stop();
+      await this.components.get(name)?.stop();
   }
 
   /** Returns the service log lines that have level `fatal` or error code `internal`. */
@@ -383,6 +388,7 @@ export class Network {
   #flagsAndEnvOf({ name, kind }: PlannedProcess): { flags: Flags; env: NodeJS.ProcessEnv } {
     const { env, coordinators, workers, preload = [], workerPreload } = this.#options;
     const database = { DATABASE_URL: this.databaseUrl, ...env };
+    if (this.#options.production) return { flags: {}, env: { ...memoryTuning(), ...database } };
     switch (kind) {
       case 'gateway':
         return { flags: { 'rate-limit-enabled': 'false', ...this.#options.gateway }, env: database };
