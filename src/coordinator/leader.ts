@@ -108,7 +108,7 @@ export class Leader {
   readonly scheduler: Scheduler;
   readonly fleet: Fleet;
   readonly policy: SchedulingPolicy;
-  readonly speeds = new WorkerSpeeds();
+  readonly speeds = new WorkerSpeeds(() => this.#saturation.isBehind);
   readonly suspender: CircuitSuspender;
   readonly status: StatusPublisher;
   readonly progress: ProgressMonitor;

@@ -37,6 +37,11 @@ export class SaturationMonitor {
     this.#last = { atMs: options.now(), busyMs: options.busyMs() };
   }
 
+  /** Whether a stage was behind in the last two seconds. */
+  get isBehind(): boolean {
+    return this.#samples.slice(-2_000 / SAMPLE_INTERVAL_MS).some((stage) => stage !== undefined);
+  }
+
   /** Updates `stage`. The leader calls this method every `SAMPLE_INTERVAL_MS`. */
   sample(): void {
     const { replica, validator, busyMs, now } = this.#options;

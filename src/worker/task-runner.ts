@@ -35,6 +35,8 @@ const RESTART_DELAY_MS = 500;
 export const NOTICE_DELAY_MS = 200;
 /** A proof is quick if it ends within this time of the previous one in its assignment, or of the start of proving. */
 const QUICK_PROOF_MS = 200;
+/** Further delay of the start report if an assignment has begun with a quick proof. Such a chunk lasts two seconds. */
+const QUICK_NOTICE_DELAY_MS = 2_800;
 /** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */
 const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
   'prover_crashed',
@@ -77,7 +79,7 @@ export interface TaskRunnerOptions {
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
   /**
-   * Called once per assignment when proving has lasted `NOTICE_DELAY_MS`, or as soon as proving starts if loading the
+   * Called once per assignment when proving has outlasted its notice delay, or as soon as proving starts if loading the
    * circuit took that long. `task` is an unfinished task that represents the whole assignment.
    */
   readonly onLongRunning: (task: Task) => void;
@@ -364,7 +366,11 @@ export class TaskRunner {
       // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
       // count the loading time as proving time.
       if (fetchMs >= NOTICE_DELAY_MS) notify();
-      else cancelNotice = clock.after(NOTICE_DELAY_MS, notify);
+      else
+        cancelNotice = clock.after(NOTICE_DELAY_MS, () => {
+          if (chunk.lastProofAtMs === undefined) notify();
+          else cancelNotice = clock.after(QUICK_NOTICE_DELAY_MS, notify);
+        });
       let result: TaskResult | undefined;
       while (result === undefined) result = await this.#proveChunk(chunk, artifacts);
       return result;

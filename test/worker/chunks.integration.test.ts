@@ -109,6 +109,9 @@ describe('chunks', () => {
     await leader.until(() => worker.state().reports_pending === 2, 'two proofs wait');
     await clock.advance(1_000);
     await leader.until(() => leader.completions.length === 2, 'they are reported');
+    assert.equal(leader.of('startTask').length, 0);
+    await clock.advance(2_000);
+    await leader.until(() => leader.of('startTask').length === 1, 'the start of the stalled chunk is reported');
     allow(2);
   });
 

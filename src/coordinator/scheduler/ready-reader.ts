@@ -57,11 +57,10 @@ export class ReadyReader {
     const { seemsReady } = this.#options;
     const found: string[] = [];
     for (const [last, ids] of this.#leased) {
-      if (!ids.some(seemsReady)) this.#leased.delete(last);
-      else if (
-        after.some((from) => from.priority === last.priority && from.owner === last.owner && isAfter(last, from))
-      )
-        found.push(...ids.filter(seemsReady));
+      const from = after.find(({ priority, owner }) => priority === last.priority && owner === last.owner);
+      // The first task of a chunk is written first.
+      if (ids.findLast(seemsReady) === undefined) this.#leased.delete(last);
+      else if (from !== undefined && isAfter(last, from)) found.push(...ids.filter(seemsReady));
     }
     return found;
   }

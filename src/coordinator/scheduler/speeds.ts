@@ -44,6 +44,13 @@ export class WorkerSpeeds {
   /** Moving average of the milliseconds per proof over all workers, by circuit digest. */
   readonly #circuitMs = new FairCache<number>({ max: CIRCUITS_MAX });
 
+  readonly #isLeaderBehind: () => boolean;
+
+  /** While `isLeaderBehind` returns true, assignments and reports wait in queues, so a measurement cannot raise a time. */
+  constructor(isLeaderBehind = (): boolean => false) {
+    this.#isLeaderBehind = isLeaderBehind;
+  }
+
   /** Starts timing an assignment. Further leases of the same chunk are ignored. */
   leased({ epoch }: LeaseRef, nowMs: number): void {
     if (this.#running.has(epoch)) return;
@@ -97,7 +104,8 @@ export class WorkerSpeeds {
     if (!isLast) return;
     // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
     const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
-    const msPerProof = Math.min(elapsedMs, (endedMs - work.startedMs) / work.completed);
+    const knownMs = this.#isLeaderBehind() ? this.of(workerId, circuitDigest) : undefined;
+    const msPerProof = Math.min(elapsedMs, knownMs ?? elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);
     this.#running.delete(epoch);

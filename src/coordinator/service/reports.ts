@@ -95,7 +95,7 @@ export class Reports {
       const key = keyOf(lease);
       const running = this.#verifying.get(key);
       if (running !== undefined) return void (await running);
-      const done = this.#complete(lease, request);
+      const done = this.#complete(lease, request, proofs.length > 1);
       this.#verifying.set(key, done);
       try {
         const task = await done;
@@ -194,7 +194,11 @@ export class Reports {
   }
 
   /** Verifies and commits a proof. Returns its task, or undefined if an earlier report has completed the task. */
-  async #complete(lease: LeaseRef, request: ReportCompletionRequest): Promise<LiveTask | undefined> {
+  async #complete(
+    lease: LeaseRef,
+    request: ReportCompletionRequest,
+    isGrouped: boolean,
+  ): Promise<LiveTask | undefined> {
     const { replica, validator, catalog, leases, speeds, logger, now } = this.#options;
     if (this.#wasCompletedUnder(lease)) return undefined;
     const task = await this.#liveTask(lease);
@@ -208,7 +212,7 @@ export class Reports {
     this.#provingMs.set(task, provingMs);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals } = request;
-    const submitted = { workerId: lease.workerId, proof, signals, isWanted };
+    const submitted = { workerId: lease.workerId, proof, signals, isGrouped, isWanted };
     const verdict = await validator.validate(task.spec, submitted).catch((thrown: unknown): never => {
       const error = ZkraftError.from(thrown);
       this.#options.progress.recordStep('verification', error);

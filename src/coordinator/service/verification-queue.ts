@@ -34,6 +34,8 @@ export interface QueuedProof {
   readonly verificationKey: VerificationKey;
   readonly workerId: string;
   readonly claim: ProofClaim;
+  /** Whether the proof came with others, so that even the first of them waits for a batch to fill. */
+  readonly isGrouped?: boolean | undefined;
   /** Returns false if the result is no longer needed. */
   readonly isWanted: () => boolean;
 }
@@ -135,7 +137,7 @@ export class VerificationQueue {
     if (overload) return Promise.reject(overload);
     return new Promise((resolve, reject) => {
       const nowMs = performance.now();
-      const dueMs = nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
+      const dueMs = proof.isGrouped || nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
       this.#waiting.push({ dueMs, resolve, reject, individual: false, ...proof });
       this.#count(proof, 1);

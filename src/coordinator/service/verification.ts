@@ -34,6 +34,8 @@ export interface ProofValidatorOptions {
 /** A proof as submitted by a worker. */
 export interface SubmittedProof {
   readonly workerId: string;
+  /** Whether the report has other proofs. */
+  readonly isGrouped?: boolean;
   readonly proof: Uint8Array;
   /** Public signals, 32 bytes each, in the circuit's order. */
   readonly signals: readonly Uint8Array[];
@@ -77,7 +79,7 @@ export class ProofValidator {
    */
   async validate(
     task: TaskSpec,
-    { workerId, proof, signals, isWanted = () => true }: SubmittedProof,
+    { workerId, proof, signals, isGrouped, isWanted = () => true }: SubmittedProof,
   ): Promise<ProofVerdict | undefined> {
     const startedMs = performance.now();
     const { owner, circuitDigest, payload } = task;
@@ -95,7 +97,15 @@ export class ProofValidator {
     }
     const publicSignals = values.map(String);
     const claim = { proof: decodeProofUnchecked(proof), publicSignals };
-    const result = await this.#queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted });
+    const result = await this.#queue.verify({
+      owner,
+      circuitDigest,
+      verificationKey,
+      workerId,
+      claim,
+      isGrouped,
+      isWanted,
+    });
     if (result === undefined) return undefined;
     this.#options.metrics.time('coordinator_verify_seconds', performance.now() - startedMs);
     return result.valid ? { ok: true } : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };
