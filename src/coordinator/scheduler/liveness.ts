@@ -153,9 +153,9 @@ export class LivenessMonitor {
     this.#compensateForPause(nowMs);
     if (this.#grace?.hasEnded(replica.state, nowMs)) this.#grace = undefined;
     const mayExpire = this.#grace === undefined;
+    this.#forgetUnregistered(nowMs, mayExpire);
     for (const action of leases.sweep(nowMs, mayExpire)) this.#execute(action);
     if (!mayExpire) return;
-    this.#forgetUnregistered(nowMs);
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
     for (const worker of replica.state.workers.values()) {
@@ -222,12 +222,13 @@ export class LivenessMonitor {
   }
 
   /** Frees the place of each ephemeral worker that this leader has seen without a session for a heartbeat timeout. */
-  #forgetUnregistered(nowMs: number): void {
+  #forgetUnregistered(nowMs: number, mayExpire: boolean): void {
     const { replica, heartbeats } = this.#options;
     for (const id of replica.state.joined.keys()) {
       if (replica.state.workers.has(id) || this.#removing.has(id) || !isForgettable(replica.state, id)) continue;
       if (heartbeats.silentMs(id, nowMs) === Number.POSITIVE_INFINITY) heartbeats.seen(id, nowMs);
-      else if (heartbeats.liveness(id, nowMs) === 'dead') this.#remove({ id, sessionId: 0 }, 'not registered');
+      else if (mayExpire && heartbeats.liveness(id, nowMs) === 'dead')
+        this.#remove({ id, sessionId: 0 }, 'not registered');
     }
   }
 
