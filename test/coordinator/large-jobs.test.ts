@@ -90,3 +90,17 @@ test('an owner gets no slots while over a thousand of its proofs await verificat
     assert.deepEqual(chunks(), []);
     await network.finish(later, MINUTE);
   }));
+
+test('a worker whose slots grow holds no more leases than a heartbeat can list', () =>
+  Network.run(async (network) => {
+    const [worker] = await network.join({ slots: 7 });
+    const circuit = network.circuit(1, 'alice');
+    await network.finish(network.submit('alice', circuit, 1), MINUTE);
+    worker.misbehave = () => 'stall';
+    network.submit('alice', circuit, 2_000);
+    await network.clock.sleep(SECOND);
+    Object.assign(worker, { slots: 139 });
+    await network.clock.sleep(6 * SECOND);
+    const held = worker.assignments.slice(1).reduce((sum, { tasks }) => sum + tasks, 0);
+    assert.ok(held > 900 && held <= 980, `${held} leases`);
+  }));

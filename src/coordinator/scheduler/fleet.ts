@@ -10,7 +10,7 @@ import {
   type TaskSpec,
   type Worker,
 } from '../state/index.ts';
-import { WORKER_LEASES_MAX } from './chunks.ts';
+import { chunkSize, WORKER_LEASES_MAX } from './chunks.ts';
 import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
@@ -235,6 +235,7 @@ export class Fleet {
     const assignments = assignmentsOf(replica.state, id);
     // Chunks that date from a time with fewer slots are longer than `chunkSize` now allows for.
     const freeLeases = WORKER_LEASES_MAX - assignments.reduce((sum, { tasks }) => sum + tasks, 0);
+    const freeChunks = Math.floor(freeLeases / chunkSize(worker, 0));
     const isConnected = this.#isConnected(id);
     const view: WorkerView = {
       id,
@@ -253,7 +254,7 @@ export class Fleet {
       loadedCircuits: observed.loadedCircuits,
       isConnected,
       isReserved: false,
-      freeSlots: isConnected ? Math.max(0, Math.min(slots - load, freeLeases)) : 0,
+      freeSlots: isConnected ? Math.max(0, Math.min(slots - load, freeChunks)) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
       reliability: (task) => {
@@ -263,7 +264,7 @@ export class Fleet {
       },
       admits: (task) => this.#admits(worker, task),
     };
-    if (isConnected && load === slots && load < loadMax) view.spareFor = this.#loans.get(id);
+    if (isConnected && load === slots && load < loadMax && freeChunks > 0) view.spareFor = this.#loans.get(id);
     // The free memory matters only if the worker has a free slot.
     if (view.freeSlots === 0 && view.spareFor === undefined) return view;
     for (const { spec, tasks } of assignments) {

@@ -269,6 +269,7 @@ export class SimulatedWorker {
       draining: this.state === 'stopping',
       loadedCircuits: [...this.#loaded.values()],
       preparations: [],
+      slots: this.slots,
     };
     this.#network.service.sendHeartbeat(this.#call(request), (error, response) => {
       if (this.#session !== session) return;
