@@ -33,10 +33,10 @@ describe('prune', () => {
   };
   /** Moves the creation time of all tasks and batches back by 100 days. */
   const age = async () => {
-    await client.query('ALTER TABLE tasks DISABLE TRIGGER tasks_check_update');
+    await client.query('ALTER TABLE tasks DISABLE TRIGGER tasks_check_update, DISABLE TRIGGER tasks_done');
     for (const table of ['tasks', 'batches'])
       await client.query(`UPDATE ${table} SET created_at = created_at - interval '100 days'`);
-    await client.query('ALTER TABLE tasks ENABLE TRIGGER tasks_check_update');
+    await client.query('ALTER TABLE tasks ENABLE TRIGGER tasks_check_update, ENABLE TRIGGER tasks_done');
   };
 
   test('prune deletes tasks and batches that finished before the cutoff, with their inputs [mutant:finished-tasks-kept]', async () => {
