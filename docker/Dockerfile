@@ -64,8 +64,8 @@ STOPSIGNAL SIGTERM
 ENTRYPOINT ["node", "dist/src/cli/main.js"]
 
 FROM runtime AS coordinator
-# A small young generation saves 50 MB for slightly more CPU. A single V8 helper thread reduces CPU contention.
-ENV NODE_OPTIONS="--max-semi-space-size=4 --v8-pool-size=1"
+# A smaller young generation costs a busy leader more CPU time. A single V8 helper thread reduces CPU contention.
+ENV NODE_OPTIONS="--max-semi-space-size=16 --v8-pool-size=1"
 EXPOSE 9090 8090 7000
 HEALTHCHECK --interval=10s --timeout=30s --start-period=60s --retries=3 \
   CMD ["node", "docker/probe.mjs", "http://127.0.0.1:8090/livez"]

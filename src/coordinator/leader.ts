@@ -100,6 +100,9 @@ const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
 const QUEUE_WARNING_INTERVAL_MS = 600_000;
 
 type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
+type Completion = Extract<StateEvent, { kind: 'completed' }>;
+
+const isCompletion = (event: StateEvent): event is Completion => event.kind === 'completed';
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -435,8 +438,10 @@ export class Leader {
         break;
       case 'assigned':
         this.leases.grant(event.lease, now());
-        this.speeds.leased(event.lease, now());
         this.progress.recordAssignment(event.lease);
+        // The leases of one entry form one assignment.
+        if (event !== entry.at(-1)) return;
+        this.speeds.leased(event.lease, now());
         this.deliveries.send(event.lease);
         break;
       case 'started':
@@ -444,7 +449,8 @@ export class Leader {
         this.speeds.started(event.lease, now());
         break;
       case 'completed':
-        this.#onCompleted(event.lease, event.circuitDigest);
+        if (event !== entry.find(isCompletion)) return;
+        this.#onCompleted(entry.filter(isCompletion));
         break;
       case 'lease_ended':
         this.#accountForFailure(event);
@@ -607,25 +613,31 @@ export class Leader {
       void this.suspender.recordFault(circuit.digest, 'prover_crashed');
   }
 
-  #onCompleted(lease: LeaseRef, circuitDigest: string): void {
+  /** Handles the proofs of one log entry, which belong to one assignment. */
+  #onCompleted(completions: readonly Completion[]): void {
     const { catalog, metrics, now, replica } = this.#options;
-    const elapsedMs = this.leases.ageMs(lease, now());
-    const isLast = replica.state.leases.get(lease.workerId)?.has(lease.epoch) !== true;
-    this.speeds.completed(lease, circuitDigest, isLast, elapsedMs, now(), catalog.cached(circuitDigest)?.owner);
-    metrics.time('coordinator_task_seconds', elapsedMs);
-    metrics.add('coordinator_tasks_total', { outcome: 'completed' });
-    this.leases.end(lease);
-    this.fleet.recordSuccess(lease.workerId, circuitDigest);
-    this.status.recordProof(lease.workerId, circuitDigest);
-    this.progress.recordProof(lease.workerId, circuitDigest);
-    const { spec, provingMs, failures } = this.#taskOf(lease);
-    const scope = scopeOf(this.fleet.taskViewOf(spec));
-    this.fleet.breaker.recordProof(lease.workerId, scope);
-    // The proof refutes the faults that other workers reported.
-    for (const { workerId, code, epoch = 0, index = 0 } of failures?.recent.filter(claimsUnprovable) ?? [])
-      if (workerId !== null && workerId !== lease.workerId)
-        this.#countFailure(spec, code, { workerId, scope, epoch, index });
-    this.scheduler.settle(lease.taskId, provingMs);
+    const { lease: last, circuitDigest } = completions.at(-1) as Completion;
+    const nowMs = now();
+    const elapsedMs = this.leases.ageMs(last, nowMs);
+    const isOver = replica.state.leases.get(last.workerId)?.has(last.epoch) !== true;
+    const circuitOwner = catalog.cached(circuitDigest)?.owner;
+    const scope = scopeOf(this.fleet.taskViewOf(this.#taskOf(last).spec));
+    metrics.add('coordinator_tasks_total', { outcome: 'completed' }, completions.length);
+    this.fleet.recordSuccess(last.workerId, circuitDigest);
+    this.fleet.breaker.recordProof(last.workerId, scope);
+    this.status.recordProof(last.workerId, circuitDigest, completions.length);
+    this.progress.recordProof(last.workerId, circuitDigest);
+    for (const { lease } of completions) {
+      const { spec, provingMs, failures } = this.#taskOf(lease);
+      this.speeds.completed(lease, circuitDigest, isOver && lease === last, elapsedMs, nowMs, circuitOwner);
+      metrics.time('coordinator_task_seconds', elapsedMs);
+      this.leases.end(lease);
+      // The proof refutes the faults that other workers reported.
+      for (const { workerId, code, epoch = 0, index = 0 } of failures?.recent.filter(claimsUnprovable) ?? [])
+        if (workerId !== null && workerId !== lease.workerId)
+          this.#countFailure(spec, code, { workerId, scope, epoch, index });
+      this.scheduler.settle(lease.taskId, provingMs);
+    }
     this.scheduler.slotFreed();
   }
 

@@ -12,11 +12,11 @@ import {
   type CommandBody,
   type CoordinatorState,
   createState,
-  decodeCommand,
   decodeState,
   encodeCommand,
   encodeState,
   isLive,
+  isWellFormed,
   STATE_VERSIONS,
   type StateEvent,
   type StateVersions,
@@ -86,6 +86,11 @@ export class Replica {
     await this.log.start(machine);
   }
 
+  /** Returns whether the cluster's state version has a command. */
+  allows(kind: CommandBody['kind']): boolean {
+    return this.#versions.since(kind) <= this.#state.version;
+  }
+
   /**
    * Commits a command. Rejects with the Raft log's errors, or with `upgrade_pending` if the command needs a newer state
    * version than the cluster uses.
@@ -94,14 +99,13 @@ export class Replica {
     const since = this.#versions.since(body.kind);
     if (since > this.#state.version) throw upgradePendingError(body.kind, since, this.#state.version);
     const nowMs = Math.max(0, Math.floor(this.#now()));
-    const data = encodeCommand(body, nowMs);
     // Validate the entry first, because committing a malformed entry would stop every coordinator.
-    if (decodeCommand(data) === undefined) {
+    if (!isWellFormed(body, nowMs)) {
       throw new ZkraftError('internal', `the leader built a malformed ${body.kind} command and did not propose it`);
     }
     this.proposing += 1;
     try {
-      const applied = await this.log.propose(data, options);
+      const applied = await this.log.propose(encodeCommand(body, nowMs), options);
       return { index: applied.index, events: applied.result };
     } finally {
       this.proposing -= 1;

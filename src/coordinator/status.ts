@@ -101,13 +101,13 @@ export class StatusPublisher {
     this.#stop.abort();
   }
 
-  recordProof(workerId: string, circuitDigest: string): void {
+  recordProof(workerId: string, circuitDigest: string, count = 1): void {
     const output = this.#outputs.get(workerId) ?? { circuitDigest, lastProofMs: 0, proofsByWindow: new Map() };
     this.#outputs.set(workerId, output);
     output.circuitDigest = circuitDigest;
     output.lastProofMs = this.#options.now();
     const window = this.#window();
-    output.proofsByWindow.set(window, (output.proofsByWindow.get(window) ?? 0) + 1);
+    output.proofsByWindow.set(window, (output.proofsByWindow.get(window) ?? 0) + count);
     const [oldest = window] = output.proofsByWindow.keys();
     if (oldest <= window - WINDOWS) output.proofsByWindow.delete(oldest);
   }

@@ -392,6 +392,7 @@ export class PooledProver implements Prover {
           verificationKey,
           items: slice,
           recheck: options.recheck ?? false,
+          isPacked: options.isPacked,
         } as const;
         const response = await this.#threads.run(call, limits);
         for (const { index, error, confirmed } of response) {

@@ -270,6 +270,8 @@ export interface BatchOptions {
 export interface VerifyOptions extends KeyPolicy {
   /** @internal Makes `verifyBatch` repeat rejections with the BigInt verifier, which is 50 times slower. For the leader. */
   readonly recheck?: boolean;
+  /** @internal Says that the items of `verifyBatch` are `PackedClaim`s, which the threads decode. For the leader. */
+  readonly isPacked?: boolean;
   /** If this signal is aborted, verification stops and the call rejects with `prover_aborted`. */
   readonly signal?: AbortSignal;
 }

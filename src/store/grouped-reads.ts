@@ -31,10 +31,14 @@ export class GroupedReads<T> {
   }
 
   async get(id: string): Promise<T | undefined> {
-    if (this.#next === undefined || this.#next.ids.size >= this.#idsMax) this.#next = this.#startGroup();
-    const { ids, found } = this.#next;
-    ids.add(id);
-    return (await found).get(id);
+    return (await this.getAll([id])).get(id);
+  }
+
+  /** Looks up several IDs in the same query. The result can also contain the rows of other callers. */
+  getAll(wanted: readonly string[]): Promise<ReadonlyMap<string, T>> {
+    if (this.#next === undefined || this.#next.ids.size + wanted.length > this.#idsMax) this.#next = this.#startGroup();
+    for (const id of wanted) this.#next.ids.add(id);
+    return this.#next.found;
   }
 
   #startGroup(): ReadGroup<T> {

@@ -85,10 +85,10 @@ describe('SendReports', () => {
         ...proved({ ...chunk[2], attempt: 2 }),
         ...proved(chunk[3]),
       ]);
-      assert.deepEqual(
-        [...rejected].map(([position, { code }]) => `${position} ${code}`),
-        ['1 proof_invalid', '2 stale_lease'],
-      );
+      assert.deepEqual([...rejected].map(([position, { code }]) => `${position} ${code}`).sort(), [
+        '1 proof_invalid',
+        '2 stale_lease',
+      ]);
       await fixture.until(() => completed()[0] === true && completed()[3] === true);
       assert.deepEqual(completed(), [true, false, false, true]);
       connection.end(new RemoteError('shutting_down', 'over'));
@@ -102,10 +102,11 @@ describe('SendReports', () => {
       const [valid] = proved(chunk[0]);
       for (const [change, message] of [
         [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
+        [{ lease: chunk[0] }, /repeat a task/],
         [{ publicSignals: [new Uint8Array()] }, /32 bytes each/],
         [{ proof: new Uint8Array(20_000) }, /deserializing/],
       ] as [object, RegExp][])
-        await assert.rejects(connection.reportCompletions([valid, { ...valid, ...change }]), message);
+        await assert.rejects(connection.reportCompletions([valid, { ...valid, lease: chunk[1], ...change }]), message);
       connection.end(new RemoteError('shutting_down', 'over'));
     },
   );

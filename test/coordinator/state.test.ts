@@ -470,6 +470,14 @@ describe('state version', () => {
     }
   });
 
+  test('chunk_completed needs state version 2', () => {
+    const state = createState();
+    const entry = entryOf({ kind: 'chunk_completed', workerId: 'w1', epoch: 1, results: [] });
+    assert.throws(() => applyEntry(state, entry, 1), { code: 'upgrade_needed' });
+    applyEntry(state, entryOf({ kind: 'version_raised', to: 2 }), 1);
+    assert.deepEqual(applyEntry(state, entry, 2), []);
+  });
+
   test('the state version only increases, and is stored in snapshots', () => {
     const state = createState();
     const raised = entryOf({ kind: 'version_raised', to: LATER });

@@ -78,7 +78,7 @@ class QueueFixture {
   /** Queues a proof. `name` has the form `<worker ID>.<label>`. */
   send(name: string, circuitDigest = 'c', owner = 'alice'): void {
     const verificationKey = { name: circuitDigest } as unknown as VerificationKey;
-    const claim = { proof: {}, publicSignals: [name] } as unknown as ProofClaim;
+    const claim = { proof: {}, publicSignals: [name] } as never;
     const isWanted = () => !this.unwanted.has(name);
     const workerId = name.split('.')[0] as string;
     this.queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted }).then(
@@ -135,7 +135,7 @@ const proofOf = (workerId: string) => ({
   owner: 'alice',
   circuitDigest: 'c',
   verificationKey: {} as VerificationKey,
-  claim: { proof: {}, publicSignals: [workerId] } as unknown as ProofClaim,
+  claim: { proof: {}, publicSignals: [workerId] } as never,
   workerId,
   isWanted: () => true,
 });

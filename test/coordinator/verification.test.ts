@@ -75,7 +75,7 @@ describe('ProofValidator', () => {
       {
         threads: 1,
         verifyBatch: async (_key, [first]) => {
-          if (first?.proof.pi_a[0] === '0') throw new ZkraftError('overloaded', 'full');
+          if (String(first?.proof).startsWith('AAAA')) throw new ZkraftError('overloaded', 'full');
           return [];
         },
       },
@@ -89,7 +89,7 @@ describe('ProofValidator', () => {
     const unwanted = { ...submission(new Uint8Array(256).fill(1)), isWanted: () => false };
     assert.equal(await validator.validate(TASK, unwanted), undefined);
     assert.equal(await timed(), 0);
-    assert.deepEqual(await validator.validate(TASK, submission(new Uint8Array(256).fill(1))), { ok: true });
+    assert.ok((await validator.validate(TASK, submission(new Uint8Array(256).fill(1))))?.ok);
     assert.equal(await timed(), 1);
   });
 

@@ -1,5 +1,5 @@
 /** SHA-256 helpers. A digest is 32 bytes, or 64 lower-case hexadecimal digits. */
-import { createHash } from 'node:crypto';
+import { createHash, hash as hashOnce } from 'node:crypto';
 
 export const DIGEST_HEX = /^[0-9a-f]{64}$/;
 
@@ -11,7 +11,8 @@ export function sha256(...parts: readonly (Uint8Array | string)[]): Uint8Array {
 }
 
 export function sha256Hex(...parts: readonly (Uint8Array | string)[]): string {
-  return hashOf(parts).digest('hex');
+  // A `Hash` object costs more than hashing a short input.
+  return parts.length === 1 ? hashOnce('sha256', parts[0] as Uint8Array | string) : hashOf(parts).digest('hex');
 }
 
 export function toHex(bytes: Uint8Array): string {

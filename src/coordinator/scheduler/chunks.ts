@@ -36,11 +36,11 @@ const CHUNK_SIZE_MAX = 128;
  */
 export const WORKER_LEASES_MAX = 980;
 /**
- * A pass spreads a group over this many slots. It takes further slots only for chunks with `SPREAD_CHUNK_MS` of work,
- * because the leader would spend more time on hundreds of tiny assignments than they save.
+ * A pass spreads a group of quick proofs over this many slots. It takes another only when those chunks are full or have
+ * `EFFICIENT_CHUNK_SIZE` tasks, because the leader would spend more time on hundreds of tiny assignments than they save.
  */
 const SPREAD_SLOTS = 64;
-const SPREAD_CHUNK_MS = 700;
+const QUICK_PROOF_MS = 200;
 
 export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
   const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / (slots + 1)));
@@ -150,7 +150,7 @@ export class ChunkPlan {
   isSpread(row: ReadyTask, proofMs: number): boolean {
     const group = this.#chunks.length < SPREAD_SLOTS ? undefined : this.#groups.get(groupOf(row));
     if (group?.open.first === undefined || group.chunks.length < SPREAD_SLOTS) return false;
-    return (group.open.first.rows.length + 1) * proofMs <= SPREAD_CHUNK_MS;
+    return proofMs < QUICK_PROOF_MS && group.open.first.rows.length < EFFICIENT_CHUNK_SIZE;
   }
 
   /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */

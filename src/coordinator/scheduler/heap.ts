@@ -59,6 +59,7 @@ export class Heap<Item> {
       const entry = frontier.reduce((best, other) => (this.#precedes(other, best) ? other : best));
       if (entry.key > keyMax) break;
       items.push(entry.item);
+      if (items.length === count) break;
       const left = 2 * entry.position + 1;
       frontier.splice(frontier.indexOf(entry), 1, ...this.#entries.slice(left, left + 2));
     }

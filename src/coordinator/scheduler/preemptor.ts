@@ -11,7 +11,7 @@ import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, leasedTasks, liveLease } from '../state/index.ts';
+import { type LeaseRef, type LiveTask, liveLease } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -66,7 +66,7 @@ export class Preemptor {
 
   async #round(): Promise<void> {
     const { store, scheduler, fleet, speeds, now } = this.#options;
-    const slow = this.#holdings().filter(({ ageMs }) => ageMs >= PREEMPTION_INTERVAL_MS);
+    const slow = this.#holdings(1).filter(({ ageMs }) => ageMs >= PREEMPTION_INTERVAL_MS);
     for (const { leases } of slow) {
       const [first] = leases as readonly [LeaseRef];
       scheduler.fair.accrue(first.taskId, speeds.unmeteredMs(first, now()));
@@ -148,24 +148,23 @@ export class Preemptor {
     }
   }
 
-  /** Returns the running assignments, oldest first. */
-  #holdings(): Holding[] {
+  /** Returns the running assignments, oldest first, each with its first `leasesMax` leases. */
+  #holdings(leasesMax?: number): Holding[] {
     const { replica, catalog, leases, now } = this.#options;
-    const byEpoch = new Map<number, Holding & { leases: LeaseRef[] }>();
-    for (const task of leasedTasks(replica.state)) {
-      const lease = liveLease(task) as LeaseRef;
-      const { owner, circuitDigest } = task.spec;
-      const holding = byEpoch.get(lease.epoch) ?? {
+    const chunks = [...replica.state.leases.values()].flatMap((byEpoch) => [...byEpoch]).sort((a, b) => a[0] - b[0]);
+    return chunks.map(([, ids]) => {
+      const tasks = [...ids].slice(0, leasesMax).map((id) => replica.state.tasks.get(id) as LiveTask);
+      const held = tasks.map(liveLease) as [LeaseRef];
+      const { owner, circuitDigest } = (tasks[0] as LiveTask).spec;
+      const cost = catalog.cached(circuitDigest)?.cost ?? NO_COST;
+      return {
         owner,
         circuitDigest,
-        cost: catalog.cached(circuitDigest)?.cost ?? NO_COST,
-        workerId: lease.workerId,
-        ageMs: leases.ageMs(lease, now()),
-        leases: [],
+        cost,
+        workerId: held[0].workerId,
+        ageMs: leases.ageMs(held[0], now()),
+        leases: held,
       };
-      holding.leases.push(lease);
-      byEpoch.set(lease.epoch, holding);
-    }
-    return [...byEpoch.values()];
+    });
   }
 }

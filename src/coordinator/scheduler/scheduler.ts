@@ -611,7 +611,8 @@ export class Scheduler {
     const { policy, fleet, speeds, now } = this.#options;
     const { circuitDigest, failures } = row;
     const task = taskViewOf(row, circuit);
-    const isSpread = failures === undefined && pass.plan.isSpread(row, speeds.estimateMs(circuit));
+    const isSpread =
+      failures === undefined && fleet.index.freeSlots > 0 && pass.plan.isSpread(row, speeds.estimateMs(circuit));
     const worker = isSpread ? undefined : this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);

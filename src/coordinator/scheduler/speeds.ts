@@ -46,7 +46,10 @@ export class WorkerSpeeds {
 
   readonly #isLeaderBehind: () => boolean;
 
-  /** While `isLeaderBehind` returns true, assignments and reports wait in queues, so a measurement cannot raise a time. */
+  /**
+   * While `isLeaderBehind` returns true, assignments and reports wait in queues. A chunk's duration can then only lower
+   * a time, and that of a single task is ignored.
+   */
   constructor(isLeaderBehind = (): boolean => false) {
     this.#isLeaderBehind = isLeaderBehind;
   }
@@ -102,13 +105,14 @@ export class WorkerSpeeds {
     if (work === undefined) return;
     work.completed += 1;
     if (!isLast) return;
+    this.#running.delete(epoch);
+    if (work.completed === 1 && this.#isLeaderBehind()) return;
     // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
     const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
     const knownMs = this.#isLeaderBehind() ? this.of(workerId, circuitDigest) : undefined;
     const msPerProof = Math.min(elapsedMs, knownMs ?? elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);
-    this.#running.delete(epoch);
     this.#record(workerId, circuitDigest).workerMs = msPerProof;
   }
 

@@ -19,6 +19,7 @@ import {
 } from '../../common/rpc/index.ts';
 import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
+import type { Rejections } from './reports.ts';
 import { checkCompletions } from './requests.ts';
 
 export interface Handler<Request, Response> {
@@ -30,8 +31,7 @@ export interface Handler<Request, Response> {
 export interface ReportHandlers {
   readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
   readonly start: Handler<StartTaskRequest, object>;
-  /** Responds with the outcome of each proof. */
-  readonly completion: Handler<readonly ReportCompletionRequest[], readonly PromiseSettledResult<unknown>[]>;
+  readonly completion: Handler<readonly ReportCompletionRequest[], Rejections>;
   readonly failure: Handler<ReportFailureRequest, { readonly willRetry: boolean }>;
 }
 
@@ -57,9 +57,11 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
   }
 
   async function complete(caller: Caller, proofs: readonly ReportCompletionRequest[]): Promise<RejectedProof[]> {
-    return (await reports.completion.respond(caller, proofs)).flatMap((outcome, position) =>
-      outcome.status === 'rejected' ? { position, error: detailOf('completion', outcome.reason) } : [],
-    );
+    const taskIds = proofs.map(({ lease }) => lease?.taskId);
+    return [...(await reports.completion.respond(caller, proofs))].map(([taskId, thrown]) => ({
+      position: taskIds.indexOf(taskId),
+      error: detailOf('completion', thrown),
+    }));
   }
 
   async function respond(caller: Caller, { number, report }: SendReportsRequest): Promise<SendReportsResponse> {

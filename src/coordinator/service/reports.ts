@@ -12,6 +12,7 @@
 import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
 import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
+import type { PackedClaim } from '../../prover/internal.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -24,6 +25,7 @@ import {
   type LiveTask,
   liveLease,
   mayAct,
+  type StateEvent,
   type Task,
   tasksSharingEpoch,
   taskUnder,
@@ -46,16 +48,21 @@ export interface ReportsOptions {
   readonly now: () => number;
 }
 
-interface AcceptedProof {
+interface VerifiedProof {
+  readonly claim: PackedClaim;
+  readonly provingMs: number;
   readonly lease: LeaseRef;
   readonly task: LiveTask;
   readonly backend: string;
 }
 
+/** The errors of a report's rejected proofs, by task ID. */
+export type Rejections = ReadonlyMap<string, unknown>;
+
 export class Reports {
   readonly #options: ReportsOptions;
-  /** Completion reports in progress, by lease, so that a duplicate report is not verified again. */
-  readonly #verifying = new Map<string, Promise<unknown>>();
+  /** Completion reports in progress, by leased task, so that a duplicate report is not verified again. */
+  readonly #verifying = new Map<LiveTask, Promise<Rejections>>();
   /** Failure reports in progress, by lease, so that a duplicate report is not proposed again. */
   readonly #failing = new Map<string, Promise<boolean>>();
   /** The proving time measured at a task's first completion report, in case the worker must send the report again. */
@@ -86,31 +93,73 @@ export class Reports {
     logger.info(this.#fields(lease, task), 'proving started');
   }
 
-  /** Handles proofs of one assignment, and returns the outcome of each. A rejected proof does not affect the others. */
-  async complete(proofs: readonly ReportCompletionRequest[], keyHash: string): Promise<PromiseSettledResult<void>[]> {
-    const accepted: AcceptedProof[] = [];
-    const completeOnce = async (request: ReportCompletionRequest): Promise<void> => {
+  /**
+   * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
+   * not affect the others.
+   */
+  complete(proofs: readonly ReportCompletionRequest[], keyHash: string): Promise<Rejections> {
+    const { replica } = this.#options;
+    const rejections = new Map<string, unknown>();
+    const tasks: LiveTask[] = [];
+    const checks = proofs.map((request) => {
       const lease = checkLease(request.lease);
-      if (!this.#isHolder(lease, keyHash)) return await this.#rejectStale(lease);
-      const key = keyOf(lease);
-      const running = this.#verifying.get(key);
-      if (running !== undefined) return void (await running);
-      const done = this.#complete(lease, request, proofs.length > 1);
-      this.#verifying.set(key, done);
-      try {
-        const task = await done;
-        if (task !== undefined) accepted.push({ lease, task, backend: request.backend });
-      } finally {
-        this.#verifying.delete(key);
-      }
-    };
-    const outcomes = await Promise.allSettled(proofs.map(completeOnce));
-    this.#recordAccepted(accepted);
-    return outcomes;
+      const reject = (error: unknown): undefined => void rejections.set(lease.taskId, error);
+      if (!this.#isHolder(lease, keyHash)) return this.#rejectStale(lease).catch(reject);
+      const task = taskUnder(replica.state, lease);
+      if (task === undefined) return this.#requireCompleted(lease).catch(reject);
+      const running = this.#verifying.get(task);
+      if (running !== undefined)
+        return running.then((earlier) => (earlier.has(lease.taskId) ? reject(earlier.get(lease.taskId)) : undefined));
+      tasks.push(task);
+      return this.#verify(lease, task, request, proofs.length > 1).catch(reject);
+    });
+    const done = Promise.all(checks).then(async (checked) => {
+      const verified = checked.filter((proof) => proof !== undefined);
+      await this.#accept(verified, rejections).catch((error: unknown) => {
+        for (const { lease, task, provingMs } of verified) {
+          rejections.set(lease.taskId, error);
+          this.#provingMs.set(task, provingMs);
+        }
+      });
+      for (const task of tasks) this.#verifying.delete(task);
+      return rejections;
+    });
+    for (const task of tasks) this.#verifying.set(task, done);
+    return done;
+  }
+
+  /** Commits verified proofs, and adds those whose leases ended first to `rejections`. */
+  async #accept(verified: readonly VerifiedProof[], rejections: Map<string, unknown>): Promise<void> {
+    const events = await this.#commit(verified);
+    this.#recordAccepted(verified.filter((_, i) => events[i]?.kind === 'completed'));
+    const late = verified.filter((_, i) => events[i]?.kind !== 'completed');
+    await Promise.all(
+      late.map(({ lease }) => this.#requireCompleted(lease).catch((error) => rejections.set(lease.taskId, error))),
+    );
+  }
+
+  /** Returns one event for each proof. Until all coordinators have state version 2, each proof needs its own command. */
+  async #commit(verified: readonly VerifiedProof[]): Promise<readonly StateEvent[]> {
+    const { replica } = this.#options;
+    if (verified.length > 1 && replica.allows('chunk_completed')) {
+      const { workerId, epoch } = (verified[0] as VerifiedProof).lease;
+      const results = verified.map(({ lease: { taskId, attempt }, claim: { proof, publicSignals }, provingMs }) => ({
+        taskId,
+        attempt,
+        proof,
+        publicSignals,
+        provingMs,
+      }));
+      return (await replica.propose({ kind: 'chunk_completed', workerId, epoch, results })).events;
+    }
+    const proposals = verified.map(({ lease, claim, provingMs }) =>
+      replica.propose({ kind: 'task_completed', lease, provingMs, ...claim }),
+    );
+    return (await Promise.all(proposals)).flatMap(({ events }) => events);
   }
 
   /** Counts and logs proofs. Consecutive proofs of one request and backend share a log line. */
-  #recordAccepted(accepted: readonly AcceptedProof[]): void {
+  #recordAccepted(accepted: readonly VerifiedProof[]): void {
     const { catalog, metrics, logger } = this.#options;
     let taskIds: string[] = [];
     for (const [i, { lease, task, backend }] of accepted.entries()) {
@@ -193,47 +242,44 @@ export class Reports {
     return evaluateClaim(failure, earlier, fleet.ableToRun(spec, [...earlier, failure]));
   }
 
-  /** Verifies and commits a proof. Returns its task, or undefined if an earlier report has completed the task. */
-  async #complete(
+  /** Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits. */
+  #verify(
     lease: LeaseRef,
+    task: LiveTask,
     request: ReportCompletionRequest,
     isGrouped: boolean,
-  ): Promise<LiveTask | undefined> {
-    const { replica, validator, catalog, leases, speeds, logger, now } = this.#options;
-    if (this.#wasCompletedUnder(lease)) return undefined;
-    const task = await this.#liveTask(lease);
-    leases.renew(lease, now());
+  ): Promise<VerifiedProof> {
+    const { replica, validator, leases, speeds, now } = this.#options;
+    const nowMs = now();
+    leases.renew(lease, nowMs);
     // Measure the time before verification, which is not the worker's work.
-    const version = catalog.cached(task.spec.circuitDigest);
-    const provingMs =
-      this.#provingMs.get(task) ??
-      speeds.meter(lease, now()) ??
-      (version === undefined ? 0 : Math.round(speeds.estimateMs(version)));
-    this.#provingMs.set(task, provingMs);
+    const provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs) ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
-    const { proof, publicSignals: signals } = request;
-    const submitted = { workerId: lease.workerId, proof, signals, isGrouped, isWanted };
-    const verdict = await validator.validate(task.spec, submitted).catch((thrown: unknown): never => {
-      const error = ZkraftError.from(thrown);
-      this.#options.progress.recordStep('verification', error);
-      if (!isTransient(error)) throw thrown;
-      logger.warn(
-        { ...this.#fields(lease, task), err: error },
-        'verification is temporarily unavailable; the worker will resubmit the proof',
-      );
-      throw asRetryable(error);
-    });
-    if (verdict === undefined) return await this.#rejectStale(lease);
-    if (!verdict.ok) return await this.#badProof(lease, task, verdict.reason);
-    const { events } = await replica.propose({
-      kind: 'task_completed',
-      lease,
-      proof: Buffer.from(request.proof).toString('base64'),
-      publicSignals: Buffer.concat(request.publicSignals).toString('base64'),
-      provingMs,
-    });
-    if (events[0]?.kind === 'completed') return task;
-    return this.#wasCompletedUnder(lease) ? undefined : await this.#rejectStale(lease);
+    const { proof, publicSignals: signals, backend } = request;
+    return validator.validate(task.spec, { workerId: lease.workerId, proof, signals, isGrouped, isWanted }).then(
+      (verdict) => {
+        if (verdict === undefined) return this.#rejectStale(lease);
+        return verdict.ok
+          ? { lease, task, backend, claim: verdict.claim, provingMs }
+          : this.#badProof(lease, task, verdict.reason);
+      },
+      (thrown: unknown) => {
+        const error = ZkraftError.from(thrown);
+        this.#provingMs.set(task, provingMs);
+        this.#options.progress.recordStep('verification', error);
+        if (!isTransient(error)) throw thrown;
+        this.#options.logger.warn(
+          { ...this.#fields(lease, task), err: error },
+          'verification is temporarily unavailable; the worker will resubmit the proof',
+        );
+        throw asRetryable(error);
+      },
+    );
+  }
+
+  #estimateMs({ spec }: LiveTask): number {
+    const version = this.#options.catalog.cached(spec.circuitDigest);
+    return version === undefined ? 0 : Math.round(this.#options.speeds.estimateMs(version));
   }
 
   async #badProof(lease: LeaseRef, task: Task, reason: string): Promise<never> {
@@ -254,17 +300,17 @@ export class Reports {
   }
 
   /**
-   * Returns whether the task was already completed under this lease, as happens when a worker resends its proof after a
+   * Rejects unless the task was already completed under this lease, as happens when a worker resends its proof after a
    * lost response.
    */
-  #wasCompletedUnder(lease: LeaseRef): boolean {
+  async #requireCompleted(lease: LeaseRef): Promise<undefined> {
     const task = this.#options.replica.state.tasks.get(lease.taskId);
-    return (
+    const isCompleted =
       task?.phase === 'completed' &&
       task.workerId === lease.workerId &&
       task.attempt === lease.attempt &&
-      task.epoch === lease.epoch
-    );
+      task.epoch === lease.epoch;
+    return isCompleted ? undefined : await this.#rejectStale(lease);
   }
 
   /** Returns false if the lease's worker is registered with a key other than the caller's. */

@@ -81,9 +81,11 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
 /** Checks a report of several proofs. The caller is authorised once, for the worker that the first lease names. */
 export function checkCompletions({ completions }: ReportCompletionsRequest): ReportCompletionRequest[] {
   const first = completions[0]?.lease ?? rejectField('completions[0].lease', 'is missing');
+  const taskIds = new Set<string>();
   for (const [i, { lease, publicSignals }] of completions.entries()) {
     if (lease?.workerId !== first.workerId || lease.epoch !== first.epoch)
       rejectField(`completions[${i}].lease`, 'must belong to the same assignment as the first lease');
+    if (taskIds.add(lease.taskId).size <= i) rejectField(`completions[${i}].lease`, 'must not repeat a task');
     // Thousands of empty signals would stay in memory until the report's other proofs are verified.
     if (publicSignals.some(({ length }) => length !== ELEMENT_BYTES))
       rejectField(`completions[${i}].public_signals`, `must have ${ELEMENT_BYTES} bytes each`);

@@ -25,7 +25,7 @@
 import { LRUCache } from 'lru-cache';
 import type { VerificationKey } from '../../common/index.ts';
 import { SharedResource, ZkraftError } from '../../common/index.ts';
-import { BATCH_SLICE, type BadProof, type ProofClaim, type Prover } from '../../prover/internal.ts';
+import { BATCH_SLICE, type BadProof, type PackedClaim, type ProofClaim, type Prover } from '../../prover/internal.ts';
 
 export interface QueuedProof {
   readonly owner: string;
@@ -33,7 +33,7 @@ export interface QueuedProof {
   readonly circuitDigest: string;
   readonly verificationKey: VerificationKey;
   readonly workerId: string;
-  readonly claim: ProofClaim;
+  readonly claim: PackedClaim;
   /** Whether the proof came with others, so that even the first of them waits for a batch to fill. */
   readonly isGrouped?: boolean | undefined;
   /** Returns false if the result is no longer needed. */
@@ -139,7 +139,19 @@ export class VerificationQueue {
       const nowMs = performance.now();
       const dueMs = proof.isGrouped || nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
-      this.#waiting.push({ dueMs, resolve, reject, individual: false, ...proof });
+      const { owner, circuitDigest, verificationKey, workerId, claim, isWanted } = proof;
+      this.#waiting.push({
+        owner,
+        circuitDigest,
+        verificationKey,
+        workerId,
+        claim,
+        isWanted,
+        dueMs,
+        resolve,
+        reject,
+        individual: false,
+      });
       this.#count(proof, 1);
       this.#dispatch();
     });
@@ -284,9 +296,9 @@ export class VerificationQueue {
     try {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
-      const claims = batch.map(({ claim }) => claim);
+      const claims = batch.map(({ claim }) => claim as unknown as ProofClaim);
       // An invalid proof counts against its worker, so a second implementation must agree.
-      const options = { signal: AbortSignal.timeout(timeoutMs), recheck: true };
+      const options = { signal: AbortSignal.timeout(timeoutMs), recheck: true, isPacked: true };
       const bad = await verifier.verifyBatch(first.verificationKey, claims, options);
       this.#settle(batch, bad);
     } catch (error) {

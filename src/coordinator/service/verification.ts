@@ -9,7 +9,7 @@
  * proofs are never verified.
  */
 import { ELEMENT_BYTES, fromBytesBE, R } from '../../common/index.ts';
-import { decodeProofUnchecked } from '../../prover/internal.ts';
+import type { PackedClaim } from '../../prover/internal.ts';
 import type { Prover } from '../../prover/types.ts';
 import { kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
@@ -50,7 +50,9 @@ export interface SubmittedProof {
  * The outcome of validating a proof. For a coordinator-side failure, such as a missing verification key, `validate`
  * rejects instead of returning a verdict.
  */
-export type ProofVerdict = { readonly ok: true } | { readonly ok: false; readonly reason: string };
+export type ProofVerdict =
+  | { readonly ok: true; readonly claim: PackedClaim }
+  | { readonly ok: false; readonly reason: string };
 
 const PROOF_BYTES = 256;
 
@@ -95,8 +97,10 @@ export class ProofValidator {
     if (!kindOf(payload).matchesSignals(payload, values, names)) {
       return { ok: false, reason: 'a public signal does not match the task' };
     }
-    const publicSignals = values.map(String);
-    const claim = { proof: decodeProofUnchecked(proof), publicSignals };
+    const claim = {
+      proof: Buffer.from(proof).toString('base64'),
+      publicSignals: Buffer.concat(signals).toString('base64'),
+    };
     const result = await this.#queue.verify({
       owner,
       circuitDigest,
@@ -108,6 +112,8 @@ export class ProofValidator {
     });
     if (result === undefined) return undefined;
     this.#options.metrics.time('coordinator_verify_seconds', performance.now() - startedMs);
-    return result.valid ? { ok: true } : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };
+    return result.valid
+      ? { ok: true, claim }
+      : { ok: false, reason: result.error?.message ?? 'the proof does not verify' };
   }
 }

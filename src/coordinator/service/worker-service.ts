@@ -418,10 +418,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
         const { replica, reports } = requireLeading();
         requireWorkerId(replica.state, caller, proofs[0]?.lease?.workerId);
         for (const { lease } of proofs) countIfStale(replica, lease, caller.account);
-        const outcomes = await reports.complete(proofs, caller.keyHash);
-        const accepted = outcomes.filter(({ status }) => status === 'fulfilled').length;
-        metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, accepted);
-        return outcomes;
+        const rejections = await reports.complete(proofs, caller.keyHash);
+        metrics.add('coordinator_rpc_total', { method: this.method, code: 'ok' }, proofs.length - rejections.size);
+        return rejections;
       },
     },
     failure: reportHandler('ReportFailure', async (reports, request: ReportFailureRequest, keyHash) => ({

@@ -8,7 +8,7 @@
 
 import { backoffMs } from '../../common/core/index.ts';
 import type { Fault } from '../../tasks/index.ts';
-import { type Command, decodeCommand } from './commands.ts';
+import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
   allowedSlots,
@@ -126,7 +126,13 @@ function decide(state: CoordinatorState, command: Command, index: number): State
     case 'task_started':
       return start(state, command.lease, index);
     case 'task_completed':
-      return complete(state, command, index);
+      return [complete(state, command.lease, command, index)];
+    case 'chunk_completed': {
+      const { workerId, epoch, results } = command;
+      return results.map((result) =>
+        complete(state, { taskId: result.taskId, workerId, attempt: result.attempt, epoch }, result, index),
+      );
+    }
     case 'task_failed':
       return fail(state, command, index);
     case 'input_lost': {
@@ -311,10 +317,14 @@ function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEv
  * Completes a task. The task may still be in the `assigned` phase, because workers send no start report for a proof
  * that finishes quickly.
  */
-function complete(state: CoordinatorState, command: CommandOf<'task_completed'>, index: number): StateEvent[] {
-  const { lease, proof, publicSignals, provingMs } = command;
+function complete(
+  state: CoordinatorState,
+  lease: LeaseRef,
+  { proof, publicSignals, provingMs }: Omit<ChunkResult, keyof LeaseRef>,
+  index: number,
+): StateEvent {
   const task = taskUnder(state, lease);
-  if (task === undefined) return [stale(state, lease.taskId)];
+  if (task === undefined) return stale(state, lease.taskId);
   dropLease(state, task);
   task.phase = 'completed';
   task.startedAtMs ??= task.assignedAtMs;
@@ -324,7 +334,7 @@ function complete(state: CoordinatorState, command: CommandOf<'task_completed'>,
   if (provingMs !== undefined) task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
-  return [{ kind: 'completed', lease, circuitDigest: task.spec.circuitDigest }];
+  return { kind: 'completed', lease, circuitDigest: task.spec.circuitDigest };
 }
 
 function expire(state: CoordinatorState, command: CommandOf<'lease_expired'>, index: number): StateEvent[] {

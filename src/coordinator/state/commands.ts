@@ -5,7 +5,7 @@
  * the entry to disk. Commands carry every non-deterministic input: the leader's time, IDs, and whether an error is
  * retryable.
  *
- * A node stops on a committed entry that `decodeCommand` rejects, so `Replica` decodes every entry before proposing it.
+ * A node stops on a committed entry that `decodeCommand` rejects, so `Replica` checks every command before proposing it.
  */
 
 import { isRecord } from '../../common/index.ts';
@@ -17,6 +17,14 @@ const COMMAND_VERSION = 1;
 export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload' | 'inputBytes'> {
   readonly attempt: number;
   readonly failures?: FailureHistory | undefined;
+}
+
+/** A verified proof. `proof` and `publicSignals` are in base64. */
+export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
+  readonly proof: string;
+  readonly publicSignals: string;
+  /** Time that the worker spent on the task, as measured by the leader. Counts towards the owner's usage. */
+  readonly provingMs?: number;
 }
 
 export type CommandBody =
@@ -83,13 +91,13 @@ export type CommandBody =
     }
   /** Start of proving, for the task of `lease` and all tasks that were assigned together with that task. */
   | { readonly kind: 'task_started'; readonly lease: LeaseRef }
+  | ({ readonly kind: 'task_completed'; readonly lease: LeaseRef } & Omit<ChunkResult, keyof LeaseRef>)
+  /** Completion of several tasks of one assignment. Each result produces one event, as `task_completed` would. */
   | {
-      readonly kind: 'task_completed';
-      readonly lease: LeaseRef;
-      readonly proof: string;
-      readonly publicSignals: string;
-      /** Time that the worker spent on the task, as measured by the leader. Counts towards the owner's usage. */
-      readonly provingMs?: number;
+      readonly kind: 'chunk_completed';
+      readonly workerId: string;
+      readonly epoch: number;
+      readonly results: readonly ChunkResult[];
     }
   | {
       readonly kind: 'task_failed';
@@ -151,9 +159,15 @@ export function decodeCommand(data: Uint8Array): Command | undefined {
   } catch {
     return undefined;
   }
-  if (!isRecord(json) || json.v !== COMMAND_VERSION || !isCount(json.nowMs)) return undefined;
-  if (typeof json.kind !== 'string' || !Object.hasOwn(CHECKS, json.kind)) return undefined;
-  return CHECKS[json.kind as CommandKind](json) ? (json as unknown as Command) : undefined;
+  return isRecord(json) && json.v === COMMAND_VERSION && isWellFormed(json, json.nowMs)
+    ? (json as unknown as Command)
+    : undefined;
+}
+
+/** Returns whether `decodeCommand` accepts the encoding of a command. */
+export function isWellFormed(body: Fields, nowMs: unknown): boolean {
+  const { kind } = body;
+  return isCount(nowMs) && isString(kind) && Object.hasOwn(CHECKS, kind) && CHECKS[kind as CommandKind](body);
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -188,6 +202,12 @@ const isChunkItem = (value: unknown): boolean =>
   isCount(value.inputBytes) &&
   (value.failures === undefined || isFailureHistory(value.failures)) &&
   isCount(value.attempt);
+
+const hasProof = ({ proof, publicSignals, provingMs = 0 }: Fields): boolean =>
+  isString(proof) && isString(publicSignals) && isCount(provingMs);
+
+const isChunkResult = (value: unknown): boolean =>
+  isRecord(value) && isString(value.taskId) && isCount(value.attempt) && hasProof(value);
 
 const isRule = (value: unknown): boolean =>
   isRecord(value) && isCount(value.attemptsMax) && isCount(value.backoffBaseMs) && isCount(value.backoffCapMs);
@@ -245,8 +265,9 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) &&
     isCount(sessionId),
   task_started: ({ lease }) => isLease(lease),
-  task_completed: ({ lease, proof, publicSignals, provingMs = 0 }) =>
-    isLease(lease) && isString(proof) && isString(publicSignals) && isCount(provingMs),
+  task_completed: (command) => isLease(command.lease) && hasProof(command),
+  chunk_completed: ({ workerId, epoch, results }) =>
+    isString(workerId) && isCount(epoch) && Array.isArray(results) && results.every(isChunkResult),
   task_failed: ({ lease, code, message, fault, retryable, badProof }) =>
     isFault(fault) &&
     isLease(lease) &&

@@ -13,10 +13,10 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 1;
+export const STATE_VERSION = 2;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
-const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};
+const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = { chunk_completed: 2 };
 
 export interface StateVersions {
   readonly supported: number;

@@ -129,7 +129,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         args: [...main.args, planned.kind, '--config', settingsFile(dir, planned.name), '--json'],
         env: {
           ...environmentWithoutSettings(),
-          ...(planned.kind !== 'worker' && memoryTuning()),
+          ...(planned.kind !== 'worker' && memoryTuning(planned.kind)),
           ...(planned.usesDatabase && {
             DATABASE_URL: postgres.connectionString,
             ZKRAFT_ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),
@@ -214,15 +214,17 @@ function environmentWithoutSettings(): NodeJS.ProcessEnv {
 /**
  * Returns environment variables that tune coordinators and gateways, as in the Docker images and the systemd units:
  * - `MALLOC_ARENA_MAX` limits the number of malloc arenas, which saves memory.
- * - `--max-semi-space-size` keeps V8's young generation small, which saves memory and shortens GC pauses.
+ * - `--max-semi-space-size` keeps a gateway's young generation small, which shortens GC pauses. A leader needs a larger
+ *   one, or it copies the rows and messages of a large job to the old generation.
  * - `--v8-pool-size` gives V8 one helper thread instead of four. At 200 tasks/s, this option cut p99.9 submit latency
  *   from 73 ms to 62 ms.
  *
  * See also src/launch/gc-tuning.ts.
  */
-export const memoryTuning = (): NodeJS.ProcessEnv => ({
+export const memoryTuning = (kind: string): NodeJS.ProcessEnv => ({
   MALLOC_ARENA_MAX: process.env.MALLOC_ARENA_MAX ?? '2',
-  NODE_OPTIONS: `--max-semi-space-size=4 --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
+  NODE_OPTIONS:
+    `--max-semi-space-size=${kind === 'coordinator' ? 16 : 4} --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
 });
 
 const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);

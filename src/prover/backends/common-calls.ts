@@ -1,7 +1,13 @@
 /** The calls that a proving thread serves with every backend: warming up and verifying. */
-import type { ErrorJson } from '../../common/core/index.ts';
+import { type ErrorJson, unpackElements } from '../../common/core/index.ts';
 import { verifyGroth16Reference } from '../bn254/index.ts';
-import { parseProof, parsePublicSignals, parseVerificationKey, type VerificationKey } from '../formats/index.ts';
+import {
+  decodeProofUnchecked,
+  parseProof,
+  parsePublicSignals,
+  parseVerificationKey,
+  type VerificationKey,
+} from '../formats/index.ts';
 import type { BadProof, ProofClaim, UncheckedClaim } from '../types.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { type OnStage, selfCheck, type ThreadVerifier } from './proof-steps.ts';
@@ -20,7 +26,19 @@ export interface WithKey {
 export interface BatchCall extends WithKey {
   readonly items: readonly UncheckedClaim[];
   readonly recheck: boolean;
+  readonly isPacked?: boolean | undefined;
 }
+
+/** A proof of 256 bytes and its canonical public signals of 32 bytes each, both in base64. */
+export interface PackedClaim {
+  readonly proof: string;
+  readonly publicSignals: string;
+}
+
+const unpack = ({ proof, publicSignals }: PackedClaim): ProofClaim => ({
+  proof: decodeProofUnchecked(Buffer.from(proof, 'base64')),
+  publicSignals: unpackElements(Buffer.from(publicSignals, 'base64'), 'publicSignals').map(String),
+});
 
 /** Maximum number of rechecks per call, which limits the CPU time that invalid proofs can consume. */
 export const RECHECKS_MAX = 4;
@@ -49,7 +67,8 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
   verify: (call: WithKey & UncheckedClaim) => verifier.verify(call.verificationKey, call.proof, call.publicSignals),
 
   /** Returns the items that failed verification, with serialized errors. */
-  async 'verify-batch'(call: BatchCall) {
+  async 'verify-batch'(given: BatchCall) {
+    const call = given.isPacked ? { ...given, items: (given.items as PackedClaim[]).map(unpack) } : given;
     const rejected = await verifier.verifyBatch(call.verificationKey, call.items);
     const bad = call.recheck ? recheck(call, rejected) : rejected;
     // For an inferred type, the declarations would import all of `common`.

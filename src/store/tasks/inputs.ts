@@ -5,6 +5,7 @@
 
 import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { kindOf, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
+import { plainArray } from '../arrays.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
@@ -23,7 +24,7 @@ export const SMALL_INPUT_COLUMN = `(SELECT CASE WHEN octet_length(ciphertext) <=
   FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;
 
 const READ = `
-SELECT task_id AS id, ciphertext, (SELECT ${hasDedicatedWorkers()} FROM tasks WHERE tasks.id = task_id) AS is_dedicated
+SELECT task_id AS id, ciphertext, ${hasDedicatedWorkers('task_inputs.owner')} AS is_dedicated
 FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
 const ERASE_ROWS_MAX = 400;
@@ -61,7 +62,9 @@ export function encryptInput(
 /** Decrypts `row.ciphertext` for the task `row.id`. Returns undefined if the input is erased or corrupt. */
 export function decryptInput(key: DataKey, row: Row): Uint8Array | undefined {
   try {
-    return row.ciphertext === null ? undefined : new Uint8Array(key.decrypt(identityOf(row.id), row.ciphertext));
+    if (row.ciphertext === null) return undefined;
+    const { buffer, byteOffset, length } = key.decrypt(identityOf(row.id), row.ciphertext);
+    return new Uint8Array(buffer, byteOffset, length);
   } catch {
     return undefined;
   }
@@ -116,14 +119,18 @@ export class TaskInputs {
   }
 
   async read(taskIds: readonly string[], isShared: boolean): Promise<ReadonlyMap<string, Uint8Array>> {
-    const found = await Promise.all(taskIds.map(async (id) => ({ id, ...(await this.#reads.get(id)) })));
-    if (isShared && found.some(({ isDedicated }) => isDedicated))
-      throw new ZkraftError('forbidden', 'the owner of these tasks has dedicated workers');
-    return new Map(found.flatMap(({ id, input }) => (input === undefined ? [] : [[id, input]])));
+    const found = await this.#reads.getAll(taskIds);
+    const inputs = new Map<string, Uint8Array>();
+    for (const id of taskIds) {
+      const { input, isDedicated } = found.get(id) ?? {};
+      if (isShared && isDedicated) throw new ZkraftError('forbidden', 'the owner of these tasks has dedicated workers');
+      if (input !== undefined) inputs.set(id, input);
+    }
+    return inputs;
   }
 
   async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, StoredInput>> {
-    const rows = await this.#database.query('reading task inputs', READ, [ids]);
+    const rows = await this.#database.query('reading task inputs', READ, [plainArray(ids)]);
     if (rows.length === 0) return new Map();
     const key = await this.#keyring.tasks();
     const inputs = new Map(

@@ -93,7 +93,7 @@ class SimulatedValidator {
   async validate() {
     this.#freeAtMs = Math.max(this.#freeAtMs, this.#clock.nowMs) + this.proofMs;
     await this.#clock.sleep(this.#freeAtMs - this.#clock.nowMs + VERIFY_MS);
-    return { ok: true };
+    return { ok: true, claim: { proof: '', publicSignals: '' } };
   }
 }
 

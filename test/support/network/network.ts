@@ -388,7 +388,7 @@ export class Network {
   #flagsAndEnvOf({ name, kind }: PlannedProcess): { flags: Flags; env: NodeJS.ProcessEnv } {
     const { env, coordinators, workers, preload = [], workerPreload } = this.#options;
     const database = { DATABASE_URL: this.databaseUrl, ...env };
-    if (this.#options.production) return { flags: {}, env: { ...memoryTuning(), ...database } };
+    if (this.#options.production) return { flags: {}, env: { ...memoryTuning(kind), ...database } };
     switch (kind) {
       case 'gateway':
         return { flags: { 'rate-limit-enabled': 'false', ...this.#options.gateway }, env: database };
