@@ -86,7 +86,10 @@ export type ItemsJobRequest = JobRequest &
   };
 
 export interface JobOptions {
-  /** Aborting stops the job and cancels its unfinished batches. The job can still be resumed. */
+  /**
+   * Aborting stops the job and cancels the unfinished batches that this run has reached. Later batches of a killed run
+   * continue. The job can still be resumed.
+   */
   readonly signal?: AbortSignal;
   /** Maximum rows per batch, 1 to 1000. Default 500. A resumed job keeps its original batch size. */
   readonly batchRows?: number;

@@ -46,7 +46,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_workers_wanted: {
     type: 'gauge',
-    help: 'Estimated workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute, for each worker pool of the Helm chart. The series of the pools are experimental. The empty label stands for all other shared workers. While the leader or the database limits the rate, a pool that has workers wants no more. Absent when coordinator_queue_depth is.',
+    help: 'Estimated workers needed to run their assigned tasks and clear coordinator_queue_seconds within one minute, for each worker pool of the Helm chart. The series of the pools are experimental. The empty label stands for all other shared workers. While the leader or the database limits the rate, pending proofs of under 10 s add no workers to a busy pool. Absent when coordinator_queue_depth is.',
     labels: ['pool'],
   },
   coordinator_state_version: {

@@ -5,12 +5,12 @@
 import { setFlagsFromString } from 'node:v8';
 import { setHeapGrowth } from '../common/index.ts';
 
-const GROWTH_PERCENT = 40;
+const GROWTH_PERCENT = 120;
 
 /**
- * Limits a coordinator's heap growth between major collections to 40%. By default, V8 lets the heap grow to several
- * times its live size. In `zkraft bench cluster`, this limit cut the leader's memory from 280 MB to 180 MB at no CPU
- * cost. The limit is not suitable for provers, which have a large live heap.
+ * Limits a coordinator's heap growth between major collections to 120%. By default, V8 lets the heap grow to four
+ * times its live size. With 40%, major collections took 7% of the leader's main thread during a large job.
+ * The limit is not suitable for provers, which have a large live heap.
  */
 export function keepHeapSmall(): void {
   setHeapGrowth(GROWTH_PERCENT);

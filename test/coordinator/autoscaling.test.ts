@@ -100,3 +100,12 @@ describe('estimateDemand', () => {
     assert.deepEqual(wanted(queue, [pool('a', { slots: 9 })]), { a: 2 });
   });
 });
+
+it('in a saturated network, pending tasks add only a first worker, unless their proofs are slow', () => {
+  const wantedFor = (proofMs: number, present: PresentWorker[]) =>
+    estimateDemand([queued((40 * 60_000) / proofMs, { proofMs })], [pool('a')], present, true).workers.get('a');
+  assert.deepEqual(
+    [wantedFor(50, [worker('a', 4)]), wantedFor(50, []), wantedFor(60_000, [worker('a', 4)])],
+    [1, 1, 11],
+  );
+});

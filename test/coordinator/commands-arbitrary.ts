@@ -142,9 +142,17 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
     case 8:
       if (step.pick > 6) return { kind: 'task_returned', lease };
       return { kind: 'task_started', lease };
+    case 18: {
+      const { workerId: holder, epoch } = lease;
+      // The first task occurs twice, and is stale the second time.
+      const ids = [lease.taskId, ...(state.leases.get(holder)?.get(epoch) ?? [])];
+      const results = ids.map((id) => ({ taskId: id, attempt: lease.attempt, proof: 'cHJvb2Y=', publicSignals: '' }));
+      return state.version < 2
+        ? { kind: 'version_raised', to: 2 }
+        : { kind: 'chunk_completed', workerId: holder, epoch, results };
+    }
     case 9:
     case 10:
-    case 18:
       return { kind: 'task_completed', lease, proof: 'cHJvb2Y=', publicSignals: 'c2lnbmFscw==' };
     case 11: {
       const code = CODES[step.pick % CODES.length] ?? 'internal';

@@ -6,6 +6,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
+import { STATE_VERSION, STATE_VERSIONS } from '../../src/coordinator/state/index.ts';
 import { Connection } from '../../src/worker/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { leasesOf } from './fake-worker.ts';
@@ -52,8 +53,9 @@ async function connect(
 }
 
 /** Connects a worker, and lets it obtain a chunk of four tasks. */
-async function holdChunk(fixture: CoordinatorFixture) {
+async function holdChunk(fixture: CoordinatorFixture, stateVersion = STATE_VERSION) {
   const { connection, leases, register } = await connect(fixture, { slots: 1, chunkMax: 4 });
+  await fixture.until(() => fixture.coordinator.status().stateVersion === stateVersion);
   const rows = Array.from({ length: 5 }, () => fixture.submit({ groupKey: 'job' }));
   await register();
   await fixture.until(() => leases.length > 0);
@@ -67,33 +69,35 @@ async function holdChunk(fixture: CoordinatorFixture) {
 }
 
 describe('SendReports', () => {
-  coordinatorTest(
-    "an invalid or stale proof in a chunk's report completes no task, and fails no other",
-    async (fixture) => {
-      const { connection, chunk, completed } = await holdChunk(fixture);
-      // Exchanging A and C leaves both points on the curve.
-      const forged = Buffer.concat(
-        [
-          [192, 256],
-          [64, 192],
-          [0, 64],
-        ].map(([from, to]) => proofs.proof.subarray(from, to)),
-      );
-      const rejected = await connection.reportCompletions([
-        ...proved(chunk[0]),
-        ...proved(chunk[1], forged),
-        ...proved({ ...chunk[2], attempt: 2 }),
-        ...proved(chunk[3]),
-      ]);
-      assert.deepEqual([...rejected].map(([position, { code }]) => `${position} ${code}`).sort(), [
-        '1 proof_invalid',
-        '2 stale_lease',
-      ]);
-      await fixture.until(() => completed()[0] === true && completed()[3] === true);
-      assert.deepEqual(completed(), [true, false, false, true]);
-      connection.end(new RemoteError('shutting_down', 'over'));
-    },
-  );
+  for (const supported of [1, STATE_VERSION])
+    coordinatorTest(
+      `at state version ${supported}, an invalid or stale proof in a chunk's report completes no task, and fails no other`,
+      async (fixture) => {
+        const { connection, chunk, completed } = await holdChunk(fixture, supported);
+        // Exchanging A and C leaves both points on the curve.
+        const forged = Buffer.concat(
+          [
+            [192, 256],
+            [64, 192],
+            [0, 64],
+          ].map(([from, to]) => proofs.proof.subarray(from, to)),
+        );
+        const rejected = await connection.reportCompletions([
+          ...proved(chunk[0]),
+          ...proved(chunk[1], forged),
+          ...proved({ ...chunk[2], attempt: 2 }),
+          ...proved(chunk[3]),
+        ]);
+        assert.deepEqual([...rejected].map(([position, { code }]) => `${position} ${code}`).sort(), [
+          '1 proof_invalid',
+          '2 stale_lease',
+        ]);
+        await fixture.until(() => completed()[0] === true && completed()[3] === true);
+        assert.deepEqual(completed(), [true, false, false, true]);
+        connection.end(new RemoteError('shutting_down', 'over'));
+      },
+      { versions: { ...STATE_VERSIONS, supported } },
+    );
 
   coordinatorTest(
     "a chunk's report is rejected if it names another worker, or would hold too much memory",

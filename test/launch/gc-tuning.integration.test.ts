@@ -50,7 +50,7 @@ describe('coordinator GC tuning', () => {
     await first?.next();
     assert.equal(growth(), '--heap-growing-percent=300');
     await second?.throw(new Error('failed')).catch(() => {});
-    assert.equal(growth(), '--heap-growing-percent=40');
+    assert.equal(growth(), '--heap-growing-percent=120');
   });
 
   if (FULL_SIZE) {

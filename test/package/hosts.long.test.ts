@@ -333,8 +333,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
         assert.ok(!job.hasExited, job.failure(`ended ${step}`));
         console.error(`${step}: ${await query(`SELECT count(*) ${proved}`)} rows are proved, and ${leader} leads`);
       }
-      async function replaceEach(release: string | undefined, action: string): Promise<void> {
-        for (const host of hosts) {
+      async function replaceEach(release: string | undefined, action: string, chosen = hosts): Promise<void> {
+        for (const host of chosen) {
           await install(host, release);
           await copyAndStart(host);
           await assertProgress(`after the ${action} of ${host.address}`);
@@ -348,10 +348,14 @@ describe('a network that is deployed from the tarball', { skip }, () => {
         await operator.run(guide('Upgrade', 1));
         assert.doesNotMatch(await migrationStatus(), /pending/);
         await assertProgress('after the migration');
-        await replaceEach(next, 'upgrade');
+        // Until the last host is upgraded, the state version allows a rollback in place.
+        await replaceEach(next, 'upgrade', hosts.slice(0, 1));
         await install(operator);
         await operator.run(guide('Roll back'));
-        await replaceEach(undefined, 'rollback');
+        await replaceEach(undefined, 'rollback', hosts.slice(0, 1));
+        await install(operator, next);
+        await operator.run(guide('Upgrade', 1));
+        await replaceEach(next, 'upgrade');
       });
 
       assert.equal(await job.waitForExit(10 * HANG_TIMEOUT_MS), 0, job.tail());
@@ -366,6 +370,20 @@ describe('a network that is deployed from the tarball', { skip }, () => {
       });
       await using prover = await createProver({ threads: 1 });
       assert.deepEqual(await prover.verifyBatch(key as VerificationKey, claims), []);
+
+      // Roll back as the changelog says.
+      await Promise.all([worker, newer, ...scripts.values()].map((process) => process.stop()));
+      await operator.run(`zkraft admin migrate down --to 1 ${RAFT}`);
+      for (const host of [operator, ...hosts]) await install(host);
+      await assert.rejects(first().run(`./${first().address}/start --foreground`), /upgrade_needed/);
+      await operator.run(`mv before-upgrade older && ${guide('Upgrade')}`);
+      for (const host of hosts) await host.run('rm -r .local/state/zkraft-coordinator/raft');
+      await operator.run(guide('Roll back from the backup'));
+      await Promise.all(hosts.map(copyAndStart));
+      await settled();
+      worker = await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
+      await assertProved(first(), await submit(first()));
+      assert.equal(await query(`SELECT count(*) ${proved}`), String(JOB_ROWS));
     });
     return;
   }

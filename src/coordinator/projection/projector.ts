@@ -33,7 +33,8 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-const BATCH_ROWS = 256;
+/** A batch holds a group commit's tasks, and their events fit in one statement. */
+const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;
 /**
@@ -48,7 +49,7 @@ const BATCH_MS_MIN = 20;
 const STATEMENT_ROWS_MAX = 1_000;
 /** Number of tasks in the replicated state from which leases are deferred. */
 const BUSY_TASKS = 256;
-/** Time after which a deferred lease is written. It is longer than any planned chunk. */
+/** Time after which a deferred lease is written. A chunk is planned to take at most 6 s. */
 const DEFER_MS = 10_000;
 const BACKOFF = { initialMs: 100, capMs: 5_000 };
 

@@ -4,6 +4,8 @@ import type { CircuitView } from './policy.ts';
 
 /** Time within which the wanted workers would clear the queue. */
 const DRAIN_MS = 60_000;
+/** Time per proof from which tasks add almost nothing to the load of a saturated network. */
+const SLOW_PROOF_MS = 10_000;
 /** The name that stands for the shared workers outside all pools. Prometheus treats an empty label as absent. */
 export const NO_POOL = '';
 
@@ -49,7 +51,7 @@ type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
  * those that are limited to owners fill up first, and then those with the least memory. A task that suits no pool counts
  * for `NO_POOL`, unless it is too large for every worker there.
  *
- * While the network is saturated, no pool needs more workers than it has, except for a first one that can prove.
+ * While the network is saturated, pending tasks ask only for a first worker, unless their proofs are slow.
  */
 export function estimateDemand(
   queue: readonly QueuedWork[],
@@ -75,6 +77,7 @@ export function estimateDemand(
     const able = (ordered.some(canRun) ? ordered : [rest]).filter(canRun);
     if (able.length > 0) queuedMs += tasks * proofMs;
     let slots = (tasks * Math.min(proofMs, DRAIN_MS)) / DRAIN_MS;
+    if (isSaturated && proofMs < SLOW_PROOF_MS) slots = able.some(({ load }) => load > 0) ? 0 : Math.min(slots, 1);
     for (const pool of able) {
       const atOnce = proofsAtOnce(pool, cost);
       const taken = pool === able.at(-1) ? slots : Math.min(slots, Math.max(0, pool.workersMax - pool.load) * atOnce);
@@ -83,9 +86,8 @@ export function estimateDemand(
     }
   }
   const wantedBy = ({ name, load }: typeof rest): number => {
-    const useful = isSaturated ? Math.min(load, present.filter(({ pool }) => pool === name).length || 1) : load;
     // A sum of fractions can exceed a whole number by a rounding error.
-    const needed = Math.max(0, Math.ceil(useful - 1e-9));
+    const needed = Math.max(0, Math.ceil(load - 1e-9));
     // An autoscaler counts an ineligible worker as a replica, so a pool with work needs another in its place.
     return needed > 0 ? needed + workers.filter(({ pool, isEligible }) => pool === name && !isEligible).length : 0;
   };

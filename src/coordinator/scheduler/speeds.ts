@@ -63,7 +63,9 @@ export class WorkerSpeeds {
   /** Corrects the start time of an assignment when the worker's start report arrives. */
   started({ epoch }: LeaseRef, nowMs: number): void {
     const work = this.#running.get(epoch);
-    if (work?.completed === 0) work.startedMs = Math.max(work.startedMs, nowMs - START_REPORT_DELAY_MS);
+    // After a first result, the report comes later than `START_REPORT_DELAY_MS`.
+    if (work?.completed === 0 && work.meteredMs <= work.startedMs)
+      work.startedMs = Math.max(work.startedMs, nowMs - START_REPORT_DELAY_MS);
   }
 
   /**

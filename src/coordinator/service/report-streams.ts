@@ -47,6 +47,8 @@ type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 
 /** Number of unanswered reports at which the coordinator pauses reading from a stream. */
 const IN_FLIGHT_MAX = 256;
+/** A report of several proofs counts once for this many. */
+const PROOFS_PER_REPORT = 4;
 
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
   const { reports, callerOf, recordError } = options;
@@ -99,13 +101,15 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     }
     let inFlight = 0;
     let isEnded = false;
-    const onWritten = (): void => {
-      inFlight -= 1;
-      if (call.isPaused()) call.resume();
-      if (isEnded && inFlight === 0) call.end();
-    };
     call.on('data', (request: SendReportsRequest) => {
-      inFlight += 1;
+      const proofs = request.report?.$case === 'completions' ? request.report.value.completions.length : 0;
+      const weight = Math.max(1, Math.ceil(proofs / PROOFS_PER_REPORT));
+      const onWritten = (): void => {
+        inFlight -= weight;
+        if (call.isPaused() && inFlight < IN_FLIGHT_MAX) call.resume();
+        if (isEnded && inFlight === 0) call.end();
+      };
+      inFlight += weight;
       if (inFlight >= IN_FLIGHT_MAX) call.pause();
       void respond(caller, request).then((response) => {
         if (call.cancelled) onWritten();

@@ -59,6 +59,12 @@ interface VerifiedProof {
 /** The errors of a report's rejected proofs, by task ID. */
 export type Rejections = ReadonlyMap<string, unknown>;
 
+/**
+ * Limits of a group commit: the owner's unverified proofs from which it applies, and the proofs and time that end a
+ * group. Each commit otherwise costs a Raft round, a scheduling pass and a database write for one verification batch.
+ */
+const GROUP_COMMIT = { backlogMin: 512, proofs: 256, ms: 500 };
+
 export class Reports {
   readonly #options: ReportsOptions;
   /** Completion reports in progress, by leased task, so that a duplicate report is not verified again. */
@@ -68,6 +74,7 @@ export class Reports {
   /** The proving time measured at a task's first completion report, in case the worker must send the report again. */
   readonly #provingMs = new WeakMap<LiveTask, number>();
   readonly #suspender: CircuitSuspender;
+  #group: { proofs: number; readonly waiters: (() => void)[]; readonly timer: NodeJS.Timeout } | undefined;
 
   constructor(options: ReportsOptions) {
     this.#options = options;
@@ -130,12 +137,29 @@ export class Reports {
 
   /** Commits verified proofs, and adds those whose leases ended first to `rejections`. */
   async #accept(verified: readonly VerifiedProof[], rejections: Map<string, unknown>): Promise<void> {
+    if (verified.length > 1) await this.#joinGroup(verified);
     const events = await this.#commit(verified);
     this.#recordAccepted(verified.filter((_, i) => events[i]?.kind === 'completed'));
     const late = verified.filter((_, i) => events[i]?.kind !== 'completed');
     await Promise.all(
       late.map(({ lease }) => this.#requireCompleted(lease).catch((error) => rejections.set(lease.taskId, error))),
     );
+  }
+
+  /** Waits for further chunks to commit with, if their owner has a backlog of proofs anyway. */
+  #joinGroup(verified: readonly VerifiedProof[]): Promise<void> {
+    const backlog = this.#options.validator.waitingOf((verified[0] as VerifiedProof).task.spec.owner);
+    const release = (): void => {
+      clearTimeout(this.#group?.timer);
+      for (const resume of this.#group?.waiters ?? []) resume();
+      this.#group = undefined;
+    };
+    return new Promise((resolve) => {
+      this.#group ??= { proofs: 0, waiters: [], timer: setTimeout(release, GROUP_COMMIT.ms) };
+      this.#group.waiters.push(resolve);
+      this.#group.proofs += verified.length;
+      if (this.#group.proofs >= GROUP_COMMIT.proofs || backlog < GROUP_COMMIT.backlogMin) release();
+    });
   }
 
   /** Returns one event for each proof. Until all coordinators have state version 2, each proof needs its own command. */
