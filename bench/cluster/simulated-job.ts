@@ -39,8 +39,6 @@ const TEMPLATE = {
   input: { root: '$member.root', secret: '$row.secret', index: '$member.leaf_index', siblings: '$member.siblings' },
 };
 
-export type SimulatedJob = Awaited<ReturnType<typeof prepareJob>>;
-
 /** Writes the job's files to the cluster's directory, imports the tree and registers the circuit. */
 export async function prepareJob(
   { dir, gatewayUrl, coordinators }: Pick<BenchCluster, 'dir' | 'gatewayUrl' | 'coordinators'>,

@@ -743,12 +743,13 @@ export class Leader {
   }
 
   #withoutDeferred(pending: readonly PendingCount[]): PendingCount[] {
-    const counts = new Map(pending.map((count) => [`${count.circuitDigest}/${count.owner}`, { ...count }]));
-    for (const { spec } of this.#database.projector.deferredTasks()) {
-      const count = counts.get(`${spec.circuitDigest}/${spec.owner}`);
-      if (count !== undefined) count.tasks -= 1;
-    }
-    return [...counts.values()].filter(({ tasks }) => tasks > 0);
+    const deferred = new Map<string, number>();
+    const keyOf = ({ circuitDigest, owner }: PendingCount | TaskSpec): string => `${circuitDigest}/${owner}`;
+    for (const key of this.#database.projector.deferredTasks().map(({ spec }) => keyOf(spec)))
+      deferred.set(key, (deferred.get(key) ?? 0) + 1);
+    return pending
+      .map((count) => ({ ...count, tasks: count.tasks - (deferred.get(keyOf(count)) ?? 0) }))
+      .filter(({ tasks }) => tasks > 0);
   }
 
   /** Returns undefined unless the latest count of the pending tasks succeeded. */

@@ -20,6 +20,8 @@ export interface SaturationMonitorOptions {
  * takes at once. A busy main thread delays all other stages, so it comes first.
  */
 const BEHIND: Readonly<Record<LeaderStage, number>> = { thread: 0.9, verification: 64, log: 512, database: 1_024 };
+/** With fewer tasks in progress, the main thread is busy with something else, such as downloads. */
+const BUSY_TASKS_MIN = 32;
 const STAGES = Object.keys(BEHIND) as LeaderStage[];
 export const SAMPLE_INTERVAL_MS = 500;
 /** The samples that are kept, and those in which some stage must be behind for saturation to begin and to continue. */
@@ -47,8 +49,9 @@ export class SaturationMonitor {
     const { replica, validator, busyMs, now } = this.#options;
     const before = this.#last;
     this.#last = { atMs: now(), busyMs: busyMs() };
+    const busy = (this.#last.busyMs - before.busyMs) / (this.#last.atMs - before.atMs);
     const load = {
-      thread: (this.#last.busyMs - before.busyMs) / (this.#last.atMs - before.atMs),
+      thread: replica.state.tasks.size >= BUSY_TASKS_MIN ? busy : 0,
       verification: validator.waiting,
       log: replica.proposing,
       database: replica.state.outbox.size,

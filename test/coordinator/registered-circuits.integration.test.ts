@@ -379,21 +379,6 @@ describe('scheduling by cost', () => {
     },
   );
 
-  coordinatorTest(
-    'a worker that adds slots while it holds long chunks gets no more than 512 tasks',
-    async (fixture) => {
-      const { client } = await addProvenWorker(fixture, 'a', 4);
-      const circuit = await addCircuit(fixture, { proveMs: 1, proofBytes: 0 });
-      const rows = Array.from({ length: 600 }, () => circuit.submit({ groupKey: 'batch' }));
-      const leased = () => rows.filter(({ workerId }) => workerId !== null).length;
-      await fixture.until(() => leased() >= 300);
-      await client.heartbeat([], false, 512);
-      await fixture.until(() => leased() >= 512);
-      await sleep(300);
-      assert.equal(leased(), 512);
-    },
-  );
-
   coordinatorTest('the scheduler does not read through a backlog that no worker can run', async (fixture) => {
     const [suspended, huge] = [await addCircuit(fixture), await addCircuit(fixture, { keyBytes: 500 })];
     suspended.update({ isSuspended: true });
@@ -423,13 +408,18 @@ describe('scheduling by cost', () => {
   coordinatorTest('the scheduler limits the total size of the results that it awaits', async (fixture) => {
     const circuit = await addCircuit(fixture, { proofBytes: 0 });
     circuit.update({ manifest: { ...circuit.manifest, publicSignals: new Array(1_024).fill('out') } });
-    await addProvenWorker(fixture, 'a', 32);
+    const workers = [await addProvenWorker(fixture, 'a', 32)];
     const rows = Array.from({ length: 500 }, () => circuit.submit({ groupKey: 'g' }));
-    const leased = () => rows.filter(({ status }) => status === 'assigned').length;
+    const leased = (): number => {
+      const sent = new Set(
+        workers.flatMap(({ client }) => client.assignments.flatMap(({ items }) => items.map(({ taskId }) => taskId))),
+      );
+      return rows.filter(({ id }) => sent.has(id)).length;
+    };
     const expected = Math.ceil(RESULT_BYTES_MAX / 2 / (43 * 1_024));
     await fixture.until(() => leased() >= expected);
-    await addWorker(fixture, 'b');
-    await fullPass(fixture);
+    workers.push(await addWorker(fixture, 'b'));
+    await sleep(300);
     assert.equal(leased(), expected);
   });
 

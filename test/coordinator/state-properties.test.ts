@@ -135,7 +135,10 @@ test("a stale or rejected command changes only the state's time and index", () =
       let before = strip(createState());
       play(list, (state, events) => {
         const now = strip(state);
-        if (events.some((event) => event.kind === 'stale' || event.kind === 'rejected')) assert.equal(now, before);
+        const kinds = events.map(({ kind }) => kind);
+        // A stale result does not affect the other results of its chunk.
+        if (kinds.includes('rejected') || (kinds.includes('stale') && !kinds.includes('completed')))
+          assert.equal(now, before);
         before = now;
       });
     }),

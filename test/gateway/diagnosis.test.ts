@@ -237,14 +237,16 @@ for (const [expected, text, changes] of CASES) {
   });
 }
 
-test('without the admin scope, a caller gets only the summaries of errors and of worker problems [mutant:diagnosis-detail]', () => {
+test('without the admin scope, a caller gets only the summaries of errors, worker problems and saturation [mutant:diagnosis-detail]', () => {
   for (const [, , changes] of CASES) {
     const problems = problemsOf(changes);
     const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
     assert.deepEqual(
       problemsOf(changes, false),
       problems.flatMap(({ code, severity, summary }) =>
-        severity === 'error' || code === 'no_worker' ? { code, severity, summary, remedy } : [],
+        severity === 'error' || ['no_worker', 'network_saturated'].includes(code)
+          ? { code, severity, summary, remedy }
+          : [],
       ),
     );
   }

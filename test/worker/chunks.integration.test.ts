@@ -272,8 +272,9 @@ describe('chunks', () => {
     const { assignment, leases } = chunkOf(4);
     leader.assign(assignment);
     allow(0);
-    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
+    await leader.until(() => worker.state().reports_pending === 1, 'the first proof waits for the next');
     const closed = worker.close();
+    await leader.until(() => leader.completions.length === 1, 'the proof is reported');
     await leader.until(() => leader.failures.length === 2, 'two tasks are returned');
     assert.match(worker.state().reason ?? '', /waits for 1 running proof .* 60 s/);
     // A chunk that lost tasks to a cancellation would restart within this time.
