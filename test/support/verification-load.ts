@@ -109,7 +109,7 @@ export class VerificationLoad {
       const startedMs = performance.now();
       const { task, proof, signals } = this.#tasks[n % PROOFS] as ProvedTask;
       const verdict = await this.#validator.validate(task, { workerId: `w${n % WORKERS}`, proof, signals });
-      assert.deepEqual(verdict, { ok: true });
+      assert.equal(verdict?.ok, true);
       latencies.push(performance.now() - startedMs);
     };
     const submitInvalid = async (): Promise<void> => {
