@@ -249,23 +249,16 @@ async function checkDatabase(
       { field: 'replace-database', remedy: 'use an empty database' },
     );
   }
-  if (schemaVersion < schema_version) {
-    throw new ZkraftError(
-      'target_not_empty',
-      `database ${name} has schema version ${schemaVersion}, older than version ${schema_version} in the backup, so a restore could not drop all of its objects`,
-      { field: 'replace-database', remedy: 'use an empty database, or first run zkraft admin migrate up' },
-    );
-  }
-  if (schemaVersion > schema_version) {
-    throw new ZkraftError(
-      'target_not_empty',
-      `database ${name} has schema version ${schemaVersion}, newer than version ${schema_version} in the backup, so a restore could leave objects of the newer schema behind`,
-      {
-        field: 'replace-database',
-        remedy: 'use an empty database, or first run: ALTER SCHEMA zkraft RENAME TO zkraft_upgraded',
-      },
-    );
-  }
+  if (schemaVersion === schema_version) return;
+  const [age, first] =
+    schemaVersion < schema_version
+      ? ['older', 'zkraft admin migrate up']
+      : ['newer', 'ALTER SCHEMA zkraft RENAME TO zkraft_upgraded'];
+  throw new ZkraftError(
+    'target_not_empty',
+    `database ${name} has schema version ${schemaVersion}, ${age} than version ${schema_version} in the backup, so a restore could leave some of its objects behind`,
+    { field: 'replace-database', remedy: `use an empty database, or first run: ${first}` },
+  );
 }
 
 async function restoreAndVerifyDatabase(

@@ -199,7 +199,7 @@ describe('backup and restore of a network', () => {
     assert.equal(identity.clusterId, raft.cluster_id);
   });
 
-  it('restore requires confirmation to replace data, and refuses to replace a database that is in use or has a newer schema', async () => {
+  it('restore requires confirmation to replace data, and refuses to replace a database that is in use or has another schema version', async () => {
     const rows = await query(databaseUrl, 'SELECT id FROM tasks ORDER BY id');
     await assert.rejects(restore({ only: 'database' }), { code: 'target_not_empty', field: 'replace-database' });
     await assert.rejects(restore({ only: 'raft' }), { code: 'target_not_empty', field: 'replace-raft-dir' });
@@ -216,6 +216,12 @@ describe('backup and restore of a network', () => {
       code: 'target_not_empty',
       message: /has schema version \d+, newer than version \d+ .*use an empty database/,
     });
+    assert.equal((await zkraft(['admin', 'migrate', 'down'], env())).code, 0);
+    await assert.rejects(restore({ only: 'database', replaceDatabase }), {
+      code: 'target_not_empty',
+      message: /has schema version \d+, older than version \d+ .*first run: zkraft admin migrate up$/,
+    });
+    assert.equal((await zkraft(['admin', 'migrate', 'up'], env())).code, 0);
     await startGateway();
     await assert.rejects(restore({ only: 'database', replaceDatabase }), { code: 'already_running' });
     await stop();
