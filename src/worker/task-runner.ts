@@ -11,7 +11,7 @@
  * lease, but no slot. If a test fails first, the task is returned instead of blamed. While the test fails, no assignment
  * starts to prove.
  */
-import { type ErrorCode, untilAborted, ZkraftError } from '../common/index.ts';
+import { type ErrorCode, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
 import { kindOf } from '../tasks/index.ts';
@@ -33,8 +33,6 @@ const RESTART_DELAY_MS = 500;
  * that finishes sooner, the worker sends only the results.
  */
 export const NOTICE_DELAY_MS = 200;
-/** A proof is quick if it ends within this time of the previous one in its assignment, or of the start of proving. */
-const QUICK_PROOF_MS = 200;
 /** Further delay of the start report if an assignment has begun with a quick proof. Such a chunk lasts two seconds. */
 const QUICK_NOTICE_DELAY_MS = 2_800;
 /** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */

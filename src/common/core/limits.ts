@@ -4,6 +4,8 @@
 export const THREADS_MAX = 256;
 /** Maximum number of slots of a worker. One with a GPU has more slots than threads. */
 export const SLOTS_MAX = 512;
+/** Time below which a proof is quick. A message of its own would then be a large part of its cost. */
+export const QUICK_PROOF_MS = 200;
 
 /** Maximum length of a ceremony's beacon, as in snarkjs. */
 export const BEACON_BYTES_MAX = 255;

@@ -8,6 +8,7 @@
  * The store derives a task's group key from the task's owner, among other values, so a chunk never spans two owners.
  */
 
+import { QUICK_PROOF_MS } from '../../common/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
@@ -40,7 +41,6 @@ export const WORKER_LEASES_MAX = 980;
  * `EFFICIENT_CHUNK_SIZE` tasks, because the leader would spend more time on hundreds of tiny assignments than they save.
  */
 const SPREAD_SLOTS = 64;
-const QUICK_PROOF_MS = 200;
 
 export function chunkSize({ slots, chunkMax }: Pick<WorkerView, 'slots' | 'chunkMax'>, msPerProof?: number): number {
   const limit = Math.min(chunkMax, CHUNK_SIZE_MAX, Math.floor(WORKER_LEASES_MAX / (slots + 1)));
