@@ -361,7 +361,7 @@ function progressProblems(symptoms: Symptoms): Problem[] {
   }
   const { saturated, unstarted, unschedulable = [] } = symptoms;
   if (saturated) {
-    const summary = 'The network limits the rate, so more workers would not help';
+    const summary = 'The network, and not its workers, limits the rate of short proofs';
     // A leader of a later release may name another stage.
     const advice = STAGES[saturated] ?? { remedy: 'See the capacity guide.' };
     problems.push({ code: 'network_saturated', severity: 'warning', summary, ...advice });
