@@ -1,6 +1,7 @@
 /** Many quick proofs on large hosts, on a simulated network. All times are virtual. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Replica } from '../../src/coordinator/replica.ts';
 import { MINUTE, Network, SECOND } from './simulation/network.ts';
 import type { SimulatedTask } from './simulation/store.ts';
 
@@ -90,6 +91,32 @@ test('an owner gets no slots while over a thousand of its proofs await verificat
     assert.deepEqual(chunks(), []);
     await network.finish(later, MINUTE);
   }));
+
+for (const [limit, proofMs, largest] of [
+  ['256 proofs', 1, 270],
+  ['half a second', 9, 60],
+] as const) {
+  test(`chunks share a commit for up to ${limit}, but only while their owner has a backlog`, (t) =>
+    Network.run(async (network) => {
+      const { workers, submit } = await fleetOf(network, 1);
+      for (const worker of workers) worker.misbehave = () => 'stall';
+      const tasks = submit(64 * 15);
+      await network.clock.sleep(SECOND);
+      const proofsAt = new Map<number, number>();
+      const { propose } = Replica.prototype;
+      t.mock.method(Replica.prototype, 'propose', function (this: Replica, ...call: Parameters<typeof propose>) {
+        const { nowMs } = network.clock;
+        if (call[0].kind === 'task_completed') proofsAt.set(nowMs, (proofsAt.get(nowMs) ?? 0) + 1);
+        return propose.apply(this, call);
+      });
+      network.validator.proofMs = proofMs;
+      for (const worker of workers) worker.finishChunks();
+      await network.finish(tasks, MINUTE);
+      const commits = [...proofsAt.values()];
+      assert.deepEqual([commits[0], Math.max(...commits)], [largest, largest]);
+      assert.deepEqual(new Set(commits.slice(-30)), new Set([15]));
+    }));
+}
 
 test('a worker whose slots grow holds no more leases than a heartbeat can list', () =>
   Network.run(async (network) => {

@@ -68,6 +68,30 @@ async function holdChunk(fixture: CoordinatorFixture, stateVersion = STATE_VERSI
   return { connection, chunk, completed };
 }
 
+/** Sends a report again and again on a stream whose responses nobody reads, and returns how many were handled. */
+async function countHandled(report: object): Promise<number> {
+  let handled = 0;
+  const respond = async () => {
+    handled += 1;
+    return Object.assign(new Map<string, unknown>(), { willRetry: false });
+  };
+  const handler = { method: 'StartTask', respond };
+  const serve = createReportStreams({
+    reports: { acknowledgement: handler, start: handler, completion: handler, failure: handler },
+    callerOf: () => ({ authContext: {}, joinedId: undefined, account: '', keyHash: '' }),
+    recordError: (_, thrown) => thrown as Error,
+  } satisfies ReportStreamsOptions);
+  let sent = 0;
+  const read = function (this: Duplex): void {
+    sent += 1;
+    this.push(sent > 5_000 ? null : { number: BigInt(sent), report });
+  };
+  const call: unknown = new Duplex({ objectMode: true, read, write: () => undefined });
+  serve(call as Parameters<typeof serve>[0]);
+  for (let i = 0; i < 10_000; i += 1) await turn();
+  return handled;
+}
+
 describe('SendReports', () => {
   for (const supported of [1, STATE_VERSION])
     coordinatorTest(
@@ -172,25 +196,13 @@ describe('SendReports', () => {
   );
 
   test('the coordinator stops reading reports from a worker that does not read the responses [mutant:worker-reports-unbounded]', async () => {
-    let handled = 0;
-    const respond = async (): Promise<{ willRetry: boolean }> => {
-      handled += 1;
-      return { willRetry: false };
-    };
-    const handler = { method: 'StartTask', respond };
-    const serve = createReportStreams({
-      reports: { acknowledgement: handler, start: handler, completion: handler as never, failure: handler },
-      callerOf: () => ({ authContext: {}, joinedId: undefined, account: '', keyHash: '' }),
-      recordError: (_, thrown) => thrown as Error,
-    } satisfies ReportStreamsOptions);
-    let sent = 0;
-    const read = function (this: Duplex): void {
-      sent += 1;
-      this.push(sent > 5_000 ? null : { number: BigInt(sent), report: { $case: 'start', value: {} } });
-    };
-    const call: unknown = new Duplex({ objectMode: true, read, write: () => undefined });
-    serve(call as Parameters<typeof serve>[0]);
-    for (let i = 0; i < 10_000; i += 1) await turn();
+    const handled = await countHandled({ $case: 'start', value: {} });
     assert.ok(handled > 100 && handled < 400, `${handled} reports were handled`);
+  });
+
+  test('reports of chunks pause a stream by their proofs, so that about a thousand await a response', async () => {
+    const completions = Array.from({ length: 30 }, (_, i) => ({ lease: { taskId: `${i}` }, publicSignals: [] }));
+    const handled = completions.length * (await countHandled({ $case: 'completions', value: { completions } }));
+    assert.ok(handled > 900 && handled < 1_100, `${handled} proofs were handled`);
   });
 });

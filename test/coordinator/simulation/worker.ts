@@ -145,6 +145,16 @@ export class SimulatedWorker {
     this.#network.clock.after(RESTART_MS, () => this.start());
   }
 
+  /** Ends every assignment now, with one report for all its proofs. */
+  finishChunks(): void {
+    this.update(() => {
+      for (const { attempts } of this.#runs) {
+        this.#send('completions', { completions: attempts.map(({ lease }) => ({ lease, ...PROOF })) });
+        for (const attempt of [...attempts]) this.#discard(attempt, 'proof');
+      }
+    });
+  }
+
   /** Closes the connection and registers again after `delayMs`, keeping the leases. */
   reconnect(delayMs = RECONNECT_MS): void {
     this.#disconnect();
@@ -278,7 +288,7 @@ export class SimulatedWorker {
     });
   }
 
-  #send($case: 'acknowledgement' | 'start' | 'completion' | 'failure', value: object): void {
+  #send($case: 'acknowledgement' | 'start' | 'completion' | 'completions' | 'failure', value: object): void {
     this.#reports += 1;
     this.#session?.reports.emit('data', { number: BigInt(this.#reports), report: { $case, value } });
   }
