@@ -86,6 +86,7 @@ export class PrecomputedProver implements Prover {
   proveWitness = unsupported;
   verify = unsupported;
   verifyBatch = unsupported;
+  verifyPacked = unsupported;
 
   async close(): Promise<void> {}
   async [Symbol.asyncDispose](): Promise<void> {}

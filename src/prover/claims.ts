@@ -41,6 +41,12 @@ export interface UncheckedClaim {
   readonly publicSignals: unknown;
 }
 
+/** A proof of 256 bytes and its canonical public signals of 32 bytes each, both in base64. */
+export interface PackedClaim {
+  readonly proof: string;
+  readonly publicSignals: string;
+}
+
 /** A non-negative integer: a decimal string, a 0x-prefixed hexadecimal string, a bigint or a safe integer. */
 export type IntegerLike = string | number | bigint;
 type G1Like = readonly IntegerLike[];

@@ -14,7 +14,6 @@ export {
 } from '../common/inputs/index.ts';
 export * from './artifacts/index.ts';
 export { proveSequentially } from './backends/backend.ts';
-export type { PackedClaim } from './backends/common-calls.ts';
 export { signalLabel, signalMismatch } from './backends/proof-steps.ts';
 export {
   type BackendChoice,

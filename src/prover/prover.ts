@@ -19,6 +19,7 @@ import {
   readNext,
   warmThreads,
 } from './backends/backend.ts';
+import type { BadProofJson } from './backends/common-calls.ts';
 import type { ProofInput } from './backends/proof-steps.ts';
 import { type BackendChoice, loadBackend } from './backends/registry.ts';
 import { Scheduler } from './backends/scheduler.ts';
@@ -52,6 +53,7 @@ import type {
   IntegerLike,
   MerkleBatch,
   MerkleStatement,
+  PackedClaim,
   PathStatement,
   ProofLike,
   ProveOptions,
@@ -387,18 +389,8 @@ export class PooledProver implements Prover {
         const slice = items.slice(from, from + BATCH_SLICE);
         // Only the batch's first call is subject to the queue limit.
         const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
-        const call = {
-          kind: 'verify-batch',
-          verificationKey,
-          items: slice,
-          recheck: options.recheck ?? false,
-          isPacked: options.isPacked,
-        } as const;
-        const response = await this.#threads.run(call, limits);
-        for (const { index, error, confirmed } of response) {
-          const item = { index: from + index, confirmed };
-          bad.push(error === undefined ? item : { ...item, error: ZkraftError.fromJSON(error) });
-        }
+        const response = await this.#threads.run({ kind: 'verify-batch', verificationKey, items: slice }, limits);
+        bad.push(...response.map((item) => badProofOf(item, from)));
       }
     };
     const loops = [verifySlices()];
@@ -413,6 +405,15 @@ export class PooledProver implements Prover {
       next = slices;
     }
     return bad.sort((a, b) => a.index - b.index);
+  }
+
+  async verifyPacked(
+    key: VerificationKey,
+    items: readonly PackedClaim[],
+    signal?: AbortSignal,
+  ): Promise<readonly BadProof[]> {
+    const call = { kind: 'verify-packed', verificationKey: admitVerificationKey(key), items } as const;
+    return (await this.#threads.run(call, { signal, timeoutMs: VERIFY_TIMEOUT_MS })).map((item) => badProofOf(item));
   }
 
   async close(): Promise<void> {
@@ -476,4 +477,9 @@ function compareItems(a: ResolvedItem, b: ResolvedItem): number {
 function isOutcomeOf(item: ResolvedItem, outcome: BatchItem): boolean {
   if ('error' in outcome) return true;
   return 'path' in item && outcome.result.publicSignals.join() === [item.path.root, item.externalHash].join();
+}
+
+/** Restores a thread's verdict on an item of the slice that starts at `from`. */
+function badProofOf({ index, confirmed, error }: BadProofJson, from = 0): BadProof {
+  return { index: from + index, confirmed, ...(error && { error: ZkraftError.fromJSON(error) }) };
 }

@@ -9,6 +9,7 @@ import type {
   ClaimLike,
   IntegerLike,
   KeyPolicy,
+  PackedClaim,
   ProofLike,
   VerificationKeyLike,
 } from './claims.ts';
@@ -19,6 +20,7 @@ export type {
   ClaimLike,
   IntegerLike,
   KeyPolicy,
+  PackedClaim,
   ProofClaim,
   ProofLike,
   SignalValue,
@@ -268,10 +270,6 @@ export interface BatchOptions {
 }
 
 export interface VerifyOptions extends KeyPolicy {
-  /** @internal Makes `verifyBatch` repeat rejections with the BigInt verifier, which is 50 times slower. For the leader. */
-  readonly recheck?: boolean;
-  /** @internal Says that the items of `verifyBatch` are `PackedClaim`s, which the threads decode. For the leader. */
-  readonly isPacked?: boolean;
   /** If this signal is aborted, verification stops and the call rejects with `prover_aborted`. */
   readonly signal?: AbortSignal;
 }
@@ -390,6 +388,16 @@ export interface Prover extends AsyncDisposable {
     verificationKey: VerificationKeyLike,
     items: readonly ClaimLike[],
     options?: VerifyOptions,
+  ): Promise<readonly BadProof[]>;
+  /**
+   * The leader's `verifyBatch`, for at most `BATCH_SLICE` items. A thread decodes them, and repeats its rejections with the
+   * BigInt verifier, which is 50 times slower.
+   * @internal
+   */
+  verifyPacked(
+    verificationKey: VerificationKey,
+    items: readonly PackedClaim[],
+    signal?: AbortSignal,
   ): Promise<readonly BadProof[]>;
   close(): Promise<void>;
 }

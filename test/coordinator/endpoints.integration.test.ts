@@ -90,12 +90,12 @@ describe("the coordinator's HTTP endpoints", () => {
   test('/metrics reports the length of the verification queue', async () => {
     let release = (): void => {};
     const released = new Promise<void>((resolve) => (release = resolve));
-    const verifyBatch = async () => {
+    const verifyPacked = async () => {
       await released;
       return [];
     };
     const fixture = await CoordinatorFixture.start(proofs, {
-      verifier: { threads: 1, verifyBatch } as unknown as Prover,
+      verifier: { threads: 1, verifyPacked } as unknown as Prover,
     });
     const rows = [fixture.submit(), fixture.submit()];
     const reports: Promise<unknown>[] = [];

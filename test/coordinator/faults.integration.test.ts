@@ -280,12 +280,12 @@ describe('database faults', () => {
 describe('verifier faults', () => {
   test('a verifier failure is retryable, so the worker can resubmit the same proof', async (t) => {
     let isAble = false;
-    const verifyBatch: Prover['verifyBatch'] = async (...claims) => {
-      if (isAble) return await proofs.verifier.verifyBatch(...claims);
+    const verifyPacked: Prover['verifyPacked'] = async (...claims) => {
+      if (isAble) return await proofs.verifier.verifyPacked(...claims);
       throw new ZkraftError('prover_aborted', 'injected failure');
     };
     const fixture = await CoordinatorFixture.start(proofs, {
-      verifier: { threads: 1, verifyBatch } as unknown as Prover,
+      verifier: { threads: 1, verifyPacked } as unknown as Prover,
     });
     t.after(() => fixture.close());
     const worker = await fixture.worker('w1', 1);

@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { ZkraftError } from '../../src/common/index.ts';
 import { VerificationQueue } from '../../src/coordinator/service/verification-queue.ts';
-import { BATCH_SLICE, type BadProof, type ProofClaim, type VerificationKey } from '../../src/prover/internal.ts';
+import { BATCH_SLICE, type BadProof, type PackedClaim, type VerificationKey } from '../../src/prover/internal.ts';
 
 const WAIT_MS = 30;
 /**
@@ -34,7 +34,6 @@ async function advance(ms: number): Promise<void> {
 interface DispatchedBatch {
   readonly names: readonly string[];
   readonly key: string;
-  readonly recheck: boolean | undefined;
   settled: boolean;
   settle(bad?: readonly BadProof[]): Promise<void>;
   fail(error: Error): Promise<void>;
@@ -47,16 +46,11 @@ class QueueFixture {
   readonly unwanted = new Set<string>();
 
   constructor(threads = 1, queueMax = 1_000) {
-    const verifyBatch = (
-      key: VerificationKey,
-      items: readonly ProofClaim[],
-      options?: { recheck?: boolean },
-    ): Promise<readonly BadProof[]> =>
+    const verifyPacked = (key: VerificationKey, items: readonly PackedClaim[]): Promise<readonly BadProof[]> =>
       new Promise((resolve, reject) => {
         const batch: DispatchedBatch = {
           settled: false,
-          recheck: options?.recheck,
-          names: items.map(({ publicSignals }) => publicSignals[0] as string),
+          names: items.map(({ publicSignals }) => publicSignals),
           key: (key as unknown as { name: string }).name,
           settle: async (bad = []) => {
             batch.settled = true;
@@ -71,14 +65,14 @@ class QueueFixture {
         };
         this.batches.push(batch);
       });
-    const verifier = { threads, verifyBatch };
+    const verifier = { threads, verifyPacked };
     this.queue = new VerificationQueue({ verifier, queueMax, waitMs: WAIT_MS, timeoutMs: 10_000 });
   }
 
   /** Queues a proof. `name` has the form `<worker ID>.<label>`. */
   send(name: string, circuitDigest = 'c', owner = 'alice'): void {
     const verificationKey = { name: circuitDigest } as unknown as VerificationKey;
-    const claim = { proof: {}, publicSignals: [name] } as never;
+    const claim = { proof: '', publicSignals: name };
     const isWanted = () => !this.unwanted.has(name);
     const workerId = name.split('.')[0] as string;
     this.queue.verify({ owner, circuitDigest, verificationKey, workerId, claim, isWanted }).then(
@@ -135,7 +129,7 @@ const proofOf = (workerId: string) => ({
   owner: 'alice',
   circuitDigest: 'c',
   verificationKey: {} as VerificationKey,
-  claim: { proof: {}, publicSignals: [workerId] } as never,
+  claim: { proof: '', publicSignals: workerId },
   workerId,
   isWanted: () => true,
 });
@@ -307,7 +301,6 @@ describe('verification of a batch that contains invalid proofs', () => {
     assert.deepEqual([...fixture.outcomes], [['a.1', 'bad']]);
     assert.deepEqual(await fixture.drain((name) => name === 'a.3'), [['a.2'], ['a.3']]);
     assert.deepEqual(Object.fromEntries(fixture.outcomes), { 'a.1': 'bad', 'a.2': 'good', 'a.3': 'bad' });
-    assert.ok(fixture.batches.every(({ recheck }) => recheck));
   });
 
   it('after a verifier crash, the queue retries each proof individually and fails only the proof that causes another crash', async () => {
@@ -348,7 +341,7 @@ describe('coordinator-side verification errors', () => {
       if (calls++ === 0) throw new RangeError('no such metric');
     };
     const queue = new VerificationQueue({
-      verifier: { threads: 1, verifyBatch: async () => [] },
+      verifier: { threads: 1, verifyPacked: async () => [] },
       queueMax: 8,
       waitMs: 0,
       timeoutMs: 1_000,
@@ -410,12 +403,10 @@ describe('verification credit', () => {
   it("a worker's proofs are still verified in batches after thousands of other workers have sent invalid proofs", async () => {
     const bad = new Set<string>();
     const sizes: number[] = [];
-    const verifyBatch = async (_key: VerificationKey, items: readonly ProofClaim[]) =>
-      items.flatMap(({ publicSignals: [name] }, index) =>
-        bad.has(name as string) ? [{ index, confirmed: true }] : [],
-      );
+    const verifyPacked = async (_key: VerificationKey, items: readonly PackedClaim[]) =>
+      items.flatMap(({ publicSignals: name }, index) => (bad.has(name) ? [{ index, confirmed: true }] : []));
     const queue = new VerificationQueue({
-      verifier: { threads: 1, verifyBatch },
+      verifier: { threads: 1, verifyPacked },
       queueMax: 1_000,
       waitMs: 0,
       timeoutMs: 1_000,

@@ -38,21 +38,21 @@ const KEY = {
 const proofWith = (b: Groth16Proof['pi_b']): Uint8Array =>
   proofToBytes({ pi_a: g1, pi_b: b, pi_c: g1, protocol: 'groth16', curve: 'bn128' });
 
-function validatorWith(verifier: Pick<Prover, 'verifyBatch' | 'threads'>, metrics = createMetrics()): ProofValidator {
+function validatorWith(verifier: Pick<Prover, 'verifyPacked' | 'threads'>, metrics = createMetrics()): ProofValidator {
   const catalog = { verifying: async () => ({ verificationKey: KEY, publicSignals: ['root', 'externalHash'] }) };
   return new ProofValidator({ verifier, catalog, metrics });
 }
 
 describe('ProofValidator', () => {
   test('ProofValidator delegates curve point validation to the verifier threads', async () => {
-    const received: Groth16Proof[] = [];
-    const verifyBatch: Prover['verifyBatch'] = async (_key, items) => {
-      received.push(...items.map(({ proof }) => proof as Groth16Proof));
+    const received: string[] = [];
+    const verifyPacked: Prover['verifyPacked'] = async (_key, items) => {
+      received.push(...items.map(({ proof }) => proof));
       return items.map((_, index) => ({ index, confirmed: true }));
     };
     // These points are not on the curve, but the validator must still pass them to the verifier, because curve
     // arithmetic must not run on the main thread.
-    const validator = validatorWith({ threads: 1, verifyBatch });
+    const validator = validatorWith({ threads: 1, verifyPacked });
     const verdict = await validator.validate(TASK, submission(new Uint8Array(256).fill(1)));
     assert.deepEqual(verdict, { ok: false, reason: 'the proof does not verify' });
     assert.equal(received.length, 1);
@@ -60,7 +60,7 @@ describe('ProofValidator', () => {
 
   test("ProofValidator throws a retryable internal error if the verifier rejects the task's public signals", async () => {
     const error = new ZkraftError('public_signals_malformed', 'public signals are 2, but the key has 1');
-    const validator = validatorWith({ threads: 1, verifyBatch: async () => [{ index: 0, error, confirmed: true }] });
+    const validator = validatorWith({ threads: 1, verifyPacked: async () => [{ index: 0, error, confirmed: true }] });
     await assert.rejects(validator.validate(TASK, submission(new Uint8Array(256).fill(1))), (thrown: ZkraftError) => {
       // The error must be retryable, because the worker would otherwise discard its proof.
       assert.ok(thrown.retryable);
@@ -74,8 +74,8 @@ describe('ProofValidator', () => {
     const validator = validatorWith(
       {
         threads: 1,
-        verifyBatch: async (_key, [first]) => {
-          if (String(first?.proof).startsWith('AAAA')) throw new ZkraftError('overloaded', 'full');
+        verifyPacked: async (_key, [first]) => {
+          if (first?.proof.startsWith('AAAA')) throw new ZkraftError('overloaded', 'full');
           return [];
         },
       },
@@ -94,7 +94,7 @@ describe('ProofValidator', () => {
   });
 
   test('ProofValidator accepts a burst of 1,000 proofs from 64 workers with the default queue size', async () => {
-    const validator = validatorWith({ threads: 1, verifyBatch: async () => [] });
+    const validator = validatorWith({ threads: 1, verifyPacked: async () => [] });
     const proof = new Uint8Array(256).fill(1);
     const fleet = Array.from({ length: 1_000 }, (_, i) => ({ ...submission(proof), workerId: `w${i % 64}` }));
     const verdicts = await Promise.all(fleet.map((item) => validator.validate(TASK, item)));

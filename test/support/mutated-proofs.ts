@@ -1,5 +1,5 @@
 /** Modifies valid proofs and public signals. A verifier must reject a mutated proof but accept a rerandomized proof. */
-import type { ErrorCode } from '../../src/common/index.ts';
+import { type ErrorCode, packElements } from '../../src/common/index.ts';
 import {
   Fq,
   Fr,
@@ -15,8 +15,10 @@ import {
   type Groth16Proof,
   parseProof,
   parsePublicSignals,
+  proofToBytes,
   type VerificationKey,
 } from '../../src/prover/formats/index.ts';
+import type { PackedClaim } from '../../src/prover/types.ts';
 import { thrownCode } from './coded-errors.ts';
 import type { SeededRandom } from './seeded-random.ts';
 import { twistPointOutsideG2 } from './twist-point.ts';
@@ -25,6 +27,11 @@ export interface Claim {
   readonly proof: Groth16Proof;
   readonly publicSignals: readonly string[];
 }
+
+export const packClaim = ({ proof, publicSignals }: Claim): PackedClaim => ({
+  proof: Buffer.from(proofToBytes(proof)).toString('base64'),
+  publicSignals: Buffer.from(packElements(publicSignals.map(BigInt))).toString('base64'),
+});
 
 /** Returns whether the reference verifier accepts the proof, or an error code if the input is malformed. */
 export function referenceOutcome(key: VerificationKey, { proof, publicSignals }: Claim): boolean | ErrorCode {

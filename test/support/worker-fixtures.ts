@@ -90,6 +90,7 @@ export function fakeProver(threads = 2): FakeProver {
     proveBatch: unused,
     verify: unused,
     verifyBatch: unused,
+    verifyPacked: unused,
     close: async () => undefined,
     [Symbol.asyncDispose]: async () => undefined,
   };

@@ -25,7 +25,7 @@
 import { LRUCache } from 'lru-cache';
 import type { VerificationKey } from '../../common/index.ts';
 import { SharedResource, ZkraftError } from '../../common/index.ts';
-import { BATCH_SLICE, type BadProof, type PackedClaim, type ProofClaim, type Prover } from '../../prover/internal.ts';
+import { BATCH_SLICE, type BadProof, type PackedClaim, type Prover } from '../../prover/internal.ts';
 
 export interface QueuedProof {
   readonly owner: string;
@@ -47,7 +47,7 @@ export interface QueuedProof {
 export type VerificationResult = { readonly valid: boolean; readonly error?: ZkraftError } | undefined;
 
 export interface VerificationQueueOptions {
-  readonly verifier: Pick<Prover, 'verifyBatch' | 'threads'>;
+  readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
   /** Maximum number of one owner's queued proofs. All owners together can queue twice as many. */
   readonly queueMax: number;
   /** Maximum time that a proof waits for its batch to fill while a thread is idle. Capped at one second. */
@@ -296,11 +296,8 @@ export class VerificationQueue {
     try {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
-      const claims = batch.map(({ claim }) => claim as unknown as ProofClaim);
-      // An invalid proof counts against its worker, so a second implementation must agree.
-      const options = { signal: AbortSignal.timeout(timeoutMs), recheck: true, isPacked: true };
-      const bad = await verifier.verifyBatch(first.verificationKey, claims, options);
-      this.#settle(batch, bad);
+      const claims = batch.map(({ claim }) => claim);
+      this.#settle(batch, await verifier.verifyPacked(first.verificationKey, claims, AbortSignal.timeout(timeoutMs)));
     } catch (error) {
       if (batch.length === 1) first.reject(error);
       else this.#retryIndividually(batch);

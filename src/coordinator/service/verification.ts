@@ -9,8 +9,7 @@
  * proofs are never verified.
  */
 import { ELEMENT_BYTES, fromBytesBE, R } from '../../common/index.ts';
-import type { PackedClaim } from '../../prover/internal.ts';
-import type { Prover } from '../../prover/types.ts';
+import type { PackedClaim, Prover } from '../../prover/types.ts';
 import { kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
@@ -18,7 +17,7 @@ import type { TaskSpec } from '../state/index.ts';
 import { VerificationQueue } from './verification-queue.ts';
 
 export interface ProofValidatorOptions {
-  readonly verifier: Pick<Prover, 'verifyBatch' | 'threads'>;
+  readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
   readonly catalog: Pick<CircuitCatalog, 'verifying'>;
   readonly metrics: CoordinatorMetrics;
   /**

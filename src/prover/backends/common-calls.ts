@@ -8,7 +8,7 @@ import {
   parseVerificationKey,
   type VerificationKey,
 } from '../formats/index.ts';
-import type { BadProof, ProofClaim, UncheckedClaim } from '../types.ts';
+import type { BadProof, PackedClaim, ProofClaim, UncheckedClaim } from '../types.ts';
 import type { WitnessProvider } from '../witness/provider.ts';
 import { type OnStage, selfCheck, type ThreadVerifier } from './proof-steps.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
@@ -23,16 +23,8 @@ export interface WithKey {
   readonly verificationKey: VerificationKey;
 }
 
-export interface BatchCall extends WithKey {
-  readonly items: readonly UncheckedClaim[];
-  readonly recheck: boolean;
-  readonly isPacked?: boolean | undefined;
-}
-
-/** A proof of 256 bytes and its canonical public signals of 32 bytes each, both in base64. */
-export interface PackedClaim {
-  readonly proof: string;
-  readonly publicSignals: string;
+export interface BatchCall<Item> extends WithKey {
+  readonly items: readonly Item[];
 }
 
 const unpack = ({ proof, publicSignals }: PackedClaim): ProofClaim => ({
@@ -47,16 +39,27 @@ export const RECHECKS_MAX = 4;
  * Returns the rejected items, except those that the BigInt verifier accepts. Malformed items are not rechecked. Of the
  * others, those after the first RECHECKS_MAX are returned as unconfirmed.
  */
-function recheck({ verificationKey, items }: BatchCall, rejected: readonly BadProof[]): BadProof[] {
+function recheck({ verificationKey, items }: BatchCall<ProofClaim>, rejected: readonly BadProof[]): BadProof[] {
   let rechecks = 0;
   return rejected.flatMap((item) => {
     if (item.error !== undefined) return [item];
     if (++rechecks > RECHECKS_MAX) return [{ index: item.index, confirmed: false }];
-    const { proof, publicSignals } = items[item.index] as UncheckedClaim;
+    const { proof, publicSignals } = items[item.index] as ProofClaim;
     const key = parseVerificationKey(verificationKey);
     return verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic)) ? [] : [item];
   });
 }
+
+/** A `BadProof` that can be sent between threads. */
+export interface BadProofJson extends Omit<BadProof, 'error'> {
+  readonly error: ErrorJson | undefined;
+}
+
+const serialize = ({ index, confirmed, error }: BadProof): BadProofJson => ({
+  index,
+  confirmed,
+  error: error?.toJSON(),
+});
 
 export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider) => ({
   async warm({ verificationKey, circuit }: WarmTarget) {
@@ -66,17 +69,14 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
 
   verify: (call: WithKey & UncheckedClaim) => verifier.verify(call.verificationKey, call.proof, call.publicSignals),
 
-  /** Returns the items that failed verification, with serialized errors. */
-  async 'verify-batch'(given: BatchCall) {
-    const call = given.isPacked ? { ...given, items: (given.items as PackedClaim[]).map(unpack) } : given;
-    const rejected = await verifier.verifyBatch(call.verificationKey, call.items);
-    const bad = call.recheck ? recheck(call, rejected) : rejected;
-    // For an inferred type, the declarations would import all of `common`.
-    return bad.map(({ index, confirmed, error }) => ({
-      index,
-      confirmed,
-      error: error?.toJSON() as ErrorJson | undefined,
-    }));
+  /** Returns the items that failed verification. */
+  'verify-batch': async (call: BatchCall<UncheckedClaim>) =>
+    (await verifier.verifyBatch(call.verificationKey, call.items)).map(serialize),
+
+  /** Like `verify-batch`, but decodes the items first, and rechecks those that failed. */
+  async 'verify-packed'({ verificationKey, items: packed }: BatchCall<PackedClaim>) {
+    const items = packed.map(unpack);
+    return recheck({ verificationKey, items }, await verifier.verifyBatch(verificationKey, items)).map(serialize);
   },
 
   'self-check': (call: WithKey & ProofClaim & { readonly circuitId: string }, onStage: OnStage) =>

@@ -10,7 +10,7 @@ import { BATCH_SLICE, type BackendName, createProver, type Prover } from '../../
 import { PooledProver } from '../../../src/prover/prover.ts';
 import type { CallOptions } from '../../../src/prover/threads/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
+import { type Claim, MUTATIONS, packClaim } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 
@@ -138,13 +138,13 @@ describe('Prover.verifyBatch admission', () => {
   });
 });
 
-describe('Prover.verifyBatch rechecks', () => {
-  it('only with recheck, verifyBatch confirms the first four invalid items with a second verification, and reports the rest as unconfirmed', async () => {
+describe('rechecks', () => {
+  it('only verifyPacked confirms the first four invalid items with a second verification, and reports the rest as unconfirmed', async () => {
     const prover = await createProver({ backend: 'wasm', threads: 0 });
     try {
       const items = withBad(8, Object.fromEntries([0, 1, 2, 3, 5, 6].map((i) => [i, 'C from another proof'])));
       assert.deepEqual(
-        await prover.verifyBatch(key, items, { recheck: true }),
+        await prover.verifyPacked(key, items.map(packClaim)),
         [0, 1, 2, 3, 5, 6].map((index, i) => ({ index, confirmed: i < RECHECKS_MAX })),
       );
       assert.deepEqual(

@@ -7,6 +7,7 @@ import { Fr } from '../../../src/prover/bn254/index.ts';
 import type { Verifier } from '../../../src/prover/pairing/verifier.ts';
 import { ThreadlessVerifier } from '../../../src/prover/verifier/proof-verifier.ts';
 import type { WitnessProvider } from '../../../src/prover/witness/provider.ts';
+import { packClaim } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 
@@ -27,7 +28,7 @@ const calls = commonCalls(new ProofFinisher(faulty), {} as WitnessProvider);
 
 describe('second verification of rejected proofs', () => {
   it('a recheck covers the first four well-formed rejections, and drops those of valid proofs', async () => {
-    const found = await calls['verify-batch']({ verificationKey: key, items, recheck: true });
+    const found = await calls['verify-packed']({ verificationKey: key, items: items.map(packClaim) });
     assert.deepEqual(
       found.map(({ index, confirmed }) => [index, confirmed]),
       [1, 2, 3, 4, 5, 6].map((index) => [index, index < 5]),
@@ -35,9 +36,9 @@ describe('second verification of rejected proofs', () => {
     assert.equal(found[1]?.error?.code, 'proof_malformed');
   });
 
-  it('a proving thread does not recheck unless the call requests it', async () => {
+  it("a proving thread rechecks only the leader's calls", async () => {
     assert.equal(await calls.verify({ verificationKey: key, ...claim }), false);
-    assert.equal((await calls['verify-batch']({ verificationKey: key, items, recheck: false })).length, items.length);
+    assert.equal((await calls['verify-batch']({ verificationKey: key, items })).length, items.length);
   });
 
   it('zkraft/verifier never rechecks', async () => {
