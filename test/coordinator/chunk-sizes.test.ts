@@ -127,7 +127,6 @@ describe('WorkerSpeeds', () => {
   test('WorkerSpeeds records the time per proof when the last task of a chunk completes', () => {
     const speeds = new WorkerSpeeds();
     speeds.leased(lease(5), 1_000);
-    speeds.leased(lease(5), 1_400);
     speeds.completed(lease(5), 'c', false, 950, 1_900);
     assert.equal(speeds.of('w1', 'c'), undefined);
     speeds.completed(lease(5), 'c', true, 1_050, 2_000);
@@ -147,6 +146,21 @@ describe('WorkerSpeeds', () => {
     speeds.started(lease(5), 9_900);
     speeds.completed(lease(5), 'c', true, 9_000, 10_000);
     assert.equal(speeds.of('w1', 'c'), 500);
+  });
+
+  test('while the leader is behind, a single task can only lower a known time', () => {
+    let isBehind = true;
+    const speeds = new WorkerSpeeds(() => isBehind);
+    const measure = (ms: number) => {
+      speeds.leased(lease(5), 0);
+      speeds.completed(lease(5), 'c', true, ms, ms);
+      return speeds.of('w1', 'c');
+    };
+    assert.equal(measure(3_000), undefined);
+    isBehind = false;
+    assert.equal(measure(5_000), 5_000);
+    isBehind = true;
+    assert.deepEqual([6_000, 45].map(measure), [5_000, 45]);
   });
 
   test("WorkerSpeeds does not estimate a worker's speed from a lease granted by a previous leader", () => {

@@ -118,6 +118,18 @@ for (const [limit, proofMs, largest] of [
     }));
 }
 
+test('the proofs of one report share its proving time, so cancelling one does not make the others free', () =>
+  Network.run(async (network) => {
+    const { workers, submit } = await fleetOf(network, 1);
+    for (const worker of workers) worker.misbehave = () => 'stall';
+    const tasks = submit(64 * 15);
+    await network.clock.sleep(900);
+    for (const worker of workers) worker.finishChunks();
+    await network.finish(tasks, MINUTE);
+    const times = tasks.map(({ written }) => written?.provingMs ?? 0);
+    assert.ok(Math.min(...times) > 30 && Math.max(...times) <= 60, `${Math.min(...times)} to ${Math.max(...times)} ms`);
+  }));
+
 test('a worker whose slots grow holds no more leases than a heartbeat can list', () =>
   Network.run(async (network) => {
     const [worker] = await network.join({ slots: 7 });

@@ -47,16 +47,15 @@ export class WorkerSpeeds {
   readonly #isLeaderBehind: () => boolean;
 
   /**
-   * While `isLeaderBehind` returns true, assignments and reports wait in queues. A chunk's duration can then only lower
-   * a time, and that of a single task is ignored.
+   * While `isLeaderBehind` returns true, assignments and reports wait in queues. A measurement can then only lower a
+   * time, and that of a single task cannot be the first.
    */
   constructor(isLeaderBehind = (): boolean => false) {
     this.#isLeaderBehind = isLeaderBehind;
   }
 
-  /** Starts timing an assignment. Further leases of the same chunk are ignored. */
+  /** Starts timing an assignment. */
   leased({ epoch }: LeaseRef, nowMs: number): void {
-    if (this.#running.has(epoch)) return;
     this.#running.set(epoch, { startedMs: nowMs, meteredMs: nowMs, completed: 0 });
   }
 
@@ -70,12 +69,13 @@ export class WorkerSpeeds {
 
   /**
    * Returns the proving time of a task that ends now: the whole milliseconds since its assignment started, or since the
-   * previous task of the assignment ended. Returns undefined for a lease that a previous leader granted.
+   * previous task of the assignment ended. If further tasks end with it, `sharers` counts them and the task, and each gets
+   * an equal share. Returns undefined for a lease that a previous leader granted.
    */
-  meter(lease: LeaseRef, nowMs: number): number | undefined {
+  meter(lease: LeaseRef, nowMs: number, sharers = 1): number | undefined {
     const work = this.#running.get(lease.epoch);
     if (work === undefined) return undefined;
-    const provingMs = this.unmeteredMs(lease, nowMs);
+    const provingMs = Math.round(this.unmeteredMs(lease, nowMs) / sharers);
     work.meteredMs = Math.max(work.startedMs, work.meteredMs) + provingMs;
     return provingMs;
   }
@@ -108,10 +108,11 @@ export class WorkerSpeeds {
     work.completed += 1;
     if (!isLast) return;
     this.#running.delete(epoch);
-    if (work.completed === 1 && this.#isLeaderBehind()) return;
+    const isBehind = this.#isLeaderBehind();
+    const knownMs = isBehind ? this.of(workerId, circuitDigest) : undefined;
+    if (isBehind && knownMs === undefined && work.completed === 1) return;
     // The wait for verification is not the worker's time. It would shrink the chunks just when the leader is behind.
     const endedMs = work.meteredMs > work.startedMs ? work.meteredMs : nowMs;
-    const knownMs = this.#isLeaderBehind() ? this.of(workerId, circuitDigest) : undefined;
     const msPerProof = Math.min(elapsedMs, knownMs ?? elapsedMs, (endedMs - work.startedMs) / work.completed);
     const averageMs = this.#circuitMs.get(circuitDigest) ?? msPerProof;
     this.#circuitMs.set(circuitDigest, averageMs + SMOOTHING * (msPerProof - averageMs), circuitOwner);

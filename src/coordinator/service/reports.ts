@@ -108,7 +108,7 @@ export class Reports {
     const { replica } = this.#options;
     const rejections = new Map<string, unknown>();
     const tasks: LiveTask[] = [];
-    const checks = proofs.map((request) => {
+    const checks = proofs.map((request, i) => {
       const lease = checkLease(request.lease);
       const reject = (error: unknown): undefined => void rejections.set(lease.taskId, error);
       if (!this.#isHolder(lease, keyHash)) return this.#rejectStale(lease).catch(reject);
@@ -118,7 +118,7 @@ export class Reports {
       if (running !== undefined)
         return running.then((earlier) => (earlier.has(lease.taskId) ? reject(earlier.get(lease.taskId)) : undefined));
       tasks.push(task);
-      return this.#verify(lease, task, request, proofs.length > 1).catch(reject);
+      return this.#verify(lease, task, request, proofs.length - i).catch(reject);
     });
     const done = Promise.all(checks).then(async (checked) => {
       const verified = checked.filter((proof) => proof !== undefined);
@@ -266,20 +266,24 @@ export class Reports {
     return evaluateClaim(failure, earlier, fleet.ableToRun(spec, [...earlier, failure]));
   }
 
-  /** Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits. */
+  /**
+   * Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits.
+   * `remaining` counts this proof and those after it in the report.
+   */
   #verify(
     lease: LeaseRef,
     task: LiveTask,
     request: ReportCompletionRequest,
-    isGrouped: boolean,
+    remaining: number,
   ): Promise<VerifiedProof> {
     const { replica, validator, leases, speeds, now } = this.#options;
     const nowMs = now();
     leases.renew(lease, nowMs);
     // Measure the time before verification, which is not the worker's work.
-    const provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs) ?? this.#estimateMs(task);
+    const provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs, remaining) ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals, backend } = request;
+    const isGrouped = remaining > 1;
     return validator.validate(task.spec, { workerId: lease.workerId, proof, signals, isGrouped, isWanted }).then(
       (verdict) => {
         if (verdict === undefined) return this.#rejectStale(lease);

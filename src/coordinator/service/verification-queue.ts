@@ -34,7 +34,7 @@ export interface QueuedProof {
   readonly verificationKey: VerificationKey;
   readonly workerId: string;
   readonly claim: PackedClaim;
-  /** Whether the proof came with others, so that even the first of them waits for a batch to fill. */
+  /** Whether further proofs follow in the same report, so that even the first waits for a batch to fill. */
   readonly isGrouped?: boolean | undefined;
   /** Returns false if the result is no longer needed. */
   readonly isWanted: () => boolean;
