@@ -501,8 +501,7 @@ export class Scheduler {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
     if (row === undefined) return this.fair.setAside(account);
-    if (!this.#results.hasRoom(account.owner)) {
-      this.isThrottled = true;
+    if (this.#mustThrottle(account)) {
       scan.head = undefined;
       return this.fair.setAside(account);
     }
