@@ -38,7 +38,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_queue_depth: {
     type: 'gauge',
-    help: 'Pending tasks in the database, counted by the leader at least every 15 s. Absent on a non-leader, and unless the latest count succeeded.',
+    help: 'Tasks that wait for a worker, counted by the leader at least every 15 s. Absent on a non-leader, and unless the latest count succeeded.',
   },
   coordinator_queue_seconds: {
     type: 'gauge',

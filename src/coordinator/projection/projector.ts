@@ -11,7 +11,7 @@
  *
  * A row's update costs the database most, and a chunk's leases last only seconds. A busy leader therefore writes the
  * lease of a chunk's first task at once, and *defers* the others. Most of those rows go from pending to completed in one
- * update. Their events are not deferred, and no decision depends on a row's lease.
+ * update. Their events are not deferred, and scheduling does not depend on a row's lease.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
@@ -33,7 +33,7 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/** A batch holds a group commit's tasks, and their events fit in one statement. */
+/** A batch holds a group commit's tasks. */
 const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;

@@ -57,7 +57,7 @@ SELECT false AS requested, ${TASK_COLUMNS} FROM tasks
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM requested)`;
 
 /**
- * Deletes a finished task or batch. Cascading foreign keys also delete its items, inputs, events and idempotency keys.
+ * Deletes a finished task or batch. Foreign keys and a trigger also delete its items, inputs, events and idempotency keys.
  */
 const DELETE = `
 WITH task AS (
