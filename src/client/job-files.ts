@@ -111,6 +111,8 @@ export class JobDirectory {
   readonly #rows: readonly number[];
   readonly #lock: DirLock;
   #isResumed = false;
+  /** The outcomes in `results.jsonl`. A large job's file has gigabytes, so it is read only once. */
+  #results = new Tally();
   /** Whether the files still belong to the job that a restart replaces. */
   #holdsPrevious = false;
   #replacing: Promise<void> | undefined;
@@ -164,7 +166,8 @@ export class JobDirectory {
         job.pins = saved;
       }
       await job.pin(pins);
-      if (job.#isResumed) job.proved = (await scanResults(job.resultsPath, job.#rows)).proved;
+      if (job.#isResumed) job.#results = await scanResults(job.resultsPath, job.#rows);
+      job.proved = job.#results.proved;
       return job;
     } catch (error) {
       job?.close();
@@ -229,13 +232,13 @@ export class JobDirectory {
    */
   async run(prove: (pass: JobPass) => Promise<void>): Promise<void> {
     this.proved = 0;
-    let scan = await this.#runPass('all', this.resultsPath, this.#rows, prove);
+    let scan = await this.#runPass('all', this.resultsPath, this.#rows, this.#results, prove);
     if (this.#isResumed && scan.failed.length > 0) {
       // The name depends on the failures that the pass retries, so the file of an earlier pass is never resumed.
       const name = `retry-${scan.failuresDigest}`;
       const path = join(this.#dir, `${name}.jsonl`);
       const retried = scan.failed;
-      scan = await this.#runPass(name, path, retried, prove);
+      scan = await this.#runPass(name, path, retried, await scanResults(path, retried), prove);
       await saveFile(this.resultsPath, mergeLines(this.resultsPath, path, new Set(retried)));
       await rm(path);
     }
@@ -243,8 +246,13 @@ export class JobDirectory {
     this.failures = scan.failures;
   }
 
-  async #runPass(name: string, path: string, rows: readonly number[], prove: (pass: JobPass) => Promise<void>) {
-    const tally = this.#isResumed ? await scanResults(path, rows) : new Tally();
+  async #runPass(
+    name: string,
+    path: string,
+    rows: readonly number[],
+    tally: Tally,
+    prove: (pass: JobPass) => Promise<void>,
+  ) {
     this.proved += tally.proved;
     let done = tally.proved + tally.failed.length;
     if (this.#isResumed && done === rows.length) return tally;
