@@ -15,11 +15,14 @@ import { exitedChildrenCpuMs, mainThreadCpuMs } from './usage.ts';
 
 const DEFAULTS = { workers: [1, 8], tasks: 30_000 } as const;
 const SHAPE = { depths: [], settings: { gateway: { rate_limit: {} } } };
+const MAIN_THREAD = 'of which its main thread';
+const HOST_RATE = (1_000 * HOST.slots) / HOST.proofMs;
 const SIMULATED = `Each slot returns a precomputed proof every ${HOST.proofMs} ms, without using a core.`;
 
 interface Step {
   readonly rate: Row;
   readonly cpu: Result;
+  readonly mainThreadMs: number;
   readonly warnings: readonly string[];
 }
 
@@ -31,15 +34,19 @@ export async function job(options: Options<'cluster'>, context: BenchContext): P
     const part = partOf(context, i, workers.length);
     steps.push(await withCluster(SHAPE, part, (cluster) => measure(cluster, hosts, rows, part)));
   }
-  const { name, figures } = (steps.at(-1) as Step).rate;
+  const { rate, mainThreadMs } = steps.at(-1) as Step;
+  const ceiling = `With a core of its own, the leader's main thread would allow an estimated ${formatNumber(1_000 / mainThreadMs)} rows/s.`;
   const params = { rows, slots: HOST.slots, proof_ms: HOST.proofMs };
   return asSimulated(SIMULATED, {
-    headline: { subject: `one job on ${name}`, figure: `${formatNumber(figures.rows_per_s ?? 0)} rows/s` },
+    headline: { subject: `one job on ${rate.name}`, figure: `${formatNumber(rate.figures.rows_per_s ?? 0)} rows/s` },
     results: [
       { title: 'rate of one job', params, rows: steps.map(({ rate }) => rate) },
       ...(process.platform === 'linux' ? steps.map(({ cpu }) => cpu) : []),
     ],
-    notes: ['Capacity is the share of the rate at which the hosts could prove. WAL is per row.'],
+    notes: [
+      `Capacity is the share of what the hosts could prove, which is ${formatNumber(HOST_RATE)} rows/s each. An assignment is one chunk. WAL is per row.`,
+      ...(mainThreadMs > 0 ? [ceiling] : []),
+    ],
     warnings: steps.flatMap(({ warnings }) => warnings),
   });
 }
@@ -69,7 +76,7 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
     }));
     const figures = {
       rows_per_s: significant(rate),
-      capacity_percent: significant((100 * rate) / ((1_000 * count * HOST.slots) / HOST.proofMs)),
+      capacity_percent: significant((100 * rate) / (count * HOST_RATE)),
       items_per_assignment: significant(await hosts.call('itemsPerAssignment')),
       wal_bytes: Math.round(((await cluster.database.treeBytes()).wal - walBefore) / rows),
     };
@@ -78,6 +85,7 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
     return {
       rate: { name, figures },
       cpu: { title: `CPU time per row, ${name}`, params: { rows }, rows: cpu },
+      mainThreadMs: cpu.find(({ name }) => name === MAIN_THREAD)?.figures.cpu_ms ?? 0,
       warnings: stability.warnings,
     };
   } finally {
@@ -99,5 +107,5 @@ function cpuMsOf(cluster: BenchCluster, leader: string): Record<string, number> 
     leader: of(leader),
   };
   const mainThread = mainThreadCpuMs(cluster.pidOf(leader) ?? 0);
-  return { ...parts, 'of which its main thread': mainThread, total: sum(Object.values(parts)) };
+  return { ...parts, [MAIN_THREAD]: mainThread, total: sum(Object.values(parts)) };
 }

@@ -74,6 +74,7 @@ it('the job measure gives the simulated rate of each fleet, and the CPU time of 
   assertAbove(parts, 'cpu_ms', 0);
   const [total = 0, mainThread = 0, leader = 0, ...others] = valuesOf(parts, 'cpu_ms').reverse();
   assert.ok(mainThread < leader);
+  assert.match(report.notes.join(), /main thread would allow an estimated [\d,.]+ rows\/s/);
   assert.ok(Math.abs(others.reduce((sum, ms) => sum + ms, leader) / total - 1) < 0.001);
 });
 
