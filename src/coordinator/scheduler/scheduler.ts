@@ -501,7 +501,8 @@ export class Scheduler {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
     if (row === undefined) return this.fair.setAside(account);
-    if (this.#mustThrottle(account)) {
+    if (!this.#results.hasRoom(account.owner)) {
+      this.isThrottled = true;
       scan.head = undefined;
       return this.fair.setAside(account);
     }
