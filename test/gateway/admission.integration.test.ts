@@ -295,6 +295,22 @@ test('long polls and event streams hold no slot, and an owner has at most 64 str
   assert.equal(await statusOf(bob.call('GET', '/events')), 200);
 });
 
+test("polls of a batch that end together count its items in their owner's slots", async (t) => {
+  const options = { 'database.max_open_conns': 6, admissionWaitMs: HOUR_MS };
+  const { eve, bob, store, stall, untilUsed } = await setUp(t, options);
+  const { task_id: id } = (await eve.call('POST', '/tasks/merkle', { ...LEAF, leaf_indices: [0], depth: 8 })).json;
+  const waits = stall(store.batches, 'waitBatch');
+  const responses = Array.from({ length: 8 }, () => statusOf(eve.call('GET', `/tasks/${id}?wait=1ms`)));
+  await untilUsed('long_polls', 8);
+  const counts = stall(store.batches, 'findBatch');
+  waits.resume();
+  await eventually(() => assert.ok(counts.count >= 3));
+  assert.equal(await statusOf(bob.call('GET', '/tasks')), 200);
+  assert.equal(counts.count, 3);
+  counts.resume();
+  assert.deepEqual(await Promise.all(responses), Array(8).fill(200));
+});
+
 test('an owner changes at most four trees at once, and can delete another meanwhile [mutant:gateway-tree-writes]', async (t) => {
   const { eve, bob, store, stall, untilUsed } = await setUp(t);
   const names = [...'abcde'];

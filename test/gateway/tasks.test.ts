@@ -409,9 +409,9 @@ describe('batches', () => {
     const id = await submitted();
     const path = `/api/v1/tasks/${id}/results`;
     assert.deepEqual([(await get(url, path)).json.results, (await get(url, path)).json.next_after], [[], -1]);
-    const batchResults = t.mock.method(fixture.store.batches, 'batchResults');
+    const waitItem = t.mock.method(fixture.store.batches, 'waitItem');
     const waiting = get(url, `${path}?after=-1&wait=20s`);
-    await until(() => batchResults.mock.callCount() > 0);
+    await until(() => waitItem.mock.callCount() > 0);
     await fixture.finishItem(id, 0, PROOF);
     const first = (await waiting).json;
     assert.equal(first.results.length, 1);

@@ -195,10 +195,7 @@ describe('transition chains', () => {
       [reopened.status, reopened.counts?.failed, reopened.counts?.pending, reopened.error],
       ['in_progress', 0, 1, undefined],
     );
-    assert.equal(
-      (await store.batches.batchResults('alice', taskId, { after: undefined, limit: 9, waitMs: 0 }))?.items.length,
-      1,
-    );
+    assert.equal((await store.batches.batchResults('alice', taskId, { after: undefined, limit: 9 }))?.items.length, 1);
     assert.equal((await finish(taskId, [1]))[1]?.task_id, retries[0]?.task_id);
 
     // The ID of the original link still works after its replacement has failed.

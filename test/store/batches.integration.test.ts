@@ -5,6 +5,7 @@ import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { sha256 } from '../../src/common/index.ts';
+import { Database } from '../../src/store/database.ts';
 import { type NewBatch, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
 import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest, HOUR_MS } from './support.ts';
@@ -40,8 +41,8 @@ describe('batches', () => {
     assert.ok(id);
     return id;
   };
-  const page = (id: string, after: number | undefined, limit = 100, waitMs = 0) =>
-    store.batches.batchResults('alice', id, { after, limit, waitMs });
+  const page = (id: string, after: number | undefined, limit = 100) =>
+    store.batches.batchResults('alice', id, { after, limit });
 
   test('one write finishes the items of several batches and owners, and a deletion leaves none of their rows', async () => {
     const trees = [{ id: randomUUID(), version: 1 }];
@@ -133,7 +134,8 @@ describe('batches', () => {
   test('a batch completes when its last item completes, and waitBatch then returns', async () => {
     const id = await insert('whole', [5, 6]);
     const ids = await itemsOf(id);
-    const waiting = store.batches.waitBatch('alice', id, HOUR_MS);
+    assert.equal(await store.batches.waitBatch('bob', id, HOUR_MS), true);
+    const waiting = store.batches.waitBatch('alice', id, HOUR_MS).then(() => store.batches.findBatch('alice', id));
     await project(assigned(item(ids, 0), 1));
     assert.equal((await store.batches.findBatch('alice', id))?.status, 'in_progress');
     await project(completed(item(ids, 0), 1));
@@ -142,6 +144,33 @@ describe('batches', () => {
     const batch = await waiting;
     assert.deepEqual([batch?.status, batch?.counts.completed], ['completed', 2]);
     assert.ok(batch?.completedAt);
+  });
+
+  test('the waiters that an item wakes share a query, and each returns only for its own batch or item', async (t) => {
+    const ids = [await insert('one', [1, 2, 3]), await insert('other', [1, 2])];
+    const [one = '', other = ''] = ids;
+    const [ofOne = [], ofOther = []] = await Promise.all(ids.map(itemsOf));
+    const query = t.mock.method(Database.prototype, 'query');
+    const reads = () => query.mock.calls.filter((call) => call.arguments[0] === 'waiting for a batch').length;
+    const ended = new Set<string>();
+    const waits = (name: string, wait: () => Promise<unknown>) =>
+      Promise.all(Array.from({ length: 100 }, () => wait().then(() => ended.add(name))));
+    const wholeOne = waits('one', () => store.batches.waitBatch('alice', one.toUpperCase(), HOUR_MS));
+    const wholeOther = waits('other', () => store.batches.waitBatch('alice', other, HOUR_MS));
+    const first = waits('first', () => store.batches.waitItem('alice', one, 0, HOUR_MS));
+    const second = waits('second', () => store.batches.waitItem('alice', one, 1, HOUR_MS));
+
+    assert.equal(await store.batches.waitItem('alice', one, 1, 0), false);
+    query.mock.resetCalls();
+    await project(completed(item(ofOne, 1), 0));
+    await second;
+    assert.ok(reads() < 100, `${reads()} queries for 300 woken waiters`);
+    assert.deepEqual([...ended], ['second']);
+    await project(...ofOther.map((id) => completed(id, 0)));
+    await wholeOther;
+    assert.deepEqual([...ended], ['second', 'other']);
+    await project(completed(item(ofOne, 0), 0), completed(item(ofOne, 2), 0));
+    await Promise.all([first, wholeOne]);
   });
 
   test('a batch says that the worker of its first assigned item is downloading the circuit', async () => {
@@ -183,15 +212,15 @@ describe('batches', () => {
       [sampleContent('results', 8).input.subarray(0, 32)],
     );
     assert.deepEqual(await page(id, 1), { items: [], size: 4 });
-    const waiting = page(id, 1, 100, HOUR_MS);
+    const waiting = store.batches.waitItem('alice', id, 2, HOUR_MS).then(() => page(id, 1));
     await sleep(50);
     await project(failed(item(ids, 2), 1));
     assert.deepEqual(
       (await waiting)?.items.map(({ status }) => status),
       ['failed', 'completed'],
     );
-    assert.deepEqual(await page(id, 3, 100, HOUR_MS), { items: [], size: 4 });
-    assert.equal(await store.batches.batchResults('bob', id, { after: undefined, limit: 1, waitMs: 0 }), undefined);
+    assert.deepEqual(await page(id, 3), { items: [], size: 4 });
+    assert.equal(await store.batches.batchResults('bob', id, { after: undefined, limit: 1 }), undefined);
   });
 
   test('a page of results reads at most 512 KiB of public signals', async () => {

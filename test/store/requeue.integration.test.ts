@@ -97,7 +97,7 @@ describe('requeue', () => {
     await fail([ready[0]?.id]);
     assert.deepEqual(await requeue({ taskId: items[1] }), { created: 1 });
     await complete(await pending());
-    const page = await store.batches.batchResults('alice', id, { after: undefined, limit: 100, waitMs: 0 });
+    const page = await store.batches.batchResults('alice', id, { after: undefined, limit: 100 });
     assert.deepEqual(
       page?.items.map(({ status }) => status),
       new Array(8).fill('completed'),

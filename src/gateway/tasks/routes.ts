@@ -13,7 +13,6 @@ import {
   type ItemResult,
   isTerminal,
   type Metadata,
-  type ResultsPage,
   type SubmittedTask,
   type TaskRow,
   type TaskStore,
@@ -309,9 +308,14 @@ async function findBatch(
   deps: TaskRouteDependencies,
 ): Promise<BatchRow | undefined> {
   const { batches } = deps;
-  const current = await batches.findBatch(request.owner, id);
+  const read = () => batches.findBatch(request.owner, id);
+  const current = await read();
   if (!current || waitMs === 0 || isTerminal(current.status)) return current;
-  const wait = (signal: AbortSignal) => batches.waitBatch(request.owner, id, waitMs, signal);
+  const wait = async (signal: AbortSignal) => {
+    await batches.waitBatch(request.owner, id, waitMs, signal);
+    // Many polls can end at once, and each counts the batch's items.
+    return await request.admission.inSlot('handlers', async () => (signal.aborted ? current : await read()));
+  };
   return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
 }
 
@@ -347,15 +351,12 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const after = request.query.after === undefined ? -1 : Number(request.query.after);
       const limit = Number(request.query.limit);
       const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
-      const read = () => deps.batches.batchResults(request.owner, id, { after, limit, waitMs: 0 });
-      const isReady = (page: ResultsPage | undefined): boolean =>
-        page === undefined || page.items.length > 0 || after >= page.size - 1;
+      const read = () => deps.batches.batchResults(request.owner, id, { after, limit });
       let page = await read();
-      if (waitMs > 0 && !isReady(page)) {
+      if (waitMs > 0 && page?.items.length === 0 && after < page.size - 1) {
         // Many polls can wake at once, so each waits for one item and then reads its page in a slot.
-        const wait = (signal: AbortSignal) =>
-          deps.batches.batchResults(request.owner, id, { after, limit: 1, waitMs }, signal);
-        if (isReady(await longPoll(request, deps, page, wait, isReady))) {
+        const wait = (signal: AbortSignal) => deps.batches.waitItem(request.owner, id, after + 1, waitMs, signal);
+        if (await longPoll(request, deps, false, wait, (isFinished) => isFinished)) {
           await request.admission.enterSlot();
           page = await read();
         }

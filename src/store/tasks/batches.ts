@@ -15,6 +15,7 @@ import type { TaskPayload } from '../../tasks/index.ts';
 import { bytesArray, plainArray, textArray } from '../arrays.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { GroupedReads } from '../grouped-reads.ts';
 import { taskRowBytes } from '../storage.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
@@ -96,8 +97,6 @@ export interface ResultsQuery {
   readonly after: number | undefined;
   /** Page size, from 1 to `BATCH_SIZE_MAX`. */
   readonly limit: number;
-  /** Maximum time to wait for the first result before returning an empty page. */
-  readonly waitMs: number;
 }
 
 /** The statement and the outcome of a finished item. */
@@ -210,6 +209,16 @@ WITH open AS (
 UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = $2, cancel_request_id = $3
 FROM open WHERE tasks.id = open.id`;
 
+/** Reads the status of batches, and of one item of each. A key is a batch's ID and the item's position, joined by a slash. */
+const PROGRESS = `
+SELECT key, owner, status, (
+  SELECT tasks.status FROM tasks
+  WHERE batch_id = batches.id AND position = split_part(key, '/', 2)::int AND ${IS_CURRENT_ITEM}
+) AS item_status
+FROM unnest($1::text[]) AS key
+CROSS JOIN LATERAL (SELECT id, owner, status FROM batches WHERE id = split_part(key, '/', 1)::uuid OFFSET 0) AS batches`;
+const PROGRESS_KEYS_MAX = 256;
+
 const COUNT_UNMARKED = `SELECT count(*)::int AS items FROM tasks
 WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
 
@@ -221,11 +230,17 @@ export class BatchStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #waiters: TerminalWaiters;
+  readonly #progress: GroupedReads<Row>;
 
   constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters) {
     this.#database = database;
     this.#keyring = keyring;
     this.#waiters = waiters;
+    const read = async (keys: readonly string[]) => {
+      const rows = await database.query('waiting for a batch', PROGRESS, [keys]);
+      return new Map(rows.map((row) => [row.key as string, row]));
+    };
+    this.#progress = new GroupedReads(read, PROGRESS_KEYS_MAX);
   }
 
   /** Inserts a batch and its items atomically, or returns the existing batch for a duplicate request. */
@@ -282,33 +297,40 @@ export class BatchStore {
     return row && batchRowOf(row);
   }
 
-  /** Waits until the batch finishes or `timeoutMs` elapses, and returns its current state. */
-  async waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<BatchRow | undefined> {
-    if (!isUuid(id)) return undefined;
-    // The wait also wakes when individual items finish, so read only the batch status on each wake-up. `findBatch` runs
-    // the more expensive count of items once, after the wait.
-    await this.#waiters.wait(
-      id.toLowerCase(),
-      timeoutMs,
-      () =>
-        this.#database.query('waiting for a batch', 'SELECT status FROM batches WHERE id = $1 AND owner = $2', [
-          id,
-          owner,
-        ]),
-      ([row]) => row?.status !== 'open',
-      signal,
-    );
-    return await this.findBatch(owner, id);
+  /** Waits until the batch has finished. Returns false if `timeoutMs` elapses first, and true if the owner has no such batch. */
+  waitBatch(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+    return this.#wait(owner, id, 0, (row) => row.status !== 'open', timeoutMs, signal);
   }
 
-  async batchResults(
+  /** Waits like `waitBatch`, but only for the item at `position`. */
+  waitItem(owner: string, id: string, position: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+    const isFinished = ({ item_status: status }: Row) => status === null || isTerminal(status as TaskStatus);
+    return this.#wait(owner, id, position, isFinished, timeoutMs, signal);
+  }
+
+  /**
+   * Waits until a row of `PROGRESS` satisfies `isFinished`. Every finished item wakes all waiters of its batch. They share
+   * one query, because a query for each would delay all other users of the connection pool.
+   */
+  async #wait(
     owner: string,
     id: string,
-    query: ResultsQuery,
+    position: number,
+    isFinished: (row: Row) => boolean,
+    timeoutMs: number,
     signal?: AbortSignal,
-  ): Promise<ResultsPage | undefined> {
+  ): Promise<boolean> {
+    if (!isUuid(id)) return true;
+    const read = async (): Promise<boolean> => {
+      const row = await this.#progress.get(`${id}/${position}`);
+      return row?.owner !== owner || isFinished(row);
+    };
+    return await this.#waiters.wait(id.toLowerCase(), timeoutMs, read, (isOver) => isOver, signal);
+  }
+
+  async batchResults(owner: string, id: string, query: ResultsQuery): Promise<ResultsPage | undefined> {
     if (!isUuid(id)) return undefined;
-    const { after = -1, limit, waitMs } = query;
+    const { after = -1, limit } = query;
     const operation = 'reading the results of a batch';
     const [batch] = await this.#database.query(operation, 'SELECT size FROM batches WHERE id = $1 AND owner = $2', [
       id,
@@ -317,20 +339,6 @@ export class BatchStore {
     if (!batch) return undefined;
     const size = batch.size as number;
     if (after >= size - 1) return { items: [], size };
-    if (waitMs > 0) {
-      await this.#waiters.wait(
-        id.toLowerCase(),
-        waitMs,
-        () =>
-          this.#database.query(
-            operation,
-            `SELECT status FROM tasks WHERE batch_id = $1 AND position = $2 AND ${IS_CURRENT_ITEM}`,
-            [id, after + 1],
-          ),
-        ([next]) => next === undefined || isTerminal(next.status as TaskStatus),
-        signal,
-      );
-    }
     const rows = await this.#database.query(operation, RESULTS, [id, after, limit]);
     // An empty result means that the batch was deleted after its size was read.
     if (rows.length === 0) return undefined;
