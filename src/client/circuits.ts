@@ -41,6 +41,9 @@ const CANCEL_MS = 10_000;
 /** Time limit of a publication, during which the gateway reads every file to check its digest. */
 const PUBLISH_MS = 600_000;
 
+/** Size up to which hashing a file is too quick to be worth a check of the registration before it. */
+const QUICK_HASH_BYTES = 8 * 2 ** 20;
+
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
 function checkSignal({ signal }: CallOptions): void {
@@ -84,8 +87,8 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
         if (registration)
           await client.checkRegistration({ ...registration, files: Object.fromEntries(planned) }, options);
       };
-      // Hashing is slow, but only the digests show which files the network already has.
-      await check();
+      // Hashing a large file is slow, but only the digests show which files the network already has.
+      if ([...sources.values()].some(({ bytes }) => bytes > QUICK_HASH_BYTES)) await check();
       for (const [step, source] of sources) digests[step] = await access.digest(source, reporter('hashing', step));
       await check();
       for (const [step, source] of sources) {

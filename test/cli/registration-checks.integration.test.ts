@@ -205,8 +205,10 @@ test('the quota must hold all files together, except those that the owner has st
       code: 'storage_quota_exceeded',
       message: new RegExp(`need ${needed} .* only 1,000 B .* raise server.storage_bytes_max`),
     });
-    const onProgress = () => assert.fail('the sizes suffice');
-    await assert.rejects(limited.addCircuit({ ...PRODUCT, r1cs, ptau }, { onProgress }), refusal('1.17 KiB'));
+    await assert.rejects(limited.addCircuit({ ...PRODUCT, r1cs, ptau }), refusal('1.17 KiB'));
+    const onProgress = () => assert.fail('a large file must be refused before it is hashed');
+    const large = { ...PRODUCT, r1cs, ptau: Buffer.alloc(9 * MIB, 'ptau') };
+    await assert.rejects(limited.addCircuit(large, { onProgress }), refusal('9(.00)? MiB'));
     // Only its digest tells this key from the stored one.
     await assert.rejects(
       limited.addCircuit({ ...PRODUCT, zkey: Buffer.alloc(files.zkey.length, 'zkey') }),

@@ -93,6 +93,7 @@ test('aborting addCircuit during validation cancels the registration', async () 
   const options = abortWhen(({ phase }) => phase === 'validating');
   await assert.rejects(client.addCircuit(circuit, options), { message: 'registration r was cancelled' });
   assert.deepEqual(requests.slice(-2), ['POST circuits', 'DELETE registrations']);
+  assert.equal(requests.lastIndexOf('POST registration-checks'), 0, 'small files need only one check');
 });
 
 test('addCircuit rejects a missing file before any upload, and a file that changes during its upload', async () => {

@@ -264,11 +264,14 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         : newCircuit(request, { ...body, files });
       const sizes = Object.values(body.files);
       const bytesMax = deps['server.storage_bytes_max'];
-      await registrations.check({ ...wanted, by: actorOf(request) }, deps.circuitLimits, sizes, bytesMax);
+      const [own] = await Promise.all([
+        deps.validators.capacity(),
+        registrations.check({ ...wanted, by: actorOf(request) }, deps.circuitLimits, sizes, bytesMax),
+      ]);
 
       const { services, workerBytes } = await deps.monitoring.capacityFor(owner);
       const reported = liveOf(services).flatMap(({ role, validation }) => (role === 'gateway' ? [validation] : []));
-      const capacities = [await deps.validators.capacity(), ...reported];
+      const capacities = [own, ...reported];
       // The limits of a gateway of 1.0.0-rc.1 are unknown, so it may be able to validate anything.
       const memoryBytes = capacities.every((capacity) => capacity !== undefined)
         ? validationMemoryBytes(capacities, validationDiskBytes(sizes, base?.manifest))
