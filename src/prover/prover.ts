@@ -479,7 +479,7 @@ function isOutcomeOf(item: ResolvedItem, outcome: BatchItem): boolean {
   return 'path' in item && outcome.result.publicSignals.join() === [item.path.root, item.externalHash].join();
 }
 
-/** Restores a thread's verdict on an item of the slice that starts at `from`. */
+/** Decodes a thread's rejection of an item. The thread counts items from the start of its slice, which is at index `from`. */
 function badProofOf({ index, confirmed, error }: BadProofJson, from = 0): BadProof {
   return { index: from + index, confirmed, ...(error && { error: ZkraftError.fromJSON(error) }) };
 }

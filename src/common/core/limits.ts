@@ -4,7 +4,10 @@
 export const THREADS_MAX = 256;
 /** Maximum number of slots of a worker. One with a GPU has more slots than threads. */
 export const SLOTS_MAX = 512;
-/** Time below which a proof is quick. A message of its own would then be a large part of its cost. */
+/**
+ * Time per proof below which the network's messages are a large part of a proof's cost. A worker reports such proofs of a
+ * chunk together, and the leader can group them in chunks although slots are free.
+ */
 export const QUICK_PROOF_MS = 200;
 
 /** Maximum length of a ceremony's beacon, as in snarkjs. */

@@ -33,7 +33,7 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/** A batch holds a group commit's tasks. */
+/** Rows at which a batch is full. One batch then fits a group commit of reports: 256 proofs, plus the last 64 verified. */
 const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;

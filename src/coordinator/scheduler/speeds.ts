@@ -47,8 +47,9 @@ export class WorkerSpeeds {
   readonly #isLeaderBehind: () => boolean;
 
   /**
-   * While `isLeaderBehind` returns true, assignments and reports wait in queues. A measurement can then only lower a
-   * time, and that of a single task cannot be the first.
+   * While `isLeaderBehind` returns true, assignments and reports wait in queues, so every worker seems slower than it is.
+   * A measurement can then lower a worker's known time, but not raise it. If no time is known, only a chunk with several
+   * proofs provides one, because they share the wait.
    */
   constructor(isLeaderBehind = (): boolean => false) {
     this.#isLeaderBehind = isLeaderBehind;
