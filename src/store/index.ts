@@ -91,7 +91,6 @@ export {
   type BatchStore,
   CHAIN_LINKS_MAX,
   type ItemResult,
-  type ResultsPage,
 } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
 export type { Metadata } from './tasks/metadata.ts';
