@@ -95,8 +95,13 @@ export function requestText(method: string, path: string, headers: readonly stri
   return `${lines.join(CRLF)}${CRLF}${CRLF}${body ?? ''}`;
 }
 
+/**
+ * Opens a connection. If a flood overflows the server's accept queue, the kernel can forget a connection that the client
+ * regards as open. Keepalive probes close it, because a client that sends nothing would never notice.
+ */
 export function dial(port: number, localAddress: string): Socket {
   const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
+  socket.setKeepAlive(true, 5_000);
   socket.on('error', () => {});
   return socket;
 }
