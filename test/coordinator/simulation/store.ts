@@ -58,10 +58,11 @@ export class SimulatedStore implements SchedulingStore {
   readonly #clock: VirtualClock;
   /** Each owner's pending tasks whose retry delay is over, in queue order. */
   readonly #ready = new Map<string, ReadyTask[]>();
+  /** The IDs of the tasks that count for `backlogMs`. */
+  readonly #waiting = new Set<string>();
   readonly #cancelling = new Map<string, CancelRequest>();
   readonly #listeners = new Set<(owners: ReadonlySet<string>) => void>();
   #cursor = 0;
-  #eligible = 0;
   #backlogMs = 0;
   #countedMs = 0;
 
@@ -71,14 +72,20 @@ export class SimulatedStore implements SchedulingStore {
 
   /** Returns the total time for which a task was ready, other than to have its input fault confirmed. */
   backlogMs(): number {
-    if (this.#eligible > 0) this.#backlogMs += this.#clock.nowMs - this.#countedMs;
+    if (this.#waiting.size > 0) this.#backlogMs += this.#clock.nowMs - this.#countedMs;
     this.#countedMs = this.#clock.nowMs;
     return this.#backlogMs;
   }
 
+  /** Ends the wait of a task that a worker has received. Its row stays ready while the leader defers the lease. */
+  delivered({ row }: SimulatedTask): void {
+    this.backlogMs();
+    this.#waiting.delete(row.id);
+  }
+
   /** Counts an owner's tasks that wait for their first attempt. */
   untried(owner: string): number {
-    return this.#ready.get(owner)?.filter(({ attempt }) => attempt === 0).length ?? 0;
+    return this.#ready.get(owner)?.filter(({ id, attempt }) => attempt === 0 && this.#waiting.has(id)).length ?? 0;
   }
 
   /** Inserts a task for each element of `areBad`. */
@@ -185,7 +192,8 @@ export class SimulatedStore implements SchedulingStore {
     if (isReady) rows.splice(position, 0, row);
     else rows.splice(position - 1, 1);
     this.backlogMs();
-    if (!awaitsConfirmation(row)) this.#eligible += isReady ? 1 : -1;
+    if (isReady && !awaitsConfirmation(row)) this.#waiting.add(row.id);
+    else this.#waiting.delete(row.id);
   }
 
   async inputs(taskIds: readonly string[]) {

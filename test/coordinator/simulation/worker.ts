@@ -327,7 +327,10 @@ export class SimulatedWorker {
     const { circuit } = task;
     const run: Run = { assignment, circuit, attempts, stage: 'loading', leftMs: Number.POSITIVE_INFINITY };
     this.#runs.add(run);
-    for (const attempt of attempts) this.#held.set(keyOf(attempt.lease), attempt);
+    for (const attempt of attempts) {
+      this.#held.set(keyOf(attempt.lease), attempt);
+      store.delivered(attempt.task);
+    }
     this.assignments.push({ atMs: clock.nowMs, owner: task.row.owner, tasks: attempts.length });
     const fault = this.state === 'stopping' ? 'shutting_down' : this.misbehave?.(task);
     clock.after(NOTICE_DELAY_MS, () => run.stage === 'loading' && this.#notify('acknowledgement', run));
