@@ -1,4 +1,5 @@
 /** The calls of the lead: the worker that computes the witness and the quotient, and blinds and verifies the proof. */
+
 import { sha256 } from '@noble/hashes/sha2';
 import { bytesToHex } from '@noble/hashes/utils';
 import { invariant, secureRandomBytes } from '../../common/core/index.ts';
@@ -18,13 +19,13 @@ import {
   requireMatchingHeader,
   scalarsOffset,
   sumParts,
-  WORDS_BYTES,
   writeWitness,
 } from '../backends/wasm/groth16/core.ts';
 import type { CircuitInput, KeyPolicy, ProofClaim } from '../claims.ts';
 import { type DiskFile, openZkey, type VerificationKey, type Witness, type ZkeyFile } from '../formats/index.ts';
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { admitVerificationKey, checkVerificationKey } from '../formats/verification-key.ts';
+import { WORDS_BYTES } from '../kernels/core.ts';
 import { PortableCalculator, requireSameCircuit } from '../witness/calculator.ts';
 import { blobFile, discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';

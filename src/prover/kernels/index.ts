@@ -1,7 +1,7 @@
 /** BN254 field and curve arithmetic in WebAssembly. See README.md. */
 export * from './kernels.ts';
 export { findFailingKernel } from './known-answers.ts';
-export { createLaneHash, LaneHasher, WORDS_BYTES } from './lane-hash.ts';
+export { createLaneHash, LaneHasher } from './lane-hash.ts';
 export {
   BATCH,
   FIELD_CELL_STRIDE,
@@ -9,6 +9,7 @@ export {
   RECODED_WORDS,
   RESERVED_BYTES,
   TWIDDLE_BYTES,
+  WORDS_BYTES,
 } from './layout-constants.ts';
 export { MemoryRegions, wipeMemory } from './memory-regions.ts';
 export {

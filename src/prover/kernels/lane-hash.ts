@@ -16,10 +16,8 @@ import {
 import type { Hash2 } from '../bn254/index.ts';
 import { HASH_WORK_PACKS, hashParameterList, partialRounds, writePacks } from './hash-parameters.ts';
 import { createKernelMemory, instantiateKernels, type KernelModule, type Kernels } from './kernels.ts';
-import { RESERVED_BYTES } from './layout-constants.ts';
+import { RESERVED_BYTES, WORDS_BYTES } from './layout-constants.ts';
 
-/** Size in bytes of a canonical little-endian field element. */
-export const WORDS_BYTES = 32;
 /** Maximum number of hashes per kernel call. The inputs of that many hashes fit in one page. */
 const SLICE_HASHES = 128;
 const PAGE_BYTES = 65_536;

@@ -1,5 +1,7 @@
 /** Memory layout constants shared by the kernel generator and the code that calls the kernels. */
 
+/** Size in bytes of a canonical little-endian field element. */
+export const WORDS_BYTES = 32;
 /** Size in bytes of the region at address 0 that holds a module's constants. */
 export const RESERVED_BYTES = 65_536;
 /**

@@ -23,9 +23,9 @@
 import { invariant, R, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point } from '../bn254/core.ts';
 import { isMalformedClaim, readPublicSignals } from '../formats/core.ts';
-import type { Kernels } from '../kernels/core.ts';
+import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { JACOBIAN_PACKS } from './fixed-bases.ts';
-import { type BumpAllocator, WORDS_BYTES } from './lane-memory.ts';
+import type { BumpAllocator } from './lane-memory.ts';
 import { isInSubgroup } from './miller-loop.ts';
 import { ENDOMORPHISM_SCALAR, type PreparedKey } from './prepared-key.ts';
 import {

@@ -7,9 +7,7 @@
 
 import { readInteger, writeInteger } from '../../common/core/index.ts';
 import type { Fq2Element, Fq12Element } from '../bn254/core.ts';
-import type { KernelExports, Kernels } from '../kernels/core.ts';
-
-export const WORDS_BYTES = 32;
+import { type KernelExports, type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 
 /** An allocator that assigns consecutive 16-byte-aligned addresses and never frees them. */
 export class BumpAllocator {

@@ -6,9 +6,9 @@
  */
 
 import { Fq2, type Fq2Element, G1, type G1Point, G2, type G2Point } from '../bn254/core.ts';
-import type { Kernels } from '../kernels/core.ts';
+import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { JACOBIAN_PACKS } from './fixed-bases.ts';
-import { BumpAllocator, LaneMemory, WORDS_BYTES } from './lane-memory.ts';
+import { BumpAllocator, LaneMemory } from './lane-memory.ts';
 import { nonAdjacentForm, windowForm } from './signed-digits.ts';
 
 const WIDTH = 5;

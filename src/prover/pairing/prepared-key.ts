@@ -11,9 +11,9 @@
 
 import { BN_X, Fq, Fq12, FROBENIUS_GAMMA, G1, G2, readG1, readG2Unchecked } from '../bn254/core.ts';
 import { parseVerificationKey, type VerificationKey } from '../formats/core.ts';
-import type { Kernels } from '../kernels/core.ts';
+import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { type FixedBases, fixedBasesBytes, fixedBasesWorkBytes, writeFixedBases } from './fixed-bases.ts';
-import { LaneMemory, WORDS_BYTES } from './lane-memory.ts';
+import { LaneMemory } from './lane-memory.ts';
 import {
   FIXED_LINE_PACKS,
   LINES,

@@ -1,7 +1,7 @@
 /** Evaluates a pairing equation on the kernels, for points that belong to no verification key. */
 import { Fq12, FROBENIUS_GAMMA, type G1Point, type G2Point } from '../bn254/core.ts';
-import type { Kernels } from '../kernels/core.ts';
-import { LaneMemory, WORDS_BYTES } from './lane-memory.ts';
+import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
+import { LaneMemory } from './lane-memory.ts';
 import {
   MILLER_WORK_PACKS,
   millerLoop,

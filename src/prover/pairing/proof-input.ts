@@ -9,7 +9,8 @@
 import { ZkraftError } from '../../common/core/index.ts';
 import { readG1Unchecked, readG2Unchecked } from '../bn254/core.ts';
 import { requireProofObject } from '../formats/groth16-json.ts';
-import { type BumpAllocator, type LaneMemory, WORDS_BYTES } from './lane-memory.ts';
+import { WORDS_BYTES } from '../kernels/core.ts';
+import type { BumpAllocator, LaneMemory } from './lane-memory.ts';
 import { VARIABLE_PAIR_PACKS, type VariablePair, variablePairAt } from './miller-loop.ts';
 import type { PreparedKey } from './prepared-key.ts';
 

@@ -12,9 +12,9 @@
 
 import { G1, type G1Point, G2, type G2Point, readG1 } from '../bn254/core.ts';
 import { readPublicSignals } from '../formats/core.ts';
-import type { Kernels } from '../kernels/core.ts';
+import { type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 import { fixedBaseMsm, JACOBIAN_PACKS, MSM_WORK_PACKS } from './fixed-bases.ts';
-import { LaneMemory, WORDS_BYTES } from './lane-memory.ts';
+import { LaneMemory } from './lane-memory.ts';
 import {
   type FixedPair,
   isInSubgroup,

@@ -2,9 +2,7 @@
 
 import { writeInteger } from '../../common/core/index.ts';
 import { Fr } from '../bn254/index.ts';
-import type { KernelModule, Kernels } from '../kernels/index.ts';
-
-export const WORDS_BYTES = 32;
+import { type KernelModule, type Kernels, WORDS_BYTES } from '../kernels/core.ts';
 
 /** The properties of a kernel module that determine memory layouts. */
 export type PackShape = Pick<KernelModule, 'lanes' | 'packBytes'>;

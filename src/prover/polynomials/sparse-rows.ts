@@ -14,9 +14,9 @@
 
 import { Fr } from '../bn254/index.ts';
 import { COEFFICIENT_BYTES, checkCoefficients, coefficientToStored, toWords } from '../formats/index.ts';
-import { FIELD_CELL_STRIDE, type Kernels } from '../kernels/index.ts';
+import { FIELD_CELL_STRIDE, type Kernels, WORDS_BYTES } from '../kernels/index.ts';
 import { wipeMemory } from '../kernels/memory-regions.ts';
-import { AddressCounter, aligned, rangeOf, type Share, WHOLE, WORDS_BYTES, writeWords } from './kernel-memory.ts';
+import { AddressCounter, aligned, rangeOf, type Share, WHOLE, writeWords } from './kernel-memory.ts';
 import { type Domain, elementOffset } from './ntt.ts';
 
 /**

@@ -9,7 +9,7 @@
 
 import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts';
 import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
+import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';
 import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from '../../msm/index.ts';
 import type { Sharing } from '../../types.ts';
@@ -24,7 +24,6 @@ import {
   type MsmName,
   type PreparedCircuit,
   scalarsOffset,
-  WORDS_BYTES,
   writeWitness,
 } from './groth16/index.ts';
 

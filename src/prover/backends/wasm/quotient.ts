@@ -25,7 +25,7 @@
 
 import { Fr } from '../../bn254/index.ts';
 import type { ZkeyHeader } from '../../formats/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
+import { type Kernels, WORDS_BYTES } from '../../kernels/core.ts';
 import { wipeMemory } from '../../kernels/memory-regions.ts';
 import {
   AddressCounter,
@@ -35,7 +35,6 @@ import {
   rangeOf,
   type Share,
   WHOLE,
-  WORDS_BYTES,
   writePack,
   writePlainPack,
 } from '../../polynomials/kernel-memory.ts';

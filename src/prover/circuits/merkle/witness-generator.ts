@@ -18,6 +18,7 @@ import {
   POSEIDON_TRACE_PACKS,
   poseidonParameterBytes,
   RESERVED_BYTES,
+  WORDS_BYTES,
   writePoseidonParameters,
 } from '../../kernels/index.ts';
 import { createLaneHash } from '../../kernels/lane-hash.ts';
@@ -27,7 +28,6 @@ import type { WitnessCalculator } from '../../witness/index.ts';
 import { type MerklePathValues, nodesOnPaths, readMerkleInputs } from './circuit.ts';
 import { LEVEL_VALUES, levelValue, VALUES, VALUES_MAX, VALUES_PER_LEVEL, WIRES_MAX } from './wire-map.ts';
 
-const WORDS_BYTES = 32;
 const WORDS_U32 = WORDS_BYTES / 4;
 const SOURCE_BYTES = 4;
 const LEVEL_BYTES = VALUES_PER_LEVEL * WORDS_BYTES;

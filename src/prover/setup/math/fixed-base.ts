@@ -14,11 +14,11 @@
  */
 import { invariant } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point } from '../../bn254/index.ts';
-import { BATCH, type Kernels, RECODED_WORDS } from '../../kernels/index.ts';
+import { BATCH, type Kernels, RECODED_WORDS, WORDS_BYTES } from '../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE, pointBytes } from '../../msm/groups.ts';
 import { Recoder, SCALAR_BITS } from '../../msm/recode.ts';
 import { SlotBatch, slotBatchBytes } from '../../msm/slot-batch.ts';
-import { WORDS_BYTES, writeWords } from '../../polynomials/kernel-memory.ts';
+import { writeWords } from '../../polynomials/kernel-memory.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 
 /** Maximum number of scalars per `multiplyFixedBase` call, equal to the number of additions that share an inversion. */

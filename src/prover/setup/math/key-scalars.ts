@@ -10,9 +10,9 @@
 import { invariant } from '../../../common/core/index.ts';
 import { Fr, rootOfUnity } from '../../bn254/index.ts';
 import { type R1cs, SCALAR_BYTES, usedRows } from '../../formats/index.ts';
-import { FIELD_CELL_STRIDE, type Kernels, RESERVED_BYTES } from '../../kernels/index.ts';
+import { FIELD_CELL_STRIDE, type Kernels, RESERVED_BYTES, WORDS_BYTES } from '../../kernels/index.ts';
 import { MemoryRegions, wipeMemory } from '../../kernels/memory-regions.ts';
-import { WORDS_BYTES, writePack } from '../../polynomials/kernel-memory.ts';
+import { writePack } from '../../polynomials/kernel-memory.ts';
 import { type Column, type Columns, ColumnsBuilder, columnBytes, evaluateColumn, wireLayout } from './columns.ts';
 import { type Coset, LAGRANGE_WORK_PACKS, lagrangePacks, writeLagrange } from './lagrange.ts';
 

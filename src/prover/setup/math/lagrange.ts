@@ -10,8 +10,8 @@
  */
 import { invariant } from '../../../common/core/index.ts';
 import { Fr, rootOfUnity, TWO_ADICITY } from '../../bn254/index.ts';
-import type { Kernels } from '../../kernels/index.ts';
-import { WORDS_BYTES, writePack } from '../../polynomials/kernel-memory.ts';
+import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
+import { writePack } from '../../polynomials/kernel-memory.ts';
 
 /**
  * Number of scratch packs that `writeLagrange` needs: 4 for temporaries, 4 for conversions and 17 for the inversion.

@@ -4,7 +4,7 @@
  *
  * `workAt` is the 64-byte-aligned address of scratch space: `pointWorkBytes` bytes for sources of the given length.
  */
-import { BATCH, type Kernels } from '../../kernels/index.ts';
+import { BATCH, type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { BucketMsm } from '../../msm/bucket-msm.ts';
 import { align, GROUPS, type GroupName, type PlainPoint } from '../../msm/groups.ts';
 import { msmWorkBytes, plainShape, planMsm, tableBytes, widestShape } from '../../msm/plan.ts';
@@ -16,7 +16,6 @@ import {
   readWorkBytes,
   subgroupWorkBytes,
 } from '../../msm/read-points.ts';
-import { WORDS_BYTES } from '../../polynomials/kernel-memory.ts';
 import { PointSlots, pointSlotsBytes, pointsIn } from './point-slots.ts';
 import { VARIABLE_BASE_SLOTS, VariableBase, variableBaseBytes } from './variable-base.ts';
 

@@ -1,11 +1,11 @@
 /** A `SlotBatch` that exchanges ranges of points with files, and applies one operation to a whole range. */
 import { Fq } from '../../bn254/index.ts';
-import { BATCH, type Kernels } from '../../kernels/index.ts';
+import { BATCH, type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE } from '../../msm/groups.ts';
 import { plainShape } from '../../msm/plan.ts';
 import { countFinitePoints, type PointSource, readPoints, readWorkBytes } from '../../msm/read-points.ts';
 import { SlotBatch, slotBatchBytes } from '../../msm/slot-batch.ts';
-import { WORDS_BYTES, writeWords } from '../../polynomials/kernel-memory.ts';
+import { writeWords } from '../../polynomials/kernel-memory.ts';
 
 /** Number of points that are converted at a time. They fit in the scratch space of `readPoints`. */
 const PIECE = 2048;

@@ -1,6 +1,6 @@
 /** Fr arithmetic for ceremonies, on canonical 32-byte little-endian scalars. */
-import type { Kernels } from '../../kernels/index.ts';
-import { aligned, WORDS_BYTES } from '../../polynomials/kernel-memory.ts';
+import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
+import { aligned } from '../../polynomials/kernel-memory.ts';
 import {
   arrayBytes,
   forwardColumns,

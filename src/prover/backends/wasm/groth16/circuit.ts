@@ -8,7 +8,7 @@
  */
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { type ByteRange, COEFFICIENT_BYTES, G1_BYTES, type ZkeyFile } from '../../../formats/index.ts';
-import type { KernelSizes } from '../../../kernels/index.ts';
+import { type KernelSizes, WORDS_BYTES } from '../../../kernels/core.ts';
 import { aligned } from '../../../kernels/memory-regions.ts';
 import {
   GROUPS,
@@ -23,8 +23,6 @@ import {
   widestShape,
 } from '../../../msm/index.ts';
 import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient.ts';
-
-export const WORDS_BYTES = 32;
 
 /** The MSMs of a proof. B2 is first because it is the most expensive, and H is last because it needs the quotient. */
 export const MSM_NAMES = ['b2', 'a', 'c', 'h'] as const;

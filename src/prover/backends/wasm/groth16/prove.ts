@@ -8,7 +8,7 @@
 import { invariant, readInteger, viewOf, ZkraftError } from '../../../../common/core/index.ts';
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
 import { type Groth16Proof, type Witness, witnessValue } from '../../../formats/index.ts';
-import type { Kernels } from '../../../kernels/index.ts';
+import { type Kernels, WORDS_BYTES } from '../../../kernels/core.ts';
 import { aligned, wipeMemory } from '../../../kernels/memory-regions.ts';
 import {
   addPoints,
@@ -26,15 +26,7 @@ import {
 import type { Verifier } from '../../../pairing/verifier.ts';
 import { computeHScalars } from '../quotient.ts';
 import { type RandomSource, sampleScalar } from '../scalars.ts';
-import {
-  type KeyPlan,
-  MSM_NAMES,
-  type MsmName,
-  type PreparedCircuit,
-  pointSource,
-  scalarsOffset,
-  WORDS_BYTES,
-} from './circuit.ts';
+import { type KeyPlan, MSM_NAMES, type MsmName, type PreparedCircuit, pointSource, scalarsOffset } from './circuit.ts';
 
 /** A part of an MSM: the entries [from, to) of its table. */
 export interface MsmPart {
