@@ -4,12 +4,9 @@
  * A run is one ceremony for each tool. The tools take turns, and each continues from the key that the other wrote, so
  * the timed commands also check each other's results.
  */
-import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pipeline } from 'node:stream/promises';
-import { VERSION } from '../../src/common/index.ts';
+import { fileDigest, VERSION } from '../../src/common/index.ts';
 import { parseR1cs } from '../../src/prover/formats/index.ts';
 import { domainSizeOf } from '../../src/prover/setup/index.ts';
 import { cached, compileBuiltIn } from '../circuits/fixtures.ts';
@@ -120,7 +117,10 @@ async function runCeremony(inputs: Inputs, options: CeremonyOptions, context: Be
       samples.push({ step, tool, ...sample });
       written.push(out);
     }
-    if ((step === 'init' || step === 'beacon') && new Set(await Promise.all(written.map(digestOf))).size > 1) {
+    if (
+      (step === 'init' || step === 'beacon') &&
+      new Set(await Promise.all(written.map((path) => fileDigest(path)))).size > 1
+    ) {
       throw failure(`zkraft and snarkjs wrote different keys in the step ${step}`);
     }
     for (const key of keys) await rm(key);
@@ -128,12 +128,6 @@ async function runCeremony(inputs: Inputs, options: CeremonyOptions, context: Be
   }
   for (const key of keys) await rm(key);
   return samples;
-}
-
-async function digestOf(path: string): Promise<string> {
-  const hash = createHash('sha256');
-  await pipeline(createReadStream(path), hash);
-  return hash.digest('hex');
 }
 
 function findingsOf(results: readonly Result[]): Findings {

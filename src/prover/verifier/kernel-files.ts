@@ -3,7 +3,7 @@
  *
  * Each URL is a literal `new URL(..., import.meta.url)` expression, because bundlers use that pattern to find assets.
  */
-import { messageOf, ZkraftError } from '../../common/core/index.ts';
+import { concatBytes, messageOf, ZkraftError } from '../../common/core/index.ts';
 import type { VerifierOptions } from './types.ts';
 
 /** Default URLs of the two modules that the browser verifier uses. */
@@ -91,11 +91,5 @@ async function readLimited(
     }
     chunks.push(value);
   }
-  const bytes = new Uint8Array(count);
-  let at = 0;
-  for (const chunk of chunks) {
-    bytes.set(chunk, at);
-    at += chunk.length;
-  }
-  return bytes;
+  return concatBytes(chunks);
 }
