@@ -1,7 +1,7 @@
 /** Runs the built `zkraft/verifier` in Chromium, served without cross-origin isolation headers. */
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
@@ -13,9 +13,20 @@ import { launchBrowser, skipWithoutBrowser } from '../../support/chromium.ts';
 import { makeMerkleKeys } from '../../support/merkle-circuits.ts';
 import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
-import { type PackageServer, servePackage } from './package-server.ts';
+import { type StaticHost, startHost } from '../../support/static-host.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const GUIDE = 'docs/guides/verify.md';
+/** Allows only what the guide requires, and the inline scripts and workers of the test pages. */
+const POLICY =
+  "default-src 'none'; script-src 'self' 'unsafe-inline' 'wasm-unsafe-eval'; connect-src 'self'; worker-src 'self'";
+/** The files and directories of the package that the host serves, by their names there. */
+const SERVED = {
+  'page.js': 'test/prover/verifier/verifier-page.js',
+  dist: 'dist',
+  zkraft: 'dist/src',
+  elsewhere: 'dist/src/prover/kernels/binaries',
+};
 const DEPTH = 4;
 const BATCH = 8;
 const BAD = [2, 5] as const;
@@ -68,7 +79,7 @@ async function makeClaims() {
 
 describe('zkraft/verifier in a browser', { skip: skipWithoutBrowser }, () => {
   let browser: Browser;
-  let server: PackageServer;
+  let server: StaticHost;
   let page: Page;
   let claims: Awaited<ReturnType<typeof makeClaims>>;
   const pageErrors: string[] = [];
@@ -77,13 +88,17 @@ describe('zkraft/verifier in a browser', { skip: skipWithoutBrowser }, () => {
     browser = await launchBrowser();
     claims = await makeClaims();
     const { key, good } = claims;
-    server = await servePackage('test/prover/verifier/verifier-page.js', {
-      '/guide':
+    const site = temporaryDirectory('verifier');
+    for (const [name, path] of Object.entries(SERVED)) symlinkSync(join(PACKAGE_ROOT, path), join(site, name));
+    const files = {
+      '/index.html': '<!doctype html><title>verifier</title><script type="module" src="/page.js"></script>',
+      '/guide.html':
         /^```html\n(.*?)^```$/ms.exec(readFileSync(join(PACKAGE_ROOT, GUIDE), 'utf8'))?.[1] ?? 'no page in the guide',
       '/verification_key.json': JSON.stringify(key),
       '/proof.json': JSON.stringify(good.proof),
       '/public.json': JSON.stringify(good.publicSignals),
-    });
+    };
+    server = await startHost({ files, directories: [site], policy: POLICY });
     page = await browser.newPage();
     page.setDefaultTimeout(0);
     page.on('console', (message) => message.type() === 'error' && pageErrors.push(message.text()));
@@ -96,7 +111,7 @@ describe('zkraft/verifier in a browser', { skip: skipWithoutBrowser }, () => {
   });
   after(async () => {
     await browser?.close();
-    await server?.close();
+    server?.close();
   });
 
   const runInBrowser = async (
@@ -132,7 +147,7 @@ describe('zkraft/verifier in a browser', { skip: skipWithoutBrowser }, () => {
 
   it('a web page verifies proofs with automatically selected kernels, and fetches only the fma2 module if fma2 is selected', async (t) => {
     const { tier, reasons } = await runInBrowser(t, 'verifyAll', {});
-    const kernels = server.requestedPaths.filter((path) => path.endsWith('.wasm'));
+    const kernels = server.paths.filter((path) => path.endsWith('.wasm'));
     if (tier === 'fma2') assert.deepEqual(kernels, ['/dist/src/prover/kernels/binaries/fma2.wasm']);
     // The verifier may fall back to the integer kernels only if the browser lacks relaxed SIMD or fused multiply-add.
     else assert.match(reasons.join(), /relaxed SIMD: not supported|not fused/);
@@ -144,13 +159,13 @@ describe('zkraft/verifier in a browser', { skip: skipWithoutBrowser }, () => {
 
   it('a Web Worker verifies proofs with kernels from a custom kernelUrl', async (t) => {
     await runInBrowser(t, 'verifyAllInWorker', { kernel: 'int2', kernelUrl: '/elsewhere' });
-    assert.equal(server.requestedPaths.filter((path) => path === '/elsewhere/int2.wasm').length, 1);
+    assert.equal(server.paths.filter((path) => path === '/elsewhere/int2.wasm').length, 1);
   });
 
   it('the example page in verify-in-a-browser.md verifies a proof', async () => {
     const guidePage = await browser.newPage();
     guidePage.setDefaultTimeout(0);
-    await guidePage.goto(`${server.url}guide`);
+    await guidePage.goto(`${server.url}/guide.html`);
     assert.equal(await guidePage.locator('output').filter({ hasNotText: '...' }).textContent(), 'verified');
     await guidePage.close();
   });

@@ -14,7 +14,7 @@ import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
-import { type PackageServer, servePackage } from './package-server.ts';
+import { type StaticHost, startHost } from '../../support/static-host.ts';
 
 const random = new SeededRandom(83);
 const { key, prove } = simulatedKey(random, 2);
@@ -147,11 +147,14 @@ describe('zkraft/verifier', () => {
 });
 
 describe('kernel loading in the browser entry point', () => {
-  let server: PackageServer;
+  let server: StaticHost;
   before(async () => {
-    server = await servePackage('test/prover/verifier/verifier-page.js', {
-      '/pages/int2.wasm': '<!doctype html><title>Fallback page</title>',
-      '/large/int2.wasm': 'x'.repeat(5 * 1024 * 1024),
+    server = await startHost({
+      files: {
+        '/elsewhere/int2.wasm': await load('int2.wasm'),
+        '/pages/int2.wasm': '<!doctype html><title>Fallback page</title>',
+        '/large/int2.wasm': 'x'.repeat(5 * 1024 * 1024),
+      },
     });
   });
   after(() => server?.close());
