@@ -37,7 +37,7 @@ export interface OpenLeaves {
 export interface Wording {
   /** Returns the user's name for an option, given its flag without the dashes. */
   readonly option: (flag: string) => string;
-  /** The verb for setting an option. */
+  /** The verb with which a remedy asks for an option: `pass` for a flag, or `choose` for a field of a form. */
   readonly pass: string;
   /** The end of a sentence that tells the user to sync the source, with the white space after it. */
   readonly sync: string;

@@ -443,7 +443,8 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
   });
 
   it('no memory of a worker holds the secret after a proof or a failed one [mutant:browser-keeps-scalars]', async (t) => {
-    // Keep every memory and every buffer that a worker receives. A shard's last scalars, those of H, overwrite the others.
+    // Keep each worker's memories and received buffers, to search them later. The H scalars are searched for too: a shard
+    // computes that MSM last, in the memory of the earlier ones, so a missing wipe would leave those scalars behind.
     const spy = `globalThis.kept = []; globalThis.needles = [];
       addEventListener('message', ({ data }) => data.kind === 'msm' && data.name === 'h' && needles.push(data.scalars.slice(0, 32)));
       WebAssembly.Memory = new Proxy(WebAssembly.Memory, { construct: (Memory, args) => kept[kept.push(new Memory(...args)) - 1] });
