@@ -210,10 +210,16 @@ it('a step writes through a symbolic link, and refuses an output before it compu
   for (const [out, code] of [
     [link, 'file_exists'],
     [{ replace: directory }, 'file_invalid'],
+    [join(directory, 'missing/key'), 'file_invalid'],
+    [`${directory}/missing/`, 'file_invalid'],
+    [join(target, 'key'), 'file_invalid'],
     ['', 'invalid_input'],
   ] as const) {
     await assert.rejects(applyBeacon({ zkey: initial, out, ...BEACON }, options), { code, field: 'out' });
   }
+  await assert.rejects(initCeremony({ ...inputs, out: join(directory, 'missing/key') }, options), {
+    message: /missing\/key cannot be written \(ENOENT[^)]*missing\/'\); create the directory/,
+  });
   await initCeremony({ ...inputs, out: { replace: link } }, { threads: 0 });
   assertSameBytes(readFileSync(target), initial);
 });

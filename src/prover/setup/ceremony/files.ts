@@ -1,9 +1,9 @@
 /** The inputs, outputs and progress reports that all ceremony steps share. */
 import { randomBytes } from 'node:crypto';
-import { existsSync, realpathSync, renameSync, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, realpathSync, renameSync, statSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { ZkraftError } from '../../../common/core/index.ts';
+import { messageOf, ZkraftError } from '../../../common/core/index.ts';
 import { diskFailure, syncDirectory } from '../../../common/node/index.ts';
 import {
   type BinaryFile,
@@ -149,11 +149,27 @@ export function outputPath(out: string | { readonly replace: string }): string {
   if (typeof path !== 'string' || path === '') {
     throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
   }
-  if (!existsSync(path)) return path;
+  if (!existsSync(path)) return checkDirectoryOf(path);
   const options = { field: 'out', remedy: 'choose another file name' };
   if (path === out) throw new ZkraftError('file_exists', `${path} already exists and was not changed`, options);
   if (!statSync(path).isFile()) throw new ZkraftError('file_invalid', `${path} is not a regular file`, options);
-  return realpathSync(path);
+  return checkDirectoryOf(realpathSync(path));
+}
+
+/** Returns `path`. Throws `file_invalid` unless the temporary file of `writeKey` can be created beside it. */
+function checkDirectoryOf(path: string): string {
+  try {
+    // The final slash makes the call fail for a file.
+    accessSync(`${dirname(`${path}.tmp`)}/`, constants.W_OK);
+    return path;
+  } catch (cause) {
+    const remedy = 'create the directory, or choose a file in a writable one';
+    throw new ZkraftError('file_invalid', `${path} cannot be written (${messageOf(cause)})`, {
+      field: 'out',
+      cause,
+      remedy,
+    });
+  }
 }
 
 /** Writes a key. Rejects with the error of a section, `cancelled`, `disk_full`, `file_exists` or `file_invalid`. */
