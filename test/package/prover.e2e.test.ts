@@ -140,13 +140,13 @@ it('without the addon, a request for avx2 fails with the reason, and the default
   if (!AVX2_SKIP) assert.match(output, /avx2\.node is missing/);
 });
 
-it('TypeScript finds valid declarations, from an ES module and from CommonJS', async () => {
+it('TypeScript finds valid declarations without the DOM library, from an ES module and from CommonJS', async () => {
   using _ = withPackage('@types');
   const program = `import * as zk from '${NAME}';
     zk.contributeToKey({ zkey: 'a.zkey', out: 'b.zkey' }).then(({ contributions }) => contributions[0].hash.length);
     ${["zk.createProver({ backend: 'none' })", 'zk.setUpCircuit'].map((call) => `// @ts-expect-error\n${call};`).join('\n')}`;
   const files = ['typed.mts', 'typed.cts'].map((name) => app.write(name, program));
-  const flags = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', 'node'];
+  const flags = ['--noEmit', '--strict', '--module', 'node16', '--lib', 'es2022', '--types', 'node'];
   assert.equal(await app.node(join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc'), ...flags, ...files), '');
 });
 

@@ -12,6 +12,15 @@
 import { ZkraftError } from '../../common/core/index.ts';
 import { type ElementName, elementAddress } from './layout-constants.ts';
 
+// The package's declarations name these two types, which Node's types omit. The empty interfaces let an application
+// compile without TypeScript's DOM library, and merge with that library if it is present.
+declare global {
+  namespace WebAssembly {
+    interface Memory {}
+    interface Module {}
+  }
+}
+
 export type KernelTier = 'fma2' | 'int2';
 
 /** A kernel that applies a binary operation to the elements at addresses x and y and writes the result to address z. */
