@@ -412,6 +412,7 @@ export class PooledProver implements Prover {
     items: readonly PackedClaim[],
     signal?: AbortSignal,
   ): Promise<readonly BadProof[]> {
+    invariant(items.length <= BATCH_SLICE, 'packed claims must fit in one slice');
     const call = { kind: 'verify-packed', verificationKey: admitVerificationKey(key), items } as const;
     return (await this.#threads.run(call, { signal, timeoutMs: VERIFY_TIMEOUT_MS })).map((item) => badProofOf(item));
   }

@@ -151,6 +151,8 @@ describe('rechecks', () => {
         await prover.verifyBatch(key, items),
         [0, 1, 2, 3, 5, 6].map((index) => ({ index, confirmed: true })),
       );
+      const tooMany = Array.from({ length: BATCH_SLICE + 1 }, () => packClaim(at(0)));
+      await assert.rejects(prover.verifyPacked(key, tooMany), isCodedError('internal', /one slice/));
     } finally {
       await prover.close();
     }
