@@ -697,7 +697,7 @@ export const ERROR_TABLE = {
     false,
     4,
     'The selected prover backend or kernel cannot run on this machine, or failed a correctness check.',
-    'select another backend or kernel with zkp.backend or zkp.kernel',
+    'select another backend or kernel (in a service, zkp.backend or zkp.kernel)',
   ),
 
   // Keys, circuits and files.
@@ -818,7 +818,7 @@ export const ERROR_TABLE = {
     false,
     2,
     'A setting is unknown, invalid or in conflict with another setting, or the setting names a file or directory that cannot be used.',
-    'correct the named setting; docs/reference/settings.md describes the settings',
+    'correct the named option or setting (docs/reference/settings.md)',
   ),
   bind_unauthenticated: row(
     500,
