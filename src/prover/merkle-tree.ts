@@ -4,7 +4,7 @@
  * The nodes take about 64 bytes per leaf. Changes run in call order and become visible atomically, so a failed or
  * aborted change leaves the tree as it was.
  */
-import { fromBytesBE, packElements, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { fromBytesBE, packElements, requireObject, toBytesBE, ZkraftError } from '../common/core/index.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './node/index.ts';
@@ -91,6 +91,7 @@ export class MerkleTree {
    * console.log(root === tree.root, siblings.length); // true 20
    */
   static async build(options: BuildOptions): Promise<MerkleTree> {
+    requireObject(options, 'options', '{ leaves }');
     let shape = treeShape(options);
     if (shape.kind === 'sparse') {
       throw new ZkraftError('wrong_tree_kind', 'kind must be "fixed" or "lean"', {
@@ -232,6 +233,7 @@ export class MerkleTree {
     },
   ): Promise<PlannedLink[]> {
     return this.#enqueue(async () => {
+      requireObject(options?.circuits, 'circuits', '{ circuits }, an array of the IDs of transition circuits');
       const changes: LeafChanges[] = [];
       for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`));
       const { sequence = this.sequence } = options;

@@ -212,6 +212,12 @@ export function invariant(condition: unknown, message: string): asserts conditio
   if (!condition) throw new ZkraftError('internal', `invariant violated: ${message}`);
 }
 
+/** Throws `usage` unless a required argument or option of a library call is an object. `expected` describes that object. */
+export function requireObject(value: unknown, field: string, expected: string): void {
+  if (typeof value === 'object' && value !== null) return;
+  throw new ZkraftError('usage', `${field} is missing or has the wrong type`, { field, remedy: `pass ${expected}` });
+}
+
 /**
  * Returns the `code` property of a thrown value, such as `ENOENT`. The value need not be an instance of `Error`,
  * because under Jest the errors of Node's own modules belong to another realm.

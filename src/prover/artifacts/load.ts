@@ -5,7 +5,7 @@
  * proving key. A prover validates the key's points and coefficients when it first uses the key.
  */
 
-import { ZkraftError } from '../../common/core/index.ts';
+import { requireObject, ZkraftError } from '../../common/core/index.ts';
 import { DIGEST_HEX, sha256Hex, slicedSha256Hex } from '../../common/node/index.ts';
 import { builtInCircuit } from '../circuits/built-in.ts';
 import type { KeyPolicy } from '../claims.ts';
@@ -157,6 +157,7 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
  * console.log(circuit.verificationKey.protocol); // groth16
  */
 export async function circuitFromFiles(options: CircuitFromFilesOptions): Promise<CircuitArtifacts> {
+  requireObject(options, 'options', '{ zkey, wasm }');
   const { circuitId = 'custom', allowInsecureKey = false } = options;
   checkCircuitId(circuitId);
   const zkey = openFile(options.zkey, 'zkey');

@@ -7,7 +7,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import { ZkraftError } from '../../common/core/index.ts';
+import { requireObject, ZkraftError } from '../../common/core/index.ts';
 import { PACKAGE_ROOT, sha256Hex } from '../../common/node/index.ts';
 import {
   type ArtifactStore,
@@ -88,6 +88,7 @@ const STAGE_STARTS: Readonly<Record<SetUpStage, number>> = { compile: 0, key: 0.
  * const circuit = await loadCircuit(artifacts, await setUpCircuit({ circuitId: 'merkle-4', artifacts }));
  */
 export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> {
+  requireObject(options, 'options', '{ circuitId, artifacts }');
   const { artifacts, circuitId, signal } = options;
   checkCircuitId(circuitId);
   const builtIn = builtInCircuit(circuitId);
@@ -97,6 +98,7 @@ export async function setUpCircuit(options: SetUpOptions): Promise<SetUpResult> 
   }
   const source = options.source ?? { circom: builtInSource(circuitId) };
   if (options.threads !== undefined) checkThreads(options.threads, 'invalid_input');
+  requireObject(artifacts, 'artifacts', 'the awaited result of openDirectoryArtifacts');
   const report = (stage: SetUpStage, fraction = 0): void => {
     const next = { compile: STAGE_STARTS.key, key: STAGE_STARTS.check, check: STAGE_STARTS.store, store: 1, done: 1 }[
       stage

@@ -2,7 +2,7 @@
  * Converts every form of Merkle proof request to validated paths, which are the only form that proving threads receive.
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
-import { ZkraftError } from '../../../common/core/index.ts';
+import { requireObject, ZkraftError } from '../../../common/core/index.ts';
 import type { TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {
@@ -31,6 +31,7 @@ export async function resolveStatement(
   statement: MerkleStatement,
   build: BuildTree,
 ): Promise<PathStatement> {
+  requireObject(statement, 'statement', '{ path, externalHash } or { leaves, depth, leafIndex, externalHash }');
   const path =
     'path' in statement ? statement.path : (await treeOf(circuitId, statement, build)).path(statement.leafIndex);
   return readPathStatement(circuitId, { path, externalHash: statement.externalHash });
@@ -42,6 +43,7 @@ export async function resolveBatch(
   batch: MerkleBatch,
   build: BuildTree,
 ): Promise<Generator<ResolvedItem, void>> {
+  requireObject(batch, 'batch', '{ paths } or { tree, leafIndices, externalHash }');
   if ('paths' in batch) return resolveEach(batch.paths, (statement) => readPathStatement(circuitId, statement));
   const tree = 'tree' in batch ? batch.tree : await treeOf(circuitId, batch, build);
   checkProvableShape(tree.shape, 'tree');

@@ -11,6 +11,7 @@ import {
   BEACON_BYTES_MAX,
   ITERATIONS_EXP_MAX,
   ITERATIONS_EXP_MIN,
+  requireObject,
   viewOf,
   writeInteger,
   ZkraftError,
@@ -82,6 +83,7 @@ export async function contributeToKey(
   request: ContributionRequest & { readonly entropy?: string | undefined },
   options: CeremonyOptions = {},
 ): Promise<ContributionResult> {
+  requireObject(request, 'request', '{ zkey, out }');
   const { entropy } = request;
   if (entropy !== undefined && typeof entropy !== 'string') throw invalid('entropy', 'must be a string');
   return await contribute(request, undefined, options, async (_pool, factor) => {
@@ -109,6 +111,7 @@ export async function applyBeacon(
   request: ContributionRequest & Beacon,
   options: CeremonyOptions = {},
 ): Promise<ContributionResult> {
+  requireObject(request, 'request', '{ zkey, out, hash, iterationsExp }');
   const { hash, iterationsExp } = request;
   if (!isUint8Array(hash)) throw invalid('hash', 'must be a Uint8Array', "convert text with Buffer.from(text, 'hex')");
   if (hash.length < 1 || hash.length > BEACON_BYTES_MAX) {

@@ -9,6 +9,7 @@
  * sum of E_i times the wire's coefficient in row i of the matrix C.
  */
 
+import { requireObject } from '../../../common/core/index.ts';
 import { Fr, G1, rootOfUnity } from '../../bn254/index.ts';
 import {
   checkHeaderPoints,
@@ -63,6 +64,7 @@ export async function foldKey(
   files: { readonly zkey: FileSource; readonly r1cs: FileSource; readonly out: KeyOutput },
   options: CeremonyOptions = {},
 ): Promise<void> {
+  requireObject(files, 'files', '{ zkey, r1cs, out }');
   await using pool = await SetupPool.create(options);
   const [key, circuit] = [openKey(files.zkey), openCircuit(files.r1cs)];
   requireSameConstraints(key, circuit);

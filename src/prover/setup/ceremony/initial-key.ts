@@ -7,7 +7,9 @@
  * The point at infinity is hashed as zeros. Before 0.7.0, snarkjs set its first byte to 0x40, which gives the legacy hash.
  * No coordinate starts with that byte, so neither encoding can stand for a different point in the other.
  */
+
 import type { Hash } from 'node:crypto';
+import { requireObject } from '../../../common/core/index.ts';
 import { G1, G2 } from '../../bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
@@ -63,6 +65,7 @@ export async function initCeremony(
   files: { readonly r1cs: FileSource; readonly ptau: FileSource; readonly out: KeyOutput },
   options: CeremonyOptions = {},
 ): Promise<Transcript> {
+  requireObject(files, 'files', '{ r1cs, ptau, out }');
   await using pool = await SetupPool.create(options);
   const circuit = openCircuit(files.r1cs);
   const key = new InitialKey(pool, circuit, openPowers(files.ptau, circuit.domainSize), reportTo(options));

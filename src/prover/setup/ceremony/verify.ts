@@ -1,7 +1,7 @@
 /** Verifies that a key results from an r1cs file, a ptau file and the contributions that it records. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { ZkraftError } from '../../../common/core/index.ts';
+import { requireObject, ZkraftError } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2 } from '../../bn254/index.ts';
 import {
   checkHeaderPoints,
@@ -76,6 +76,7 @@ export async function verifyCeremony(
   request: VerificationRequest,
   options: CeremonyOptions = {},
 ): Promise<Transcript & { readonly isFolded: boolean; readonly hasLegacyHash: boolean }> {
+  requireObject(request, 'request', '{ zkey, r1cs, ptau }');
   if (!('r1cs' in request || 'initial' in request)) {
     throw new ZkraftError('file_invalid', 'r1cs is missing', { field: 'r1cs', remedy: "pass the circuit's r1cs file" });
   }
