@@ -52,6 +52,11 @@ export class SharedResource {
     return this.#used;
   }
 
+  /** The share of an owner that is alone. A larger amount is never granted. */
+  get shareMax(): number {
+    return this.#shareBeside(0);
+  }
+
   heldBy(owner: string): number {
     return this.#held.get(owner) ?? 0;
   }
@@ -103,8 +108,11 @@ export class SharedResource {
   }
 
   #shareOf(owner: string): number {
+    return this.#shareBeside(this.#used - this.heldBy(owner));
+  }
+
+  #shareBeside(others: number): number {
     const { total, ownerMax = total } = this.#options;
-    const others = this.#used - (this.#held.get(owner) ?? 0);
     return Math.min(ownerMax, Math.ceil((total - others) / 2));
   }
 

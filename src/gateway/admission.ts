@@ -10,7 +10,7 @@ import type { Server, Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
 import { bodyTooLarge, type HttpServer, parseJsonRequest } from '../common/http/index.ts';
-import { type Grant, type ResourceOptions, SharedResource, ZkraftError } from '../common/index.ts';
+import { formatBytes, type Grant, type ResourceOptions, SharedResource, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import { AUDIT_BYTES, TREE_WRITERS_MAX } from '../store/index.ts';
 import type { QuotaAccount, Quotas } from './quotas.ts';
@@ -140,6 +140,7 @@ export class RequestAdmission {
   readonly #held: Grant[];
   #slot: Grant | undefined;
   #quota: { readonly account: QuotaAccount; tasks: number; bytes: number; isStored: boolean } | undefined;
+  #reservedBytes = 0;
   #peakBytes = 0;
   #isAnswered = false;
   #isClosed = false;
@@ -162,9 +163,15 @@ export class RequestAdmission {
     this.#held.push(this.#context.resources[name].acquire(this.#client));
   }
 
-  /** Reserves memory until the request ends. */
+  /** Reserves memory until the request ends. Throws `body_too_large` if even an idle gateway would reject the request. */
   reserve(bytes: number): void {
+    const { shareMax } = this.#context.resources.memory;
+    if (this.#reservedBytes + bytes > shareMax) {
+      const message = `this request needs more than the ${formatBytes(shareMax)} of memory that a gateway gives one client`;
+      throw new ZkraftError('body_too_large', message, { remedy: 'send the data in smaller requests' });
+    }
     this.#memory.grow(bytes);
+    this.#reservedBytes += bytes;
   }
 
   /** Reserves memory for steps that run one after another, of which only the largest counts. */

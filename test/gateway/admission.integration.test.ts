@@ -181,14 +181,18 @@ test('JSON bodies reserve memory as they arrive, and a closed connection frees i
   await untilUsed('memory', 0);
 });
 
-test('a request reserves memory for what its body expands to [mutant:gateway-value-memory] [mutant:gateway-leaf-memory] [mutant:gateway-item-memory]', async (t) => {
+test('a request reserves memory for what its body expands to, and fails for good if it can never fit [mutant:gateway-value-memory] [mutant:gateway-leaf-memory] [mutant:gateway-item-memory]', async (t) => {
   const { eve, store } = await setUp(t, SMALL_MEMORY);
-  assertRejected(await eve.call('POST', '/trees', Array(40_000).fill(0)), /memory/);
+  const assertTooLarge = ({ status, headers, json }: JsonResponse): void => {
+    assert.deepEqual([status, json?.code, headers.get('retry-after')], [413, 'body_too_large', null]);
+    assert.match(json.error, /more than the 2(\.0)? MiB of memory/);
+  };
+  assertTooLarge(await eve.call('POST', '/trees', Array(40_000).fill(0)));
   const headers = ['Content-Type: text/plain', 'Content-Length: 80000', 'Connection: close'];
-  assertRejected(parseRaw(await readText(eve.start('POST /trees/t/leaves', headers, '1\n'.repeat(40_000)))), /memory/);
+  assertTooLarge(parseRaw(await readText(eve.start('POST /trees/t/leaves', headers, '1\n'.repeat(40_000)))));
   const inserts = t.mock.method(store.batches, 'insertBatch');
   const batch = { leaves: Array(200).fill('1'), leaf_indices: [...Array(200).keys()], depth: 8 };
-  assertRejected(await eve.call('POST', '/tasks/merkle', batch), /memory/);
+  assertTooLarge(await eve.call('POST', '/tasks/merkle', batch));
   assert.equal(inserts.mock.callCount(), 0);
 });
 

@@ -516,7 +516,7 @@ describe('paths in the input of a circuit', () => {
     const batch = (size: number) => ({ paths: Array(size).fill(named), inputs: Array(size).fill({ x: '$p15.leaf' }) });
     await using via = await start({ memoryBytesMax: 16 * 2 ** 20, 'server.body_limit_bytes': 1024 });
     assert.equal((await prove(batch(10), { via })).status, 202);
-    assert.equal((await prove(batch(100), { via })).json.code, 'rate_limited');
+    assert.equal((await prove(batch(100), { via })).json.code, 'body_too_large');
     assert.equal((await prove(batch(1000))).status, 202);
   });
 
@@ -532,7 +532,7 @@ describe('paths in the input of a circuit', () => {
       return (await prove({ paths, inputs: paths.map(() => ({ x: '$m.length' })) }, { via })).json.code;
     };
     assert.equal(await outcome(600, (i) => 64 + (i % 64)), undefined);
-    assert.equal(await outcome(64, (i) => i), 'rate_limited');
+    assert.equal(await outcome(64, (i) => i), 'body_too_large');
     // The paths of different versions are looked up one after another, so only their siblings add up.
     const inTurn = (inputs: number) =>
       outcome(
@@ -540,7 +540,7 @@ describe('paths in the input of a circuit', () => {
         () => 0,
         (i) => 1 + (i % 40),
       );
-    assert.deepEqual([await inTurn(200), await inTurn(600)], [undefined, 'rate_limited']);
+    assert.deepEqual([await inTurn(200), await inTurn(600)], [undefined, 'body_too_large']);
   });
 
   test('the SDK rejects data that looks like a reference, at any depth [mutant:sdk-data-becomes-reference]', async () => {

@@ -308,7 +308,7 @@ export const ERROR_TABLE = {
     'INVALID_ARGUMENT',
     false,
     2,
-    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), or an append to a tree has too many lines.',
+    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), an append to a tree has too many lines, or a request needs more memory than a gateway gives one client.',
     'send the data in smaller requests',
   ),
   header_too_large: row(
