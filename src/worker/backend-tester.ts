@@ -5,7 +5,10 @@
 import { type Logger, ZkraftError } from '../common/index.ts';
 import { type Clock, sleep } from './clock.ts';
 
-/** The interval after a test, as a multiple of its duration, and a limit that keeps reports within their deadlines. */
+/**
+ * The interval after a test that ends beside running proofs, so that tests take little of their CPU time. It is a multiple
+ * of the test's duration, with a limit that keeps reports within their deadlines.
+ */
 const SPACING = { factor: 10, msMax: 30_000 };
 /** Time for which tests must fail while nothing else is proved. It lets a resident prover that a task crashed restart. */
 const CONFIRMATION_MS = 10_000;
@@ -86,13 +89,13 @@ export class BackendTester {
         onChange();
       }
       failingAloneSinceMs = error && isAlone ? (failingAloneSinceMs ?? startMs) : undefined;
-      const spacingMs = Math.min(SPACING.msMax, SPACING.factor * (nowMs - startMs));
+      const spacingMs = isProving() ? Math.min(SPACING.msMax, SPACING.factor * (nowMs - startMs)) : 0;
       if (error === undefined) {
         logger.debug({ ms: Math.round(nowMs - startMs) }, 'the backend passed its test');
         this.#nextAtMs = nowMs + spacingMs;
         for (const waiter of covered) if (this.#waiting.delete(waiter)) waiter();
       } else if (nowMs - (failingAloneSinceMs ?? nowMs) >= CONFIRMATION_MS) return onBroken(error);
-      else this.#nextAtMs = nowMs + Math.max(RETRY_MS, isProving() ? spacingMs : 0);
+      else this.#nextAtMs = nowMs + Math.max(RETRY_MS, spacingMs);
     }
     this.#running = undefined;
   }

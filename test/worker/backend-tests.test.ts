@@ -56,20 +56,26 @@ it('a worker with a broken backend blames no task, tells the leader and stops [m
   assert.equal(leader.heartbeats.at(-1)?.backendProblem, 'test_failed');
 });
 
-it('concurrent failures share a test, and a failure during a test waits for the next, which is spaced', async () => {
-  const { clock, backend, run, failures } = await setUp();
-  await run('prover_crashed', 'prover_crashed', 'prover_crashed');
+it('concurrent failures share a test, and a failure during a test waits for the next, which is spaced while a proof runs', async () => {
+  const { clock, long, backend, run, failures } = await setUp();
+  await run('long proof', 'prover_crashed', 'prover_crashed', 'prover_crashed');
   await clock.advance(1_100);
   await run('wtns_invalid');
   backend.pass();
   assert.deepEqual(await failures(3), Array(3).fill('prover_crashed'));
   await clock.advance(9_900);
   assert.equal(backend.tests.length, 1);
-  await clock.advance(100);
+  long.open();
+  await clock.advance(1_100);
   backend.pass();
   assert.equal((await failures(4))[3], 'wtns_invalid');
+  await run('wtns_invalid');
+  await clock.advance(100);
+  assert.equal(backend.tests.length, 3, 'an idle worker delayed its test');
+  backend.pass();
+  await failures(5);
   await clock.advance(60_000);
-  assert.equal(backend.tests.length, 2);
+  assert.equal(backend.tests.length, 3);
 });
 
 it('a withheld failure keeps its lease but no slot, can be revoked, and is excused before its deadline', async () => {
