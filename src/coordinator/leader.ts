@@ -673,10 +673,13 @@ export class Leader {
     if (this.#isPublishing || !this.#database.isOwned) return;
     const { replica, store, logger } = this.#options;
     const capacity: Record<string, number> = {};
-    for (const { taskKinds, memoryBytes, owners = [undefined] } of this.fleet.workers()) {
-      const kinds = TASK_KINDS.filter((kind) => taskKinds.includes(kind));
-      for (const key of owners.flatMap((owner) => kinds.map((kind) => capacityKey(kind, owner))))
-        capacity[key] = Math.max(capacity[key] ?? 0, memoryBytes);
+    for (const { taskKinds, memoryBytes, owners = [undefined] } of this.fleet.eligible()) {
+      for (const owner of owners) {
+        for (const kind of TASK_KINDS) {
+          const key = capacityKey(kind, owner);
+          if (taskKinds.includes(kind)) capacity[key] = Math.max(capacity[key] ?? 0, memoryBytes);
+        }
+      }
     }
     if (JSON.stringify(capacity) === this.#publishedCapacity) return;
     this.#isPublishing = true;
@@ -759,7 +762,7 @@ export class Leader {
     const pools = [...state.invitations.values()].flatMap(({ pool, limits }) =>
       pool === undefined ? [] : [[pool.name, { ...pool, owners: limits?.owners }] as const],
     );
-    const eligible = new Set(this.fleet.workers().map(({ id }) => id));
+    const eligible = new Set(this.fleet.eligible().map(({ id }) => id));
     const present = [...state.workers.values()].flatMap(({ id, slots, memoryBytes, owners, draining }) => {
       const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
       // An autoscaler of shared workers cannot replace a worker that is limited to owners.

@@ -152,9 +152,13 @@ export class Fleet {
   }
 
   /** Returns the workers that are eligible for tasks, including busy and reconnecting workers, in a stable order. */
+  eligible(): Worker[] {
+    return [...this.#options.replica.state.workers.values()].filter((worker) => this.#isEligible(worker));
+  }
+
+  /** Builds a view of each eligible worker, which costs much more than `eligible`. */
   workers(): WorkerView[] {
-    const registered = [...this.#options.replica.state.workers.values()];
-    return registered.filter((worker) => this.#isEligible(worker)).map((worker) => this.#viewOf(worker));
+    return this.eligible().map((worker) => this.#viewOf(worker));
   }
 
   /** Returns the scheduler's view of a task in the replicated state, without its failures. */
