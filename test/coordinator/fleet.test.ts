@@ -5,7 +5,7 @@ import type { ScheduledVersion } from '../../src/store/index.ts';
 import { scaled } from '../support/scale.ts';
 import { KEY_BYTES, MINUTE, Network, PROOF_BYTES, SECOND } from './simulation/network.ts';
 import type { SimulatedTask } from './simulation/store.ts';
-import type { Misbehaviour, WorkerSpec } from './simulation/worker.ts';
+import type { Misbehaviour, SimulatedWorker, WorkerSpec } from './simulation/worker.ts';
 import { testWorkload } from './simulation/workload.ts';
 
 const scenario = (title: string, run: (network: Network) => Promise<void>) => test(title, () => Network.run(run));
@@ -121,6 +121,30 @@ describe('ejection', () => {
     const timesMs = decliner.assignments.slice(before - 1).map(({ atMs }) => atMs);
     const gaps = timesMs.slice(1).map((atMs, i) => 10 * Math.round((atMs - (timesMs[i] as number)) / (10 * SECOND)));
     assert.deepEqual(gaps, [30, 60, 120, 240, 480, 480, 70, 0, 0, 0]);
+  });
+
+  scenario('ten older workers that are still ejected do not delay the trial task of another', async (network) => {
+    const [, ...older] = await network.join({}, ...times(10, always('internal')));
+    const quick = network.circuit(100);
+    const eject = async (workers: readonly SimulatedWorker[]): Promise<void> => {
+      for (let round = 0; !workers.every((worker) => network.isEjected(worker)); round++) {
+        assert.ok(round < 5, 'a broken worker was not ejected');
+        network.submit('alice', quick, workers.length + 1);
+        await network.clock.sleep(200);
+        for (const task of network.store.unfinished) network.store.cancel(task);
+      }
+    };
+    await eject(older);
+    await network.clock.sleep(10 * SECOND);
+    const [repaired] = await network.join(always('internal'));
+    await network.clock.sleep(SECOND);
+    await eject([repaired]);
+    repaired.misbehave = undefined;
+    await network.until(() => older.every((worker) => !network.isEjected(worker)), 30 * SECOND);
+    await eject(older);
+    await network.until(() => !network.isEjected(repaired), 30 * SECOND);
+    await network.finish(network.submit('alice', network.circuit(5 * SECOND), 2), 15 * SECOND);
+    assert.equal(repaired.proofs, 1);
   });
 
   scenario('an ejection outlasts a restart, and ends with a release', async (network) => {

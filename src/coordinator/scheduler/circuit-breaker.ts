@@ -86,6 +86,12 @@ export class CircuitBreaker {
     return Math.max(...ends) > this.#now() ? 'ejected' : 'trial';
   }
 
+  /** Returns the time at which a worker's last ejection ends or has ended, unless proofs have followed all of them. */
+  ejectedUntilMs(workerId: string): number | undefined {
+    const ends = this.#tallies(workerId, undefined).flatMap(({ untilMs }) => untilMs ?? []);
+    return ends.length === 0 ? undefined : Math.max(...ends);
+  }
+
   /** Returns a worker's ejections that no proof has ended. `remainingMs` is 0 if the worker is on trial. */
   ejectionsOf(workerId: string): { readonly scope: string; readonly remainingMs: number }[] {
     return [...(this.#records.peek(workerId) ?? [])].flatMap(([scope, { untilMs }]) =>

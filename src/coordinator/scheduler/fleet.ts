@@ -261,6 +261,7 @@ export class Fleet {
       freeSlots: isConnected ? Math.max(0, Math.min(slots - load, freeChunks)) : 0,
       freeBytes: memoryBytes,
       running: new Map(),
+      ejectedUntilMs: this.breaker.ejectedUntilMs(id),
       reliability: (task) => {
         const health = this.breaker.stateOf(id, task && scopeOf(task));
         if (health === 'healthy') return observed.hasProved ? RELIABILITY.proven : RELIABILITY.new;

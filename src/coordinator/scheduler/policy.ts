@@ -69,6 +69,8 @@ export interface WorkerView {
   readonly cachedCircuits: ReadonlySet<string>;
   /** Digests of the circuits whose keys are in the worker's memory. */
   readonly loadedCircuits: ReadonlySet<string>;
+  /** See `CircuitBreaker.ejectedUntilMs`. */
+  readonly ejectedUntilMs?: number | undefined;
   /** Returns the worker's `RELIABILITY` for a task. Without a task, returns the lowest value over all owners. */
   readonly reliability: (task?: TaskView) => number;
   /** Returns whether the circuit breaker lets the worker receive the task. */

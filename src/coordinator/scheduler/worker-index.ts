@@ -33,7 +33,10 @@ const tierOf = ({ isConnected, reliability }: WorkerView): number => (isConnecte
 
 /** The workers that support one kind of task. Each array has one heap for each tier. */
 interface KindIndex {
-  /** Workers with a free slot, least loaded first. */
+  /**
+   * Workers with a free slot, least loaded first. Ejected workers come last, in the order in which their ejections end, so
+   * that they do not hide those whose trial is due.
+   */
   readonly byLoad: Heap<WorkerView>;
   /** Workers with a free slot, most free memory first. */
   readonly byFreeBytes: readonly Heap<WorkerView>[];
@@ -206,7 +209,7 @@ class Pool {
         continue;
       add(bySize[tier], -view.memoryBytes);
       if (freeSlots === 0) continue;
-      add(byLoad, -freeSlots / view.slots);
+      add(byLoad, view.ejectedUntilMs ?? -freeSlots / view.slots);
       add(byFreeBytes[tier], -view.freeBytes);
     }
     const holding = new Set(
