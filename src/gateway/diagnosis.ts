@@ -395,7 +395,8 @@ function attemptProblem({ failures, code, circuit, task_id, worker_id }: FailedA
   return {
     code: 'attempts_failing',
     detail: `${plural(failures, 'attempt')} failed, with no proof since. The last was of task ${task_id}, for ${circuitText(circuit)}, on ${worker_id}, with ${code}.${isErrorCode(code) ? ` ${ERROR_TABLE[code].text}` : ''}`,
-    remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof of that circuit clears this message.`,
+    remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof of that circuit clears this message. This command, on a host with the database settings, shows the full error.`,
+    command: `zkraft admin tasks show ${task_id}`,
   } as const;
 }
 

@@ -161,7 +161,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ['warning tasks_stalled', /assigned to w0 61 s ago/, showing({ unstarted: DELAYED })],
   [
     'error attempts_failing',
-    /on w0, with disk_full. The disk is full/,
+    /on w0, with disk_full. The disk is full.* zkraft admin tasks show t$/,
     showing({ failing_network: ATTEMPTS, failing_circuits: [ATTEMPTS] }),
   ],
   ['warning attempts_failing', /age of the owner acme/, showing({ failing_circuits: [ATTEMPTS] })],
