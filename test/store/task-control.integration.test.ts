@@ -333,10 +333,10 @@ describe('task cancellation, resubmission and history', () => {
       requestId: 'r',
     });
     assert.deepEqual([requested?.outcome, requested?.task.cancelRequestedBy], ['requested', 'operator ann']);
-    assert.equal(
-      (await store.successors.resubmit({ id: ids[2] as string, owner: undefined, by: 'operator ann', requestId: 'r' }))
-        ?.outcome,
-      'created',
-    );
+    const outcomes = [];
+    const by = { by: 'operator ann', requestId: 'r' };
+    for await (const step of store.successors.requeue({ taskId: ids[2] as string }, by))
+      outcomes.push(...step.map(({ outcome }) => outcome));
+    assert.deepEqual(outcomes, ['created']);
   });
 });

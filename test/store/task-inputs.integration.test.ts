@@ -94,12 +94,7 @@ describe('task inputs and deletion', () => {
         assert.equal((await other.tasks.list('alice', { limit: 5 })).length, 2);
         assert.equal((await other.tasks.taskHistory(lost))?.task.status, 'failed');
         await assert.rejects(other.scheduling.inputs([lost]), { code });
-        await assert.rejects(
-          other.successors.resubmit({ id: lost, owner: undefined, by: 'operator', requestId: 'r' }),
-          {
-            code,
-          },
-        );
+        await assert.rejects(other.tasks.resubmit('alice', lost, 'r'), { code });
         await assert.rejects(other.tasks.insert(sampleTask('new')), { code });
       } finally {
         await other.close();

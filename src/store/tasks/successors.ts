@@ -185,12 +185,14 @@ export class TaskSuccessors {
 
   /** Implements `TaskStore.resubmit`. */
   async resubmit(
-    { id, owner, by, requestId }: ControlRequest,
+    owner: string,
+    id: string,
+    requestId: string,
     { keyId, admit }: ResubmitOptions = {},
   ): Promise<ResubmitOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const [row] = await this.#run(FIND_LATEST, [id, owner ?? null]);
+      const [row] = await this.#run(FIND_LATEST, [id, owner]);
       if (!row) return undefined;
       const latest = taskRowOf(row);
       const [existing] = isUnsuccessful(latest) ? await this.#run(FIND_DUPLICATE, [latest.id]) : [row];
@@ -210,7 +212,7 @@ export class TaskSuccessors {
       if (error) throw error;
       const [{ id: newId, ciphertext }] = successors as [Successor];
       await admit?.(latest, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
-      const created = await this.#insert(successors, { by, requestId, keyId });
+      const created = await this.#insert(successors, { by: owner, requestId, keyId });
       const task = created.size > 0 && (await this.latest(newId));
       if (task) return { task, outcome: 'created' };
     }

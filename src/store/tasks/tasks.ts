@@ -242,7 +242,7 @@ export class TaskStore {
     requestId: string,
     options?: ResubmitOptions,
   ): Promise<ResubmitOutcome | undefined> {
-    return this.#successors.resubmit({ id, owner, by: owner, requestId }, options);
+    return this.#successors.resubmit(owner, id, requestId, options);
   }
 
   /**
