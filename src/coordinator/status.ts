@@ -101,7 +101,7 @@ export class StatusPublisher {
     this.#stop.abort();
   }
 
-  recordProof(workerId: string, circuitDigest: string, count = 1): void {
+  recordProof(workerId: string, circuitDigest: string, count: number): void {
     const output = this.#outputs.get(workerId) ?? { circuitDigest, lastProofMs: 0, proofsByWindow: new Map() };
     this.#outputs.set(workerId, output);
     output.circuitDigest = circuitDigest;

@@ -20,20 +20,12 @@ export interface ProofValidatorOptions {
   readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
   readonly catalog: Pick<CircuitCatalog, 'verifying'>;
   readonly metrics: CoordinatorMetrics;
-  /**
-   * Maximum number of one owner's queued proofs. Default 4,096. A queue that is too small wastes CPU time, because workers resend
-   * each proof that is rejected with `overloaded`.
-   */
-  readonly queueMax?: number;
-  /** Maximum time that verification of a proof is delayed in order to fill a batch. Default 25 ms. */
-  readonly waitMs?: number;
-  readonly timeoutMs?: number;
 }
 
 /** A proof as submitted by a worker. */
 export interface SubmittedProof {
   readonly workerId: string;
-  /** Whether the report has other proofs. */
+  /** Whether further proofs follow in the same report. */
   readonly isGrouped?: boolean;
   readonly proof: Uint8Array;
   /** Public signals, 32 bytes each, in the circuit's order. */
@@ -54,6 +46,8 @@ export type ProofVerdict =
   | { readonly ok: false; readonly reason: string };
 
 const PROOF_BYTES = 256;
+/** A queue that is too small wastes CPU time, because workers resend each proof that is rejected with `overloaded`. */
+const QUEUE_LIMITS = { queueMax: 4_096, waitMs: 25, timeoutMs: 30_000 };
 
 export class ProofValidator {
   readonly #options: ProofValidatorOptions;
@@ -61,9 +55,9 @@ export class ProofValidator {
 
   constructor(options: ProofValidatorOptions) {
     this.#options = options;
-    const { verifier, metrics, queueMax = 4_096, waitMs = 25, timeoutMs = 30_000 } = options;
+    const { verifier, metrics } = options;
     const onBatch = (proofs: number): void => metrics.observe('coordinator_verify_batch_proofs', proofs);
-    this.#queue = new VerificationQueue({ verifier, queueMax, waitMs, timeoutMs, onBatch });
+    this.#queue = new VerificationQueue({ verifier, onBatch, ...QUEUE_LIMITS });
   }
 
   /** Number of proofs in the verification queue. */
