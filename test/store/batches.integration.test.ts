@@ -11,6 +11,8 @@ import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } f
 import { databasePerTest, HOUR_MS } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
+/** A wait of `HOUR_MS` must end by a wake-up. This limit fails the test if none comes. */
+const MUST_WAKE = { timeout: 60_000 };
 
 describe('batches', () => {
   let store: Store;
@@ -131,7 +133,7 @@ describe('batches', () => {
     await assert.rejects(store.tasks.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
   });
 
-  test('a batch completes when its last item completes, and waitBatch then returns', async () => {
+  test('a batch completes when its last item completes, and waitBatch then returns', MUST_WAKE, async () => {
     const id = await insert('whole', [5, 6]);
     const ids = await itemsOf(id);
     assert.equal(await store.batches.waitBatch('bob', id, HOUR_MS), true);
@@ -146,32 +148,36 @@ describe('batches', () => {
     assert.ok(batch?.completedAt);
   });
 
-  test('the waiters that an item wakes share a query, and each returns only for its own batch or item', async (t) => {
-    const ids = [await insert('one', [1, 2, 3]), await insert('other', [1, 2])];
-    const [one = '', other = ''] = ids;
-    const [ofOne = [], ofOther = []] = await Promise.all(ids.map(itemsOf));
-    const query = t.mock.method(Database.prototype, 'query');
-    const reads = () => query.mock.calls.filter((call) => call.arguments[0] === 'waiting for a batch').length;
-    const ended = new Set<string>();
-    const waits = (name: string, wait: () => Promise<unknown>) =>
-      Promise.all(Array.from({ length: 100 }, () => wait().then(() => ended.add(name))));
-    const wholeOne = waits('one', () => store.batches.waitBatch('alice', one.toUpperCase(), HOUR_MS));
-    const wholeOther = waits('other', () => store.batches.waitBatch('alice', other, HOUR_MS));
-    const first = waits('first', () => store.batches.waitItem('alice', one, 0, HOUR_MS));
-    const second = waits('second', () => store.batches.waitItem('alice', one, 1, HOUR_MS));
+  test(
+    'the waiters that an item wakes share a query, and each returns only for its own batch or item',
+    MUST_WAKE,
+    async (t) => {
+      const ids = [await insert('one', [1, 2, 3]), await insert('other', [1, 2])];
+      const [one = '', other = ''] = ids;
+      const [ofOne = [], ofOther = []] = await Promise.all(ids.map(itemsOf));
+      const query = t.mock.method(Database.prototype, 'query');
+      const reads = () => query.mock.calls.filter((call) => call.arguments[0] === 'waiting for a batch').length;
+      const ended = new Set<string>();
+      const waits = (name: string, wait: () => Promise<unknown>) =>
+        Promise.all(Array.from({ length: 100 }, () => wait().then(() => ended.add(name))));
+      const wholeOne = waits('one', () => store.batches.waitBatch('alice', one.toUpperCase(), HOUR_MS));
+      const wholeOther = waits('other', () => store.batches.waitBatch('alice', other, HOUR_MS));
+      const first = waits('first', () => store.batches.waitItem('alice', one, 0, HOUR_MS));
+      const second = waits('second', () => store.batches.waitItem('alice', one, 1, HOUR_MS));
 
-    assert.equal(await store.batches.waitItem('alice', one, 1, 0), false);
-    query.mock.resetCalls();
-    await project(completed(item(ofOne, 1), 0));
-    await second;
-    assert.ok(reads() < 100, `${reads()} queries for 300 woken waiters`);
-    assert.deepEqual([...ended], ['second']);
-    await project(...ofOther.map((id) => completed(id, 0)));
-    await wholeOther;
-    assert.deepEqual([...ended], ['second', 'other']);
-    await project(completed(item(ofOne, 0), 0), completed(item(ofOne, 2), 0));
-    await Promise.all([first, wholeOne]);
-  });
+      assert.equal(await store.batches.waitItem('alice', one, 1, 0), false);
+      query.mock.resetCalls();
+      await project(completed(item(ofOne, 1), 0));
+      await second;
+      assert.ok(reads() < 100, `${reads()} queries for 300 woken waiters`);
+      assert.deepEqual([...ended], ['second']);
+      await project(...ofOther.map((id) => completed(id, 0)));
+      await wholeOther;
+      assert.deepEqual([...ended], ['second', 'other']);
+      await project(completed(item(ofOne, 0), 0), completed(item(ofOne, 2), 0));
+      await Promise.all([first, wholeOne]);
+    },
+  );
 
   test('a batch says that the worker of its first assigned item is downloading the circuit', async () => {
     const id = await insert('downloading', [5, 6]);
@@ -198,7 +204,7 @@ describe('batches', () => {
     );
   });
 
-  test('batch results are paginated in request order and stop at the first unfinished item', async () => {
+  test('batch results are paginated in request order and stop at the first unfinished item', MUST_WAKE, async () => {
     const id = await insert('results', [9, 8, 7, 6]);
     const ids = await itemsOf(id);
     await project(completed(item(ids, 0), 1), completed(item(ids, 1), 1), completed(item(ids, 3), 1));
