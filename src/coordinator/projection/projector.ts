@@ -33,7 +33,10 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/** Rows at which a batch is full. One batch then fits a group commit of reports: 256 proofs, plus the last 64 verified. */
+/**
+ * Number of rows at which a batch is full. A busy leader commits proofs in groups (`GROUP_COMMIT` in reports.ts). A group
+ * closes at 256 proofs, and the last verification batch can add up to 64. With room for both, one statement writes a group.
+ */
 const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;

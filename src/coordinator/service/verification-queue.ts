@@ -15,7 +15,8 @@
  * - Proofs from workers without credit are verified individually, on one thread at a time, alternating with batches.
  * - A proof is verified again individually if its rejection is unconfirmed (`BadProof.confirmed` is false) or if
  *   verifying its batch threw an error. A proof that crashes a thread therefore causes no other proof to fail.
- * - One worker can queue at most a quarter of `queueMax`. Proofs whose lease has ended are dropped.
+ * - One worker can queue at most a quarter of `queueMax`. Its number of leases is no bound, because it can end a lease
+ *   whose proof is queued and get another. Such proofs are dropped when their turn comes, or when the queue is full.
  *
  * An owner's circuits decide what its valid proofs cost. Each owner is therefore charged the measured time of its proofs,
  * including the preparation of their key, and the owner with the lowest charge goes next. Owners also share the queue.

@@ -239,7 +239,8 @@ export class Validators {
         const { code, message: reason } = ZkraftError.from(thrown);
         const bytes = await directoryBytes(directory);
         if (bytes > copiedBytes) [retry, copiedBytes] = [0, bytes];
-        // Before the first byte, nothing can be lost, and the cause may be a wrong setting.
+        // Wait for an outage only if there is a partial copy to keep. If nothing has been copied, the cause may be permanent,
+        // such as a wrong S3 setting, so let the attempt fail at once.
         if (!OUTAGES.has(code) || bytes === 0 || retry === COPY_RETRIES.max) throw thrown;
         this.#deps.logger.warn({ ...logFields(lease), code, reason, bytes }, 'a copy was interrupted; resuming');
       }

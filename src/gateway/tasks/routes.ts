@@ -313,7 +313,8 @@ async function findBatch(
   if (!current || waitMs === 0 || isTerminal(current.status)) return current;
   const wait = async (signal: AbortSignal) => {
     await batches.waitBatch(request.owner, id, waitMs, signal);
-    // Many polls can end at once, and each counts the batch's items.
+    // This read counts all items of the batch, and all polls of a batch wake together when it finishes. A poll holds no slot
+    // while it waits, so take one again. Otherwise one client's polls could occupy every database connection.
     return await request.admission.inSlot('handlers', async () => (signal.aborted ? current : await read()));
   };
   return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));

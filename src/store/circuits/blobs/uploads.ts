@@ -171,7 +171,8 @@ export class UploadStore {
       if (s3Key !== null && s3UploadId !== null) await this.#objects.bucket.completeUpload(s3Key, s3UploadId, etags);
       const source = { read: (_: string, offset?: number) => this.#objects.read(upload, offset) };
       if (directory === undefined) await verifyBlob(source, { digest, bytes });
-      // If the digest named the copy, its bytes would vouch for a later upload with that digest and other content.
+      // Name the copy after the upload's ID, not its digest. `saveBlob` does not read again what the copy already has. An owner
+      // could otherwise replace an upload by other content with the same digest, and the earlier copy would pass the check.
       else await saveBlob(source, { digest, bytes }, join(directory, id), signal);
     } catch (error) {
       const code = systemCodeOf(error);
