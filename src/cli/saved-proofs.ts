@@ -17,6 +17,12 @@ export interface SavedProof {
   readonly fraction: number;
 }
 
+interface SavedProofs {
+  readonly results: AsyncIterable<SavedProof>;
+  /** The number of results that the directory should have, as far as its files show. */
+  readonly expected: number;
+}
+
 const KEY_FILE = 'verification_key.json';
 const POSITION = /^\d+$/;
 
@@ -30,7 +36,7 @@ export function savedKeyPath(directory: string): string {
  * Returns the results of a batch or a job, or undefined if the directory holds one `proof.json`. Rejects if it holds no
  * proofs, or those of several commands.
  */
-export async function findSavedProofs(directory: string): Promise<AsyncIterable<SavedProof> | undefined> {
+export async function findSavedProofs(directory: string): Promise<SavedProofs | undefined> {
   const remedy = 'name the --out of zkraft prove or of a job, or the directory of one task in the --out of submit';
   const names = await readdir(directory).catch(({ code }: NodeJS.ErrnoException) => {
     const message = `${directory} cannot be read as a directory (${code})`;
@@ -45,8 +51,15 @@ export async function findSavedProofs(directory: string): Promise<AsyncIterable<
   }
   const [file] = files;
   if (file === 'proof.json') return undefined;
-  if (file !== undefined) return (file === 'proofs.json' ? inBundle : inLines)(join(directory, file));
-  if (positions.length > 0) return inDirectories(positions.map((position) => join(directory, position)));
+  if (file !== undefined) {
+    const isJob = file === 'results.jsonl' && names.includes('job.json');
+    const { row_count: expected = 0 } = isJob ? Object(await readJson(join(directory, 'job.json'), 'directory')) : {};
+    return { results: (file === 'proofs.json' ? inBundle : inLines)(join(directory, file)), expected };
+  }
+  if (positions.length > 0) {
+    const results = inDirectories(positions.map((position) => join(directory, position)));
+    return { results, expected: Number(positions.at(-1)) + 1 };
+  }
   throw new ZkraftError('file_not_found', `${directory} holds no proof`, { field: 'directory', remedy });
 }
 

@@ -62,7 +62,7 @@ export const verify = defineCommand(
         return bad && proofs[bad.index]?.place;
       };
       let invalid: string | undefined;
-      for await (const entry of saved) {
+      for await (const entry of saved.results) {
         signal.throwIfAborted();
         progress.update(entry.fraction, 'verifying');
         counts[entry.proof === undefined ? 'unproved' : 'proofs'] += 1;
@@ -72,10 +72,14 @@ export const verify = defineCommand(
       invalid ??= await firstInvalid();
       if (invalid !== undefined) return report(false, `The proof in ${invalid} does NOT verify.`, { invalid });
       if (counts.proofs === 0) throw malformed(`no result in ${directory} has a proof`);
-      const missing =
-        counts.unproved === 0 ? '' : `, but ${directory} has ${plural(counts.unproved, 'result')} without a proof`;
-      report(true, `Verified ${plural(counts.proofs, 'proof')}${missing}.`, counts);
-      return counts.unproved === 0 ? 0 : 1;
+      const missing = Math.max(0, saved.expected - counts.proofs - counts.unproved);
+      const faults = [
+        ...(counts.unproved > 0 ? [`has ${plural(counts.unproved, 'result')} without a proof`] : []),
+        ...(missing > 0 ? [`is incomplete: it lacks ${missing} of ${saved.expected} results`] : []),
+      ];
+      const but = faults.length === 0 ? '' : `, but ${directory} ${faults.join(', and ')}`;
+      report(true, `Verified ${plural(counts.proofs, 'proof')}${but}.`, { ...counts, missing });
+      return faults.length === 0 ? 0 : 1;
     } finally {
       verifier.close();
     }
