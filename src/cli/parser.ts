@@ -41,7 +41,7 @@ export function createParser(
   const argv = standardArguments(args);
   const width = Math.min(COLUMNS_MAX, columns);
   const commands = Object.values(groups).flat();
-  const parser = yargs(argv)
+  const parser: Argv = yargs(argv)
     .scriptName('zkraft')
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
     .middleware((parsed) => rejectRepeatedFlags(parsed, argv), true)
@@ -55,7 +55,12 @@ export function createParser(
       const terminal = new Terminal(argv.includes('--json'));
       // yargs passes a YError for arguments that it cannot parse.
       const isUsage = !error || error.name === 'YError';
-      process.exit(report(terminal, isUsage ? usage(message, commands, argv) : ZkraftError.from(error)));
+      process.exit(
+        report(
+          terminal,
+          isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : ZkraftError.from(error),
+        ),
+      );
     });
   // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
   (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
@@ -131,6 +136,12 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
     return parser;
   };
   return Object.assign(parser, { example });
+}
+
+/** Suggests `--zkp-kernel` for a kernel tier that was given to `--kernel` or `--backend`, if the command has that flag. */
+function kernelAdvice({ parsed }: Argv, argv: readonly string[]): string {
+  const tier = /--(?:kernel|backend)[= ](avx2|fma2|int2)\b/.exec(argv.join(' '))?.[1];
+  return tier && parsed && 'zkp-kernel' in parsed.aliases ? `; did you mean --zkp-kernel ${tier}?` : '';
 }
 
 /** Builds a usage error. If the arguments start with a command name, the message refers to the relevant `--help`. */

@@ -74,7 +74,7 @@ test('in bash, the completion script offers commands, flags and choices, and run
   assert.deepEqual(output.split('\n').slice(0, -1), ['tasks trees', 'revoke', '--kind', 'sparse', '', '']);
 });
 
-test('a command in the wrong group suggests its full name', async () => {
+test('a command in the wrong group suggests its full name, and a kernel in the wrong flag suggests --zkp-kernel', async () => {
   const cases = {
     'workers ls': 'zkraft admin workers ls',
     'keys list --url https://secret@host': 'zkraft admin keys ls',
@@ -82,7 +82,9 @@ test('a command in the wrong group suggests its full name', async () => {
     'tasks prune': 'zkraft admin tasks prune',
     'admin trees ls': 'zkraft trees ls',
     init: 'zkraft ceremony init or zkraft cluster init or zkraft admin certs init',
-    'tasks ls --bad': undefined,
+    'worker --kernel avx2': '--zkp-kernel avx2',
+    'worker --backend=avx2': '--zkp-kernel avx2',
+    'tasks ls --kernel avx2': undefined,
     nothing: undefined,
   };
   const checks = Object.entries(cases).map(async ([line, expected]) => {
