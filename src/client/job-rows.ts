@@ -95,8 +95,8 @@ export class TreeUse {
       return `${has}, but the job's rows select ${count > size ? count : 'a later one'}. If its import is unfinished, finish it`;
     }
     if (count === size) return undefined;
-    const others = kind === 'sparse' ? 'The others' : 'Unless they were removed, the others';
-    return `${has}, but the job's rows select only ${count}. ${others} can also be proved for this root. If the tree should not have them, remove them, for example by repeating its import with --sync`;
+    const expected = `the job covers only part of the tree${kind === 'sparse' ? '' : ', or if the others were removed'}`;
+    return `${has}, but the job's rows select only ${count}. That is expected if ${expected}. Otherwise remove the others, which can also be proved for this root, for example by repeating the import with --sync`;
   }
 }
 

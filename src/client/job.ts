@@ -87,8 +87,8 @@ export type ItemsJobRequest = JobRequest &
 
 export interface JobOptions {
   /**
-   * Aborting stops the job and cancels the unfinished batches that this run has reached. Later batches of a killed run
-   * continue. The job can still be resumed.
+   * Aborting stops the job and cancels its unfinished batches. After the first call of `onProgress`, that includes the
+   * batches of an earlier run that was killed. The job can still be resumed.
    */
   readonly signal?: AbortSignal;
   /** Maximum rows per batch, 1 to 1000. Default 500. A resumed job keeps its original batch size. */
@@ -284,7 +284,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     };
     if (started) {
       await checkVersions();
-      // verification_key.json may have been deleted.
+      // An earlier run wrote verification_key.json, but the user may have deleted that file since, so write it again.
       await saveKey(client, job, started, call);
     }
     for (const [name, use] of kind.trees) {
@@ -455,11 +455,13 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
   setMaxListeners(0, submitting.signal);
   /** The codes and fields of the errors that are known to affect only some rows. */
   const rowFaults = new Set<string>();
+  /** Whether an earlier run may have submitted the next batch. That is ruled out once the gateway has created one. */
+  let isRepeating = circuitOf(job) !== undefined;
 
   const circuitVersion = () => circuitOf(job)?.circuit_version ?? request.circuit_version;
 
   function send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
-    if (signal?.aborted) throw cancelled(signal);
+    if (signal?.aborted && !isRepeating) throw cancelled(signal);
     const shared = {
       priority: request.priority,
       metadata: request.metadata,
@@ -522,7 +524,8 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
 
   /** Submits a batch that begins with `row`, and returns its task ID. The first batch pins the circuit version. */
   async function sendBatch(items: Item[], idempotencyKey: string, row: number): Promise<string> {
-    const { task_id: taskId } = await send(items, idempotencyKey);
+    const { task_id: taskId, created } = await send(items, idempotencyKey);
+    if (created) isRepeating = false;
     const pinned = circuitOf(job);
     if (pinned && idempotencyKey !== job.pins.unversioned_batch) return taskId;
     const call = { signal: submitting.signal, retriesMax };
@@ -604,6 +607,8 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     }
   } finally {
     if (signal?.aborted) {
+      // A killed run may have had a wider window. Only a repeated submission gives the IDs of its other batches.
+      while (isRepeating && batches.length < batchesMax) extendWindow();
       const timer = setTimeout(() => submitting.abort(), CANCEL_MS);
       await Promise.allSettled(batches.map(cancel));
       clearTimeout(timer);

@@ -84,12 +84,13 @@ export async function startFakeGateway(t: TestContext) {
       let index = batches.findIndex((batch) => batch.key === key);
       const pinned = submission.circuit_version ?? circuitVersion;
       if (gateway.statuses[pinned] === 'retired') return send({ code: 'circuit_retired', error: 'retired' }, 410);
-      if (index < 0) index = batches.push({ ...submission, key, body, failing, circuitVersion: pinned }) - 1;
+      const isNew = index < 0;
+      if (isNew) index = batches.push({ ...submission, key, body, failing, circuitVersion: pinned }) - 1;
       if (batches[index]?.body !== body) return send({ code: 'idempotency_conflict', error: 'another request' }, 409);
       gateway.circuitVersion = gateway.nextCircuitVersion ?? circuitVersion;
       gateway.unreadMax = Math.max(gateway.unreadMax, batches.length - read);
       server.emit('batch');
-      return send({ task_id: String(index), status: 'pending' }, 202);
+      return send({ task_id: String(index), status: 'pending' }, isNew ? 202 : 200);
     }
     const batch = batches[Number(id)] as Batch;
     if (action === 'cancel') gateway.cancelled.push(Number(id));

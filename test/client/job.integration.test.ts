@@ -226,6 +226,7 @@ test('each rerun of a job retries only the failed items, even after a crash duri
   assert.deepEqual(submitted().slice(20), [1, 8, 19, 1, 8, 19, 8]);
   assert.deepEqual(signals(), signalsOf(20));
   assert.deepEqual(readdirSync(out), ['job.json', 'results.jsonl', 'verification_key.json']);
+  assert.equal(JSON.parse(readFileSync(join(out, 'job.json'), 'utf8')).row_count, 20);
 });
 
 test('a job keeps the circuit version and verification key of its first batch across a key rotation', async (t) => {
@@ -253,6 +254,25 @@ test('an aborted job cancels the batches whose results are unread, and submits n
   await assert.rejects(job, { code: 'cancelled' });
   assert.deepEqual(gateway.cancelled.sort(), [1, 2]);
   assert.equal(gateway.batches.length, 3);
+});
+
+test('an aborted job also cancels the later batches of a killed run, and creates at most three to find their end', async (t) => {
+  const { gateway, run } = await setUp(t);
+  const [options, request] = [{ batchRows: 1, batchesMax: 64 }, { items: itemsOf(80) }];
+  // Each result widens the window, which reaches the 26th batch before the crash.
+  const crashLate = ({ proved = 0 }) => {
+    assert.ok(proved < 10, 'crash');
+    gateway.holdUntilBatches = 8 + 2 * proved;
+  };
+  await assert.rejects(run({ ...options, onProgress: crashLate }, request), /crash/);
+  const abort = new AbortController();
+  const resumed = run({ ...options, signal: abort.signal, onProgress: () => abort.abort() }, request);
+  await assert.rejects(resumed, { code: 'cancelled' });
+  assert.deepEqual(
+    gateway.cancelled.sort((a, b) => a - b),
+    [...gateway.batches.keys()].slice(10),
+  );
+  assert.ok(gateway.batches.length <= 26 + 3, `${gateway.batches.length} batches`);
 });
 
 test('a job does not resume if the items, tree, tree version, metadata or key differ, or if its directory is locked or corrupt', async (t) => {
@@ -353,7 +373,11 @@ test('a job warns before it submits if its tree has more or fewer leaves than it
   const twice = [...itemsOf(10), ...itemsOf(10)];
   for (const [size, items, expected] of [
     [20, itemsOf(20), /^$/],
-    [21, itemsOf(20), /^tree t has 21 leaves, but the job's rows select only 20\..*--sync.*--restart/],
+    [
+      21,
+      itemsOf(20),
+      /^tree t has 21 leaves, but the job's rows select only 20\. That is expected if .* part of the tree.*Otherwise.*--sync.*--restart/,
+    ],
     [20, twice, /select only 10/],
     [19, itemsOf(20), /has 19 leaves, but the job's rows select 20\. If its import is unfinished/],
     [5, itemsOf(6).slice(5), /select a later one/],
