@@ -41,7 +41,10 @@ const CANCEL_MS = 10_000;
 /** Time limit of a publication, during which the gateway reads every file to check its digest. */
 const PUBLISH_MS = 600_000;
 
-/** Size up to which hashing a file is too quick to be worth a check of the registration before it. */
+/**
+ * The client asks the gateway to check a registration after it has hashed the files. If a file is larger than this, it
+ * also asks before hashing, so that the user does not wait for the digests only to be refused.
+ */
 const QUICK_HASH_BYTES = 8 * 2 ** 20;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
