@@ -28,6 +28,8 @@ import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './t
 import { jsonOf } from './values.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
+/** Time for which a request waits for `zkraft dev` to generate keys. After that, each attempt counts as a retry. */
+const PREPARING_MS_MAX = 10 * 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
 /** A gateway responds to `/health` within 4 s even if its database hangs. */
 export const HEALTH_TIMEOUT_MS = 6_000;
@@ -260,7 +262,8 @@ export class Transport {
       } finally {
         lane.leave();
       }
-      if (retriesMax > 0 && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
+      const mayWaitForKeys = retriesMax > 0 && performance.now() - startMs < PREPARING_MS_MAX;
+      if (mayWaitForKeys && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
         lane.slowDown(failure.error, 0);
         this.#options.onPreparing?.(failure.error.problem);
         await pauseShared(Math.max(failure.afterMs, this.#retry.initialMs), signal);

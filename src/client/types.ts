@@ -471,7 +471,7 @@ export interface ClientOptions {
   readonly responseBytesMax?: number;
   /**
    * Called about every two seconds while a call waits for `zkraft dev` to generate the keys of a built-in circuit, with
-   * a description of the progress. Such a wait does not count as a retry, unless `retriesMax` is 0.
+   * a description of the progress. The first 10 minutes of such a wait do not count as retries, unless `retriesMax` is 0.
    */
   readonly onPreparing?: ((progress: string) => void) | undefined;
 }

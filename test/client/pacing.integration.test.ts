@@ -127,6 +127,19 @@ it('the timeout of prove names the limit that delayed its submission', async (t)
   await assert.rejects(client.prove(REQUEST, { timeoutMs: 300 }), { code: 'request_timeout', message: /too many/ });
 });
 
+it('a call waits ten minutes for development keys, and then only for its retries', async (t) => {
+  const { client, gateway } = setUp(t);
+  let skippedMs = 0;
+  t.mock.method(performance, 'now', () => Date.now() + skippedMs);
+  gateway.override = () => {
+    skippedMs += 60_000;
+    if (gateway.statuses.length === 30) return undefined;
+    return Response.json({ code: 'circuit_preparing', error: 'generating' }, { status: 503 });
+  };
+  await assert.rejects(client.submitMerkleTask(REQUEST), { code: 'circuit_preparing' });
+  assert.equal(gateway.statuses.length, 15);
+});
+
 it('aborted calls leave the queue at once, and are never sent', async (t) => {
   const { client, gateway } = setUp(t);
   const abort = new AbortController();
