@@ -10,7 +10,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
-import { type ErrorCode, pickSetupStatus, setupLabel, ZkraftError } from '../common/core/index.ts';
+import { type ErrorCode, pickSetupStatus, setupLabel, untilAborted, ZkraftError } from '../common/core/index.ts';
 import { checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
@@ -599,7 +599,9 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
   try {
     for (let endsMs: number[] = []; ; batches.shift()) {
       while (batches.length < Math.min(batchesMax, BATCHES_MIN + endsMs.length)) extendWindow();
-      const oldest = await unlessAborted(batches[0] as Promise<Batch | undefined>, signal);
+      const oldest = await untilAborted(batches[0] as Promise<Batch | undefined>, signal, () =>
+        cancelled(signal as AbortSignal),
+      );
       if (oldest === undefined) return;
       await collect(oldest);
       const nowMs = performance.now();
@@ -616,15 +618,4 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     submitting.abort();
     await groups.return();
   }
-}
-
-/** Settles like `work`, or rejects when `signal` aborts. A race with one lasting promise would retain every result. */
-function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return work;
-  return new Promise((resolve, reject) => {
-    const abort = (): void => reject(cancelled(signal));
-    if (signal.aborted) return abort();
-    signal.addEventListener('abort', abort);
-    void work.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort));
-  });
 }

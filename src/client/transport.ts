@@ -20,6 +20,7 @@ import {
   readErrorData,
   systemCodeOf,
   timerMs,
+  untilAborted,
   ZkraftError,
 } from '../common/core/index.ts';
 import { GatewaySelector } from './gateways.ts';
@@ -329,12 +330,8 @@ export class Transport {
     if (signal?.aborted) throw cancelled(signal);
     const choice = this.#selector.choose(!isIdempotent);
     if (choice instanceof URL) return choice;
-    return new Promise((resolve, reject) => {
-      signal?.addEventListener('abort', reject);
-      void choice
-        .then(resolve, (error: ZkraftError) => reject(new Failure(error, true)))
-        .finally(() => signal?.removeEventListener('abort', reject));
-    });
+    const search = choice.catch((error: ZkraftError) => Promise.reject(new Failure(error, true)));
+    return untilAborted(search, signal);
   }
 
   /** Sends no API key, which spares the gateway a detailed diagnosis and a browser a preflight request. */
