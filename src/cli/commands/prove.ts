@@ -342,12 +342,12 @@ const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts)
   });
 
 /** Warns of proofs that another form of the command left in `dir`, because a job's restart can replace their key. */
-function warnOfOtherProofs(dir: string, written: string, { terminal }: CommandContext): void {
-  const names = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
-  const others = names.filter((name) => name !== written && existsSync(join(dir, name)));
+function warnOfOtherProofs(dir: string, { terminal }: CommandContext): void {
+  const names = ['proof.json', 'proofs.json', 'proofs.ndjson'];
+  const others = names.filter((name) => existsSync(join(dir, name)));
   if (others.length === 0) return;
   terminal.warn(
-    `${dir} still holds ${others.join(' and ')} from an earlier command, but verification_key.json is now the key for ${written}; give each command its own --out`,
+    `${dir} still holds ${others.join(' and ')} from an earlier command, but verification_key.json is now the key for results.jsonl; give each command its own --out`,
   );
 }
 
@@ -413,7 +413,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const kept = job.proved - job.provedNow;
   const summary = { ...job, total: items.length, kept, circuit: version, trees: [], warnings: [] };
   const fields = { out, file: 'results.jsonl', merkle_root: root, resumed, failed: job.failed.length, seconds };
-  warnOfOtherProofs(out, fields.file, context);
+  warnOfOtherProofs(out, context);
   return reportJob(terminal, summary, fields, []);
 }
 

@@ -293,12 +293,16 @@ function changeLines(changes: SyncChanges): string[] {
 }
 
 async function confirmSync(changes: SyncChanges, context: GatewayContext): Promise<boolean> {
-  const { terminal } = context;
   const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
   if (!process.stdin.isTTY)
     throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand()} --yes\nNothing was changed`, 'yes');
-  terminal.stopProgress();
-  terminal.warn(`${text}\nApply these changes?`);
+  return await confirm(`${text}\nApply these changes?`, context);
+}
+
+/** Asks a question on the terminal, and returns whether the user agrees. */
+async function confirm(question: string, context: GatewayContext): Promise<boolean> {
+  context.terminal.stopProgress();
+  context.terminal.warn(question);
   return /^y(es)?$/i.test(await readStdin('answer (yes or no)', context));
 }
 
@@ -726,8 +730,7 @@ async function exportBlocks(
   if (!tree.public_leaves && !yes) {
     const text = `anyone who can read ${dir} will see every leaf of ${name}, which was not created with --public-leaves`;
     if (!process.stdin.isTTY) throw usageError(text, 'yes', 'to confirm that, add --yes');
-    terminal.warn(`${text}.\nExport the leaves?`);
-    if (!/^y(es)?$/i.test(await readStdin('answer (yes or no)', context)))
+    if (!(await confirm(`${text}.\nExport the leaves?`, context)))
       throw new ZkraftError('cancelled', 'the export was not confirmed, so nothing was written');
   }
   const { BlockExport } = await import('../../client/block-export.ts');
