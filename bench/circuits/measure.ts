@@ -25,13 +25,17 @@ interface Step {
   close?(): Promise<void>;
 }
 
-/** A warm measure with a prover, the contender that its process runs, and its kernel tier if that is not the first. */
+/** Returns zkraft's name in the samples of each kernel tier, with that tier. */
+function tiersOf({ kernel: [first = 'auto', ...further] }: CircuitsOptions): (readonly [ProverName, KernelChoice])[] {
+  return [['zkraft', first], ...further.map((kernel) => [`zkraft with ${kernel}`, kernel] as const)];
+}
+
+/** A warm measure with a prover, the contender that its process runs, and its kernel tier, by default the first. */
 type WarmStep = readonly [Measure, ProverName, contender: string, kernel?: KernelChoice];
 
-function warmSteps({ kernel: kernels }: CircuitsOptions): WarmStep[] {
+function warmSteps(options: CircuitsOptions): WarmStep[] {
   const proving = (measure: Measure): WarmStep[] => [
-    [measure, 'zkraft', 'circuit'],
-    ...kernels.slice(1).map((kernel): WarmStep => [measure, `zkraft with ${kernel}`, 'circuit', kernel]),
+    ...tiersOf(options).map(([prover, kernel]): WarmStep => [measure, prover, 'circuit', kernel]),
     [measure, 'snarkjs', 'snarkjs circuit'],
   ];
   return [
@@ -101,12 +105,7 @@ export async function measureCircuit(
 
 /** Returns the steps that time a whole process. */
 function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
-  const {
-    node = process.execPath,
-    threads = allCores(),
-    rapidsnark = '',
-    kernel: [kernel = 'auto'],
-  } = options;
+  const { node = process.execPath, threads = allCores(), rapidsnark = '' } = options;
   const { workDir, main, signal } = context;
   const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
@@ -122,7 +121,7 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     return { ...measured, name, proof, publicSignals };
   }
 
-  async function callZkraft(witness = ['--wasm', paths.wasm, '--input', paths.input]) {
+  async function callZkraft(kernel: KernelChoice, witness = ['--wasm', paths.wasm, '--input', paths.input]) {
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
       ...[...main.args, 'prove', '--zkey', paths.zkey, ...witness, '--out', out],
       // The proofs are discarded, so a development key is harmless.
@@ -132,14 +131,14 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     return { ...sample, ...describeOurs(printed), loadMs: printed.timings_ms.loadMs };
   }
 
-  async function firstCall(witness?: string[]) {
+  async function firstCall(kernel: KernelChoice, witness?: string[]) {
     await rm(dataDir, { recursive: true, force: true });
-    return await callZkraft(witness);
+    return await callZkraft(kernel, witness);
   }
 
-  async function repeatCall(round: number) {
-    if (round === 0 && !measuresOf(options).includes('first')) await firstCall();
-    return await callZkraft();
+  async function repeatCall(kernel: KernelChoice, round: number) {
+    if (round === 0 && !measuresOf(options).includes('first')) await firstCall(kernel);
+    return await callZkraft(kernel);
   }
 
   async function callSnarkjs() {
@@ -149,25 +148,30 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 
   const callRapidsnark = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
 
+  const ours = (measure: Measure, sample: (kernel: KernelChoice, round: number) => ReturnType<Step['sample']>) =>
+    tiersOf(options).map(
+      ([prover, kernel]): Step => ({ prover, measures: [measure], sample: (round) => sample(kernel, round) }),
+    );
+
   return [
-    { prover: 'zkraft', measures: ['first'], sample: () => firstCall() },
+    ...ours('first', (kernel) => firstCall(kernel)),
     { prover: 'snarkjs', measures: ['first', 'repeat'], sample: callSnarkjs },
-    { prover: 'zkraft', measures: ['repeat'], sample: repeatCall },
-    { prover: 'zkraft', measures: ['wtns'], sample: () => firstCall(['--wtns', paths.wtns]) },
+    ...ours('repeat', repeatCall),
+    ...ours('wtns', (kernel) => firstCall(kernel, ['--wtns', paths.wtns])),
     { prover: 'rapidsnark', measures: ['wtns'], sample: callRapidsnark },
   ];
 }
 
 /** Returns a step that times an operation in one long-running process, which starts in the first round. */
 function warmStep(
-  [measure, prover, contender, further]: WarmStep,
+  [measure, prover, contender, kernel]: WarmStep,
   paths: CircuitPaths,
   { node = process.execPath, threads = allCores(), kernel: [first = 'auto'] }: CircuitsOptions,
   signal: AbortSignal,
 ): Step {
   const params = { ...paths, measure, prover };
   // `sampleAfterWarmUp` replaces the contender's own warm-up.
-  const request = { contender, params, threads, kernel: further ?? first, circuitDir: '', warmUp: 0 } as const;
+  const request = { contender, params, threads, kernel: kernel ?? first, circuitDir: '', warmUp: 0 } as const;
   let started: RunningContender | undefined;
   return {
     prover,

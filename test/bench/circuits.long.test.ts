@@ -57,7 +57,8 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
       fs.mkdtempSync(flag('--data-dir') + '/call');
       fs.writeFileSync(flag('--out') + '/proof.json', '${proofs.get(9)}');
       fs.writeFileSync(flag('--out') + '/public.json', '["9"]');
-      console.log(JSON.stringify({ timings_ms: { loadMs: fs.readdirSync(flag('--data-dir')).length } }));`;
+      const loadMs = fs.readdirSync(flag('--data-dir')).length;
+      console.log(JSON.stringify({ kernel: flag('--zkp-kernel'), timings_ms: { loadMs } }));`;
     const options = parseFlags(OPTIONS.circuits, { contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
     return measureCircuit(paths, options, {
       main: { command: process.execPath, args: ['-e', script] },
@@ -131,11 +132,11 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
   });
 
-  it('further kernel tiers take turns with the first in the warm measures', async () => {
-    const samples = await measureFake({ measures: 'task', kernel: 'int2,auto', runs: '2', threads: '1' });
+  it('further kernel tiers take turns with the first, in whole processes and in warm ones', async () => {
+    const samples = await measureFake({ measures: 'first,task', kernel: 'int2,auto', runs: '2', threads: '1' });
     assert.match(
       samples.map(({ name }) => name).join(),
-      /^(zkraft \S+ \(int2\),zkraft \S+ \(fma2\),zkraft without tables,?){2}$/,
+      /^(zkraft \S+ \(int2\),zkraft \S+ \(auto\),zkraft \S+ \(int2\),zkraft \S+ \(fma2\),zkraft without tables,?){2}$/,
     );
   });
 
