@@ -130,7 +130,7 @@ const CASES: Record<string, Call | [Call, RegExp]> = {
   ],
   'an unprepared ptau file': newZKey(r1cs, unprepared, inMemory()),
   'a ptau file of another curve': newZKey(r1cs, blsPtau, inMemory()),
-  'a missing output directory': [newZKey(r1cs, ptau, join(missing, 'key')), /ENOENT: no such file or directory, open/],
+  'a missing output directory': newZKey(r1cs, ptau, join(missing, 'key')),
   'a contribution to a PLONK key': call('zKey', 'contribute')(plonkKey, inMemory(), 'name', 'entropy'),
   'a malformed beacon': beacon(zkey, inMemory(), 'name', 'abc', 10),
   'a long beacon': beacon(zkey, inMemory(), 'name', 'ab'.repeat(256), 10),

@@ -69,8 +69,6 @@ function phraseOf({ code, field = '', details, cause }: ZkraftError, files: File
       return assertPhrase(details);
     case 'invalid_input':
       return lengthPhrase(field, details);
-    case 'file_not_found':
-      return systemCodeOf(cause) === 'ENOENT' ? `ENOENT: no such file or directory, open '${path}'` : undefined;
     case 'zkey_invalid':
       return field === 'protocol' ? 'zkey file is not groth16' : undefined;
     case 'vkey_invalid':
@@ -81,7 +79,10 @@ function phraseOf({ code, field = '', details, cause }: ZkraftError, files: File
       // snarkjs checks each signal, but not their number.
       return field === 'public signals' ? 'Invalid proof' : 'Public inputs are not valid.';
     default:
-      return undefined;
+      // An input file, or the directory of the output, is missing.
+      return field in files && systemCodeOf(cause) === 'ENOENT'
+        ? `ENOENT: no such file or directory, open '${path}'`
+        : undefined;
   }
 }
 

@@ -30,7 +30,7 @@ const UNSUPPORTED = Symbol();
 
 /**
  * Returns a function that runs `operation`, or the function of the original snarkjs where that is needed.
- * `kinds` names the leading arguments that are input files.
+ * `kinds` names the leading arguments that are files.
  */
 function withFallback<Args extends unknown[]>(
   name: keyof typeof original.zKey,
@@ -91,7 +91,7 @@ function reportContribution({ contributions }: Transcript, logger?: Logger | nul
 /** Writes the initial key. Resolves to the circuit hash, or to -1 if the ptau file does not suit the circuit. */
 export const newZKey = withFallback(
   'newZKey',
-  ['r1cs', 'ptau'],
+  ['r1cs', 'ptau', 'out'],
   async (r1cs: ZKArtifact, ptau: ZKArtifact, out: ZKArtifact, logger?: Logger | null) => {
     if (hasOtherField(r1cs)) return UNSUPPORTED;
     try {
@@ -111,7 +111,7 @@ export const newZKey = withFallback(
 /** Adds a secret contribution, and resolves to its hash. `entropy` is optional, and supplements the system's. */
 export const contribute = withFallback(
   'contribute',
-  ['zkey'],
+  ['zkey', 'out'],
   async (zkey: ZKArtifact, out: ZKArtifact, name?: string | null, entropy?: unknown, logger?: Logger | null) => {
     const transcript = await contributeToKey(
       { zkey: toFileSource(zkey), out: toOutput(out), name: toName(name), entropy: String(entropy ?? '') },
@@ -125,7 +125,7 @@ export const contribute = withFallback(
 /** Applies a beacon. Resolves to the contribution's hash, or to false if `hex` or `exponent` is invalid. */
 export const beacon = withFallback(
   'beacon',
-  ['zkey'],
+  ['zkey', 'out'],
   async (zkey: ZKArtifact, out: ZKArtifact, name: string | null, hex: string, exponent: unknown, logger?: Logger) => {
     // The empty hash that replaces malformed text is rejected below.
     const hash = fromHex(/^([\da-f]{2})+$/i.test(hex) ? hex : '');
