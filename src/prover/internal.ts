@@ -1,17 +1,9 @@
 /**
- * What zkraft's services and commands use of the prover. Applications cannot import this module; see index.ts.
+ * The public API of index.ts, and what else zkraft's services and commands use. Applications cannot import this module.
  *
  * Importing this module loads no GPL package. snarkjs and circom2 are loaded on first use.
  */
 
-export { hashLeaf } from '../common/core/index.ts';
-export {
-  type Entry,
-  type EntrySource,
-  type UnpackedFile,
-  type UnpackOptions,
-  unpackFile,
-} from '../common/inputs/index.ts';
 export * from './artifacts/index.ts';
 export { proveSequentially } from './backends/backend.ts';
 export { signalLabel, signalMismatch } from './backends/proof-steps.ts';
@@ -43,25 +35,16 @@ export { BATCH_SLICE } from './claims.ts';
 export {
   decodeProofUnchecked,
   encodeWtns,
-  type Groth16Proof,
   openZkey,
-  parsePublicSignals,
   parseR1cs,
   parseVerificationKey,
   parseWtns,
   parseZkey,
   proofToBytes,
   readRange,
-  type VerificationKey,
   type Witness,
   witnessValue,
 } from './formats/index.ts';
-export {
-  type BuildOptions,
-  type GrowOptions,
-  MerkleTree,
-  type TreeEdit,
-} from './merkle-tree.ts';
 export {
   canUseAvx2,
   type KernelChoice,
@@ -69,21 +52,13 @@ export {
   selectKernels,
   selectProvingKernels,
 } from './node/index.ts';
-export { createProver, type ProverConfig } from './prover.ts';
 export {
-  applyBeacon,
   builtInSource,
-  type CeremonyOptions,
   type CircomSource,
-  type Contribution,
-  type ContributionResult,
   compileCircuit,
-  contributeToKey,
   domainSizeOf,
   estimateFolding,
   type FoldingEstimate,
-  foldKey,
-  initCeremony,
   LEGACY_HASH_NOTE,
   type PtauIdentity,
   publicPtauFor,
@@ -92,21 +67,10 @@ export {
   type SetUpResult,
   setUpCircuit,
   singlePartySetup,
-  type Transcript,
-  verifyCeremony,
 } from './setup/index.ts';
-export { type SetOptions, type SparseBuildOptions, SparseMerkleTree } from './sparse-tree.ts';
+export * from './standalone.ts';
 export { allowedThreads } from './threads/thread-count.ts';
-export {
-  createLeafHash,
-  EntryFile,
-  type EntryFileOptions,
-  hashRows,
-  type Leaf,
-  LeafFile,
-  type LeafFileOptions,
-  type Leaves,
-} from './trees/leaves.ts';
+export { hashRows } from './trees/leaves.ts';
 export {
   appendLeaves,
   emptyTree,
@@ -119,13 +83,7 @@ export {
   updateLeaves,
 } from './trees/paged-tree.ts';
 export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
-export {
-  pathFromJson,
-  pathToJson,
-  type SparsePath,
-  sparsePathToJson,
-  type TreePath,
-} from './trees/path.ts';
+export { pathFromJson, sparsePathToJson } from './trees/path.ts';
 export {
   capacityOf,
   checkProvableShape,
