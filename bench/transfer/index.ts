@@ -8,11 +8,11 @@ import { createHash, randomBytes } from 'node:crypto';
 import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { formatBytes } from '../../src/common/core/index.ts';
-import { writeCertificate } from '../../src/deploy/certs.ts';
 import { s3OptionsOf } from '../../src/launch/s3.ts';
 import { builtInCircuit, encodeManifest, type ManifestFile } from '../../src/prover/internal.ts';
 import { openStore } from '../../src/store/index.ts';
 import { type BenchCluster, settledLeader, withCluster } from '../cluster/launch.ts';
+import { issueWorker } from '../cluster/load.ts';
 import { usageOf } from '../cluster/usage.ts';
 import { type BenchContext, failure, partOf } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
@@ -22,7 +22,6 @@ import type { MoverMethods, Transfer } from './mover-process.ts';
 
 const MIB = 2 ** 20;
 const CIRCUIT_ID = 'merkle-1';
-const WORKER_ID = 'bench';
 /** A step fails if it is slower than this, because a worker that cannot download a key only logs a warning. */
 const MS_PER_MIB_MAX = 1_000;
 const STEPS = {
@@ -44,8 +43,6 @@ export async function transfer({ sizes }: Options<'transfer'>, context: BenchCon
     part.onProgress(0, 'writing a random file');
     const { file, hashMs } = await writeRandomFile(source, size, context.signal);
     const rows = await withCluster({ depths: [], settings }, part, async (cluster) => {
-      const certs = join(cluster.dir, 'certs', 'grpc');
-      const issued = await writeCertificate(WORKER_ID, [], { dir: certs, force: false, now: new Date(), days: 2 });
       const given: Transfer = {
         file,
         source,
@@ -54,7 +51,7 @@ export async function transfer({ sizes }: Options<'transfer'>, context: BenchCon
         gateway: { url: cluster.gatewayUrl },
         store: { connectionString: cluster.databaseUrl, s3 },
         coordinators: cluster.coordinators,
-        worker: { id: WORKER_ID, certFile: issued.certFile, keyFile: issued.keyFile, caFile: join(certs, 'ca.crt') },
+        worker: await issueWorker(cluster.dir, 'bench'),
       };
       return await measureSteps(cluster, given, hashMs, part);
     });

@@ -22,7 +22,7 @@ export interface Transfer {
   readonly gateway: { readonly url: string };
   readonly store: Pick<StoreOptions, 'connectionString' | 's3'>;
   readonly coordinators: readonly string[];
-  readonly worker: Readonly<Record<'id' | 'certFile' | 'keyFile' | 'caFile', string>>;
+  readonly worker: Readonly<Record<'name' | 'certFile' | 'keyFile' | 'caFile', string>>;
 }
 
 const ignore = (): void => {};
@@ -40,7 +40,7 @@ const methods = {
     saveBlob({ read: () => createClient(gateway).circuitFile(circuitId, 'zkey') }, file, target),
   /** Starts a worker, which preloads the circuit, and returns when the verified key is in its cache. */
   async download({ coordinators, worker, target, file }: Transfer): Promise<void> {
-    const { id, caFile, keyFile, certFile } = worker;
+    const { name: id, caFile, keyFile, certFile } = worker;
     const credentials = ChannelCredentials.createSsl(
       readFileSync(caFile),
       readFileSync(keyFile),
