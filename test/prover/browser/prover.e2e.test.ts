@@ -28,7 +28,7 @@ import { withoutFolded } from '../../support/folded-points.ts';
 import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../../support/hostile-calculators.ts';
 import { until } from '../../support/polling.ts';
 import { FULL_SIZE } from '../../support/scale.ts';
-import { loadSnarkjs } from '../../support/snarkjs-oracle.ts';
+import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import type { Resource } from '../../support/static-host.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 import { builtFile, type Failure, openSite, serveSite } from './site.ts';
@@ -62,7 +62,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
   });
   after(async () => {
     await browser?.close();
-    await (globalThis as { curve_bn128?: { terminate(): Promise<void> } }).curve_bn128?.terminate();
+    await closeSnarkjs();
   });
 
   /** Opens a page. Unless `options` is null, creates its prover. */
@@ -104,7 +104,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     );
 
   async function assertValid({ proof, publicSignals }: ProofClaim, verificationKey = key): Promise<void> {
-    assert.equal(await (await loadSnarkjs()).groth16.verify(verificationKey, [...publicSignals], proof), true);
+    assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true);
   }
 
   function assertFailure(failure: Failure, code: string, message: RegExp): void {
