@@ -15,9 +15,10 @@ export interface TemplateLine {
 }
 
 const REASONS = [
-  // An input is not an object, has a wrong total number of values, has such a value, or causes a division by zero.
+  // An input is not an object, has a wrong total number of values, has a value that is null, undefined, other text or a
+  // fraction, or causes a division by zero.
   ...(['shape', 'total', 'null', 'undefined', 'text', 'fraction', 'division'] as const),
-  // A file is wrong in this respect. With `wires`, `expected` is the key's number of wires, and `given` the file's.
+  // What is wrong with a file. With `wires`, `expected` is the key's number of wires, and `given` the file's.
   ...(['signature', 'version', 'truncated', 'curve', 'wires', 'small', 'unprepared'] as const),
 ];
 

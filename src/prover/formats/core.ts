@@ -1,4 +1,4 @@
-/** The browser-safe subset of this directory: types and parsers for snarkjs JSON. */
+/** The part of this directory that the browser verifier loads: types and parsers for snarkjs JSON. */
 
 export type { Groth16Proof, VerificationKey } from '../../common/core/index.ts';
 export * from './groth16-json.ts';

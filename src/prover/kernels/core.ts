@@ -1,4 +1,4 @@
-/** Browser-safe exports for compiling, instantiating and testing the WebAssembly kernels. */
+/** The part of this directory that the browser verifier loads: compiling, instantiating and testing the kernels. */
 export * from './kernels.ts';
 export { fusesMultiplyAdd, hasRelaxedSimd, requireKnownAnswers } from './known-answers.ts';
 export { POINT_SCRATCH_PACKS, RESERVED_BYTES, WORDS_BYTES } from './layout-constants.ts';

@@ -41,7 +41,7 @@ export function takeMemory(pages: MemoryPages): WebAssembly.Memory {
   return fits ? kept.memory : new WebAssembly.Memory(pages);
 }
 
-/** Keeps the memory of an instance that will not be called again, unless it has grown. Returns whether it did. */
+/** Keeps the memory of an instance that will not be called again, unless it has grown. Returns whether it was kept. */
 export function keepMemory(memory: WebAssembly.Memory, pages: MemoryPages): boolean {
   if (memory.buffer.byteLength !== pages.initial * PAGE_BYTES) return false;
   new Uint8Array(memory.buffer).fill(0);

@@ -242,8 +242,8 @@ export class Speeds {
   slotsBeyondThreads(size: number, isBatch: boolean): number {
     const [proofs, threadsMs] = [this.proofsToHold(size, isBatch), this.threadsMs(isBatch)];
     if (proofs === 0 || size === 1) return proofs;
-    // A worker's tasks are limited, to at least `SLOTS_MAX`, so more slots mean shorter chunks. The threads keep
-    // their part of the tasks.
+    // A worker can hold only a limited number of tasks, which is at least `SLOTS_MAX`, so more slots mean shorter
+    // chunks. The GPU gets no more of those tasks than its share of the total speed.
     const part = (SLOTS_MAX * threadsMs) / (threadsMs + this.gpuMs);
     // One more request is partly finished.
     return Math.ceil(Math.min(proofs + size, part) / size);
