@@ -502,6 +502,21 @@ describe('transition chains', () => {
     assert.deepEqual(provided, ['merkle-append-3-4', 'merkle-update-3-2']);
   });
 
+  test('a chain that waits for development keys reserves the memory of its plan only once', async (t) => {
+    const development = await startGateway({
+      keyProvider: { provide: publish, hasAllDepths: false, describe: () => undefined },
+      // One client gets 64 KiB, and the plan needs 48 KiB.
+      memoryBytesMax: 128 * 1024,
+      'server.body_limit_bytes': 1024,
+    });
+    t.after(development.close);
+    const anonymous = clientOf(development);
+    const { tree_id } = await anonymous.createTree({ depth: 2, public_leaves: true });
+    await anonymous.appendLeaves(tree_id, [1n]);
+    await anonymous.removeLeaves(tree_id, [0]);
+    assert.equal((await anonymous.submitTransition({ tree_id, from_version: 0, to_version: 2 })).status, 'pending');
+  });
+
   test('a range has a limit on updates, and reserves memory for its plan [mutant:gateway-plan-memory]', async (t) => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, [1n]);

@@ -106,7 +106,7 @@ export class Transitions {
     return tree;
   }
 
-  /** Waits for the development keys that a change needs. Call this method before the change locks its tree. */
+  /** Requests the development keys that a change needs. Call this method before the change locks its tree. */
   async prepareChange(tree: NewTree, change: ChangeRequest): Promise<void> {
     if (needsChain(tree, change)) await this.#ensureKeys(tree, change.type);
   }
@@ -153,10 +153,11 @@ export class Transitions {
       // The planner hashes one update at a time, so an update costs far more time and memory than an appended leaf.
       const updates = leaves - (last.size - first.size);
       checkLimit(updates, UPDATES_MAX, 'updates', SHORTER_RANGE);
-      const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
-      admission.reserve(Math.min(bytes, PLAN_BYTES_MAX));
       if (leaves > updates) await this.#ensureKeys(current, 'append');
       if (updates > 0) await this.#ensureKeys(current, 'update');
+      // Reserve after the keys exist, because each wait for keys runs the handler again.
+      const bytes = leaves * PLANNED_LEAF_BYTES + (updates + to - from) * PLANNED_STEP_BYTES;
+      admission.reserve(Math.min(bytes, PLAN_BYTES_MAX));
       const history = await trees.history(first, to);
       const chosen = await this.#choose(first, new Set(history.changes.map(({ type }) => type)), digest);
       return this.#outline(history, { toVersion: to, remedy: SHORTER_RANGE, versions: chosen, socket });
