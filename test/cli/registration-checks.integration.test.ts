@@ -11,8 +11,8 @@ import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { G1_BYTES, parseZkey, writeZkey, type Zkey } from '../../src/prover/formats/index.ts';
 import { encodeWtns, precheckCircuit } from '../../src/prover/internal.ts';
-import { newApiKey, type Scope } from '../../src/store/index.ts';
 import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';
+import { createApiKey } from '../store/support.ts';
 import { ours, withPtau } from '../support/ceremonies.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
@@ -38,12 +38,6 @@ const startGateway = (options: Partial<GatewayOptions>) =>
     ...options,
   });
 let gateway: Awaited<ReturnType<typeof startGateway>>;
-
-async function keyWith(scopes: Scope[]): Promise<string> {
-  const { key, hash } = newApiKey();
-  await network.store.keys.create({ name: 'acme', hash, scopes }, { actor: 'test', requestId: 'test' });
-  return key;
-}
 
 /** Makes the checks of the commands, without the SDK's upload that follows them. */
 async function check(changes: Partial<LocalCircuit>, by = client): Promise<LocalCircuit> {
@@ -98,7 +92,7 @@ before(async () => {
   truncateSync(at('huge.ptau'), 65 * 2 ** 30);
   network = await testGateway({ circuitLimits: { validators: 0 } });
   gateway = await startGateway({});
-  apiKey = await keyWith(['read', 'circuits']);
+  apiKey = await createApiKey(network.store, 'acme', ['read', 'circuits']);
   client = createClient({ url: gateway.url, apiKey });
   await client.addCircuit({ ...PRODUCT, circuit_id: 'product', r1cs: at('c.r1cs') });
   await sql('DELETE FROM uploads');
@@ -144,7 +138,7 @@ test('each mistake in the files or the request is reported without an upload', a
     [{ circuit_id: '-' }, 'invalid_request', /circuit_id/],
   ];
   for (const [changes, code, message] of cases) await assert.rejects(check(changes), { code, message }, `${message}`);
-  const reader = createClient({ url: gateway.url, apiKey: await keyWith(['read']) });
+  const reader = createClient({ url: gateway.url, apiKey: await createApiKey(network.store, 'acme', ['read']) });
   await assert.rejects(check({}, reader), { code: 'forbidden', message: /circuits/ });
 });
 

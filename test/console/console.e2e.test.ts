@@ -10,8 +10,9 @@ import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
 import { type Client, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
-import { newApiKey, openStore, type Scope } from '../../src/store/index.ts';
+import { openStore } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
+import { createApiKey } from '../store/support.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { MAIN } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
@@ -590,12 +591,7 @@ const showMarkup: Step = async (tab, { client }) => {
 
 const signIn: Step = async (tab, { network }) => {
   const store = await openStore({ encryptionKeys, connectionString: network.connectionString });
-  async function createKey(name: string, scopes: Scope[]): Promise<string> {
-    const { key, hash } = newApiKey();
-    await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-    return key;
-  }
-  const keys = Promise.all([createKey('reader', ['read']), createKey('operator', ['admin'])]);
+  const keys = Promise.all([createApiKey(store, 'reader', ['read']), createApiKey(store, 'operator', ['admin'])]);
   const [reader, operator] = await keys.finally(() => store.close());
   async function enter(key: string): Promise<void> {
     await tab.page.getByLabel('API key').fill(key);

@@ -6,8 +6,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
-import { newApiKey, openStore, type Scope } from '../../src/store/index.ts';
+import { openStore, type Scope } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
+import { createApiKey } from '../store/support.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
@@ -42,8 +43,7 @@ const queueFigures = (tab: Tab) => tab.page.locator('.figures > :has(dt:text-mat
 
 async function createKey(network: Network, scope: Scope): Promise<string> {
   const store = await openStore({ encryptionKeys, connectionString: network.connectionString });
-  const { key, hash } = newApiKey();
-  await store.keys.create({ name: 'ann', hash, scopes: [scope] }, { actor: 'test', requestId: 'test' });
+  const key = await createApiKey(store, 'ann', [scope]);
   await store.close();
   return key;
 }

@@ -12,15 +12,8 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
 import { type CircuitManifest, encodeManifest, openDirectoryArtifacts } from '../../src/prover/internal.ts';
-import {
-  DEFAULT_SCOPES,
-  newApiKey,
-  type Scope,
-  type Store,
-  type WorkerRequest,
-  type WorkerResponse,
-} from '../../src/store/index.ts';
-import { openTestStore } from '../store/support.ts';
+import { DEFAULT_SCOPES, type Store, type WorkerRequest, type WorkerResponse } from '../../src/store/index.ts';
+import { createApiKey, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres } from '../support/postgres.ts';
@@ -50,12 +43,6 @@ async function startGateway(env: Record<string, string>): Promise<string> {
   return gateway.addresses.http as string;
 }
 
-async function keyOf(name: string, scopes: readonly Scope[]): Promise<string> {
-  const { key, hash } = newApiKey();
-  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-  return key;
-}
-
 const clientOf = (apiKey: string): Client => createClient({ url, apiKey });
 const cli = (args: string[], apiKey = operatorKey) => zkraft([...args, '--url', url], { ZKRAFT_API_KEY: apiKey });
 
@@ -79,7 +66,7 @@ before(async () => {
     worker_count: 0,
   });
   url = await startGateway({ ZKRAFT_AUTH_MODE: 'keys', ZKRAFT_AUTH_KEYS: `static:${sha256Hex(STATIC_KEY)}` });
-  operatorKey = await keyOf('operator', ['admin', 'access']);
+  operatorKey = await createApiKey(store, 'operator', ['admin', 'access']);
   operator = clientOf(operatorKey);
 });
 
@@ -100,17 +87,17 @@ describe('scopes', () => {
         (verb) => () => client[`${verb}Worker`]('w1'),
       ),
     ];
-    const users = [clientOf(await keyOf('user', DEFAULT_SCOPES)), clientOf(STATIC_KEY)];
-    for (const call of [...users, clientOf(await keyOf('root', ['admin']))].flatMap(needAccess)) {
+    const users = [clientOf(await createApiKey(store, 'user', DEFAULT_SCOPES)), clientOf(STATIC_KEY)];
+    for (const call of [...users, clientOf(await createApiKey(store, 'root', ['admin']))].flatMap(needAccess)) {
       await assert.rejects(call, { code: 'forbidden', message: /lacks the scope access/ });
     }
-    for (const call of [...users, clientOf(await keyOf('issuer', ['access']))].flatMap(needAdmin)) {
+    for (const call of [...users, clientOf(await createApiKey(store, 'issuer', ['access']))].flatMap(needAdmin)) {
       await assert.rejects(call, { code: 'forbidden', message: /lacks the scope admin/ });
     }
   });
 
   test('a key with only the access scope creates default keys, but no administrator', async () => {
-    const issuer = clientOf(await keyOf('issuer', ['access']));
+    const issuer = clientOf(await createApiKey(store, 'issuer', ['access']));
     assert.deepEqual((await issuer.createKey({ name: 'acme' })).scopes, DEFAULT_SCOPES);
     await assert.rejects(issuer.createKey({ name: 'acme', scopes: ['admin'] }), { code: 'forbidden', field: 'scopes' });
     assert.deepEqual((await operator.createKey({ name: 'acme', scopes: ['admin'] })).scopes, ['admin']);
@@ -153,7 +140,7 @@ describe('API keys', () => {
   });
 
   test('pages of keys add up to the whole list', async () => {
-    await Promise.all(['a', 'b', 'c'].map((name) => keyOf(name, ['read'])));
+    await Promise.all(['a', 'b', 'c'].map((name) => createApiKey(store, name, ['read'])));
     const ids = ({ keys }: { keys: readonly { id: string }[] }) => keys.map(({ id }) => id);
     const first = await operator.keys({ limit: 2 });
     const rest = await operator.keys({ cursor: first.next_cursor });
@@ -285,7 +272,7 @@ describe('zkraft setup --publish', () => {
     await assert.rejects(publish('merkle-5', {}), { message: /does not describe a built-in circuit merkle-5/ });
     await assert.rejects(publish('merkle-4', withZkey({ bytes: 1 })), { message: /wrong size/ });
     await assert.rejects(publish('merkle-4', withZkey({ digest: 'a'.repeat(64) })), { code: 'upload_not_found' });
-    const administrator = clientOf(await keyOf('root', ['admin']));
+    const administrator = clientOf(await createApiKey(store, 'root', ['admin']));
     await assert.rejects(
       administrator.publishCircuit({ circuit_id: 'merkle-4', manifest: encodeManifest(manifest), files }),
       { code: 'forbidden', message: /scopes admin and access/ },
@@ -295,7 +282,10 @@ describe('zkraft setup --publish', () => {
 
   test('an administrator publishes keys through the gateway, and another machine then downloads them', async () => {
     const { circuit } = await localKeys('first');
-    assert.match((await setUp('first', await keyOf('user', DEFAULT_SCOPES))).stdout, /forbidden.*scopes admin/s);
+    assert.match(
+      (await setUp('first', await createApiKey(store, 'user', DEFAULT_SCOPES))).stdout,
+      /forbidden.*scopes admin/s,
+    );
     for (const name of ['first', 'second']) {
       const { code, stdout, stderr, json } = await setUp(name);
       assert.equal(code, 0, stdout);

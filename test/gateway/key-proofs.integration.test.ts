@@ -4,8 +4,9 @@ import { after, before, describe, test } from 'node:test';
 import { type Client, createClient, type MerkleTaskRequest } from '../../src/client/index.ts';
 import { R, sha256Hex } from '../../src/common/index.ts';
 import { requireBuiltInCircuit } from '../../src/prover/internal.ts';
-import { type CircuitVersion, newApiKey, type Scope } from '../../src/store/index.ts';
+import type { CircuitVersion, Scope } from '../../src/store/index.ts';
 import { kindOf } from '../../src/tasks/index.ts';
+import { createApiKey } from '../store/support.ts';
 import { gatewayOn, memoryArtifacts, type TestGateway, testGateway } from './support.ts';
 
 /** The numbers are recognizable, so that a test can search a response for them. */
@@ -25,8 +26,7 @@ describe('keys of sparse trees', () => {
   let root: bigint;
 
   async function clientWith(scopes: Scope[], fetch = globalThis.fetch): Promise<Client> {
-    const { key, hash } = newApiKey();
-    await base.store.keys.create({ name: 'alice', hash, scopes }, { actor: 'test', requestId: 'test' });
+    const key = await createApiKey(base.store, 'alice', scopes);
     return createClient({ url: gateway.url, apiKey: key, fetch, retry: { retriesMax: 0 } });
   }
 

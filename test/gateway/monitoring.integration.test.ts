@@ -17,7 +17,7 @@ import {
 import { publishCircuit } from '../../src/prover/internal.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
-import { openTestStore } from '../store/support.ts';
+import { createApiKey, openTestStore } from '../store/support.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { until } from '../support/polling.ts';
@@ -53,14 +53,8 @@ after(async () => {
   for (const cleanUp of cleanUps) await cleanUp();
 });
 
-async function keyOf(name: string, scopes: readonly Scope[]): Promise<string> {
-  const { key, hash } = newApiKey();
-  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-  return key;
-}
-
 const clientOf = async (name: string, scopes: readonly Scope[] = ['read']): Promise<Client> =>
-  createClient({ url, apiKey: await keyOf(name, scopes) });
+  createClient({ url, apiKey: await createApiKey(store, name, scopes) });
 
 const project = (rows: TaskProjection[], events: TaskEvent[] = []) =>
   store.scheduling.project(CLUSTER, cursor, ++cursor, rows, events);
@@ -223,7 +217,7 @@ test('a deposed leader cannot replace the status, and an old status is marked as
 });
 
 test('the CLI lists submissions, and shows a history and the status through the gateway', async () => {
-  const env = { ZKRAFT_API_KEY: await keyOf('fay', ['admin']) };
+  const env = { ZKRAFT_API_KEY: await createApiKey(store, 'fay', ['admin']) };
   const run = async (...args: string[]) => (await zkraft([...args, '--url', url], env)).stdout;
   const taskId = await insert('fay', 'cli');
   await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, statusOf('c2', 2));
@@ -260,14 +254,14 @@ test('an abbreviated ID finds only the tasks and batches of its owner, and must 
 });
 
 test('zkraft status shows a key without the admin scope what it may see, and --watch repeats until interrupted', async () => {
-  const env = { ZKRAFT_API_KEY: await keyOf('ida', ['read']) };
+  const env = { ZKRAFT_API_KEY: await createApiKey(store, 'ida', ['read']) };
   const { code, stdout, stderr } = await zkraft(['status', '--url', url], env);
   assert.equal(code, 4, stderr);
   assert.match(stdout, /^The network cannot prove/);
   assert.match(stdout, /^Usage +0 proofs/m);
   assert.doesNotMatch(stdout, /WORKER|Capacity/);
   const { child: watching } = start(['status', '--watch', '--interval', '1s', '--json', '--url', url], {
-    ZKRAFT_API_KEY: await keyOf('jo', ['submit']),
+    ZKRAFT_API_KEY: await createApiKey(store, 'jo', ['submit']),
   });
   const exited = once(watching, 'exit');
   const frames = [];
@@ -309,7 +303,7 @@ test('/health diagnoses from the database, in detail only for a valid admin key'
 });
 
 test("the status, the metrics and a task's reason agree on full disks, releases and unusable circuits", async (t) => {
-  const apiKey = await keyOf('root', ['admin']);
+  const apiKey = await createApiKey(store, 'root', ['admin']);
   const { leaderStatus } = store.scheduling;
   const member = { role: 'voter', is_active: true, lag_entries: 0, raft_address: '' } as const;
   const members = ['c1', 'c2', 'c3'].map((name) => ({ ...member, name, is_leader: name === 'c2' }));

@@ -4,8 +4,8 @@ import { after, before, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
-import { newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
-import { openTestStore } from '../store/support.ts';
+import { readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
+import { createApiKey, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -23,8 +23,7 @@ let admin: Client & { key: string };
 let cursor = 0;
 
 async function addOwner(name: string, scopes: readonly Scope[] = ['submit', 'read', 'trees']) {
-  const { key, hash } = newApiKey();
-  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+  const key = await createApiKey(store, name, scopes);
   return { ...createClient({ url: gateway.url, apiKey: key }), key };
 }
 

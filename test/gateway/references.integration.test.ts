@@ -8,9 +8,9 @@ import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { signalNameHash, type TreeShape } from '../../src/prover/internal.ts';
 import type { CircuitInput } from '../../src/prover/types.ts';
 import { DataKey } from '../../src/store/encryption.ts';
-import { type CircuitVersion, newApiKey, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
+import { type CircuitVersion, readyFromStart, type Scope, type Store } from '../../src/store/index.ts';
 import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
-import { openTestStore } from '../store/support.ts';
+import { createApiKey, openTestStore } from '../store/support.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
@@ -60,11 +60,7 @@ describe('paths in the input of a circuit', () => {
   const start = (options: Partial<GatewayOptions> = {}) =>
     gatewayOn(store, { artifacts, authentication: { mode: 'keys', keys: [], lookup: store.keys }, ...options });
 
-  async function createKey(scopes: Scope[], name = owner): Promise<string> {
-    const { key, hash } = newApiKey();
-    await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-    return key;
-  }
+  const createKey = (scopes: Scope[], name = owner) => createApiKey(store, name, scopes);
 
   before(async () => {
     postgres = await startTestPostgres();

@@ -32,8 +32,8 @@ import {
   validateCircuit,
 } from '../../src/prover/internal.ts';
 import { Objects, type StoredObject } from '../../src/store/circuits/blobs/objects.ts';
-import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
-import { HOUR_MS, openTestStore } from '../store/support.ts';
+import type { Scope, Store } from '../../src/store/index.ts';
+import { createApiKey, HOUR_MS, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
 import { until } from '../support/polling.ts';
@@ -125,8 +125,7 @@ class Caller {
   }
 
   static async create(scopes: Scope[] = ['read', 'submit', 'circuits'], name: string = randomUUID()): Promise<Caller> {
-    const { key, hash } = newApiKey();
-    await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+    const key = await createApiKey(store, name, scopes);
     return new Caller(name, key, front);
   }
 

@@ -9,8 +9,8 @@ import { Client } from 'pg';
 import { R } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/internal.ts';
-import { newApiKey, type Scope, type Store } from '../../src/store/index.ts';
-import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
+import type { Scope, Store } from '../../src/store/index.ts';
+import { createApiKey, eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
@@ -58,11 +58,7 @@ describe('stored trees', () => {
     return gateway;
   }
 
-  async function createKey(name: string, scopes: Scope[] = ['read', 'trees', 'leaves']): Promise<string> {
-    const { key, hash } = newApiKey();
-    await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
-    return key;
-  }
+  const createKey = (name: string, scopes: Scope[] = ['read', 'trees', 'leaves']) => createApiKey(store, name, scopes);
 
   before(async () => {
     postgres = await startTestPostgres();

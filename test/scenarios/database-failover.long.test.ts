@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, createClient, type Task, type Tree } from '../../src/client/index.ts';
-import { newApiKey, openStore } from '../../src/store/index.ts';
+import { openStore } from '../../src/store/index.ts';
+import { createApiKey } from '../store/support.ts';
 import { COORDINATORS } from '../support/network/components.ts';
 import { DEPTH, type Network, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
@@ -101,10 +102,9 @@ describe('database failover', () => {
 
 /** Returns a client that has all scopes and retries through a failover. */
 async function connect(network: Network): Promise<Client> {
-  const { key, hash } = newApiKey();
   const store = await openStore({ connectionString: network.databaseUrl });
   const scopes = ['submit', 'read', 'trees', 'leaves', 'admin', 'access'] as const;
-  await store.keys.create({ name: 'operator', hash, scopes }, { actor: 'test', requestId: 'test' });
+  const key = await createApiKey(store, 'operator', scopes);
   await store.close();
   return createClient({ url: network.gatewayUrl, apiKey: key, retry: { retriesMax: 200, initialMs: 50, capMs: 500 } });
 }

@@ -2,7 +2,7 @@
 import { after, afterEach, before, beforeEach } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { openStore, type Store, type StoreOptions } from '../../src/store/index.ts';
+import { newApiKey, openStore, type Scope, type Store, type StoreOptions } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 
@@ -12,6 +12,13 @@ export const HOUR_MS = 3_600_000;
 /** Opens a store whose statements do not time out on a busy machine. */
 export const openTestStore = (options: StoreOptions): Promise<Store> =>
   openStore({ encryptionKeys, statementTimeoutMs: HOUR_MS, ...options });
+
+/** Stores a new API key of an owner, and returns the key. */
+export async function createApiKey(store: Store, name: string, scopes: readonly Scope[]): Promise<string> {
+  const { key, hash } = newApiKey();
+  await store.keys.create({ name, hash, scopes }, { actor: 'test', requestId: 'test' });
+  return key;
+}
 
 interface TestDatabase {
   readonly url: string;
