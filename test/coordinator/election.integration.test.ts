@@ -1,14 +1,11 @@
 /** The grace period after an election, on a simulated network. All times are virtual. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
 import { scaled } from '../support/scale.ts';
-import { MINUTE, Network, SECOND } from './simulation/network.ts';
+import { MINUTE, type Network, SECOND, scenario } from './simulation/network.ts';
 import type { SimulatedWorker } from './simulation/worker.ts';
 
 const WORKERS = scaled(200, 1_000);
 const RETURN_MS = 200;
-
-const scenario = (title: string, run: (network: Network) => Promise<void>) => test(title, () => Network.run(run));
 
 /** Starts ephemeral workers, and gives each a task that takes `proofMs`. */
 async function busyFleet(network: Network, size: number, proofMs: number) {

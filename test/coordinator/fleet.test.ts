@@ -1,16 +1,13 @@
 /** The circuit breaker, deadlines, confirmations and spare slots, on a simulated network. All times are virtual. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe } from 'node:test';
 import type { ScheduledVersion } from '../../src/store/index.ts';
 import { scaled } from '../support/scale.ts';
-import { KEY_BYTES, MINUTE, Network, PROOF_BYTES, SECOND } from './simulation/network.ts';
+import { always, KEY_BYTES, MINUTE, type Network, PROOF_BYTES, SECOND, scenario, times } from './simulation/network.ts';
 import type { SimulatedTask } from './simulation/store.ts';
 import type { Misbehaviour, SimulatedWorker, WorkerSpec } from './simulation/worker.ts';
 import { testWorkload } from './simulation/workload.ts';
 
-const scenario = (title: string, run: (network: Network) => Promise<void>) => test(title, () => Network.run(run));
-const times = (count: number, spec: WorkerSpec = {}): WorkerSpec[] => Array.from({ length: count }, () => spec);
-const always = (fault: Misbehaviour): WorkerSpec => ({ misbehave: () => fault });
 const longestMs = (tasks: readonly SimulatedTask[]): number => Math.max(...tasks.map((task) => task.latencyMs ?? NaN));
 
 /** Submits `count` tasks now and every `intervalMs`. The returned function stops that, and waits for their proofs. */

@@ -1,13 +1,9 @@
 /** Tests what the leader observes for the diagnosis, with the default limits and in simulated time. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe } from 'node:test';
 import { ZkraftError } from '../../src/common/index.ts';
-import { KEY_BYTES, MINUTE, Network, PROOF_BYTES, SECOND } from './simulation/network.ts';
-import type { Misbehaviour, WorkerSpec } from './simulation/worker.ts';
+import { always, KEY_BYTES, MINUTE, type Network, PROOF_BYTES, SECOND, scenario, times } from './simulation/network.ts';
 
-const scenario = (title: string, run: (network: Network) => Promise<void>) => test(title, () => Network.run(run));
-const times = (count: number, spec: WorkerSpec = {}): WorkerSpec[] => Array.from({ length: count }, () => spec);
-const always = (fault: Misbehaviour): WorkerSpec => ({ misbehave: () => fault });
 const shows = (network: Network, symptom: string) =>
   network.until(() => network.symptomNames().includes(symptom), 2 * MINUTE);
 const clears = (network: Network, limitMs: number) => network.until(() => network.symptomNames().length === 0, limitMs);

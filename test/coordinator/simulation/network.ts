@@ -3,6 +3,7 @@
  * The database, the Raft log, the verifier and the workers are simulated. The leader's own computation takes no time.
  */
 import assert from 'node:assert/strict';
+import { test } from 'node:test';
 import { sha256Hex, ZkraftError } from '../../../src/common/index.ts';
 import { silentLogger as logger } from '../../../src/common/logging/index.ts';
 import type { CoordinatorServiceServer } from '../../../src/common/rpc/index.ts';
@@ -26,13 +27,19 @@ import { DatabaseClock, type ScheduledVersion, type Symptoms } from '../../../sr
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { VirtualClock } from './clock.ts';
 import { SimulatedStore, type SimulatedTask } from './store.ts';
-import { SimulatedWorker, type WorkerSpec } from './worker.ts';
+import { type Misbehaviour, SimulatedWorker, type WorkerSpec } from './worker.ts';
 
 export const SECOND = 1_000;
 export const MINUTE = 60 * SECOND;
 /** Memory of every circuit's key, and of each of its running proofs. */
 export const KEY_BYTES = 2 ** 28;
 export const PROOF_BYTES = 2 ** 28;
+
+/** Declares a test that runs on a new network. */
+export const scenario = (title: string, run: (network: Network) => Promise<void>) =>
+  test(title, () => Network.run(run));
+export const times = (count: number, spec: WorkerSpec = {}): WorkerSpec[] => Array.from({ length: count }, () => spec);
+export const always = (fault: Misbehaviour): WorkerSpec => ({ misbehave: () => fault });
 
 const COMMIT_MS = 3;
 const VERIFY_MS = 10;
