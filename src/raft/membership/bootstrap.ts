@@ -3,6 +3,7 @@
  */
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { PeerIdentity, Runtime } from '../node/ports.ts';
+import { membershipRefused } from './changes.ts';
 import type { Member } from './members.ts';
 
 export interface BootstrapOptions {
@@ -142,7 +143,7 @@ export class PeerEnroller {
     if (clusterId !== undefined) {
       throw membershipRefused(
         `"${name}" at ${raftAddress} already has a log of cluster ${clusterId}`,
-        'to add that node, ' + 'restart it with an empty Raft directory',
+        'to add that node, restart it with an empty Raft directory',
       );
     }
     if (!isLeader()) return;
@@ -161,6 +162,3 @@ export class PeerEnroller {
     else this.#options.logger.info(fields, 'could not add a configured peer to the cluster; will retry');
   }
 }
-
-const membershipRefused = (reason: string, remedy?: string): ZkraftError =>
-  new ZkraftError('membership_refused', reason, { remedy });

@@ -273,6 +273,6 @@ export function memberNamed(members: Members, name: string): Member {
 }
 
 const EMPTY_ENTRY = new Uint8Array(0);
-const membershipRefused = (reason: string, remedy?: string): ZkraftError =>
+export const membershipRefused = (reason: string, remedy?: string): ZkraftError =>
   new ZkraftError('membership_refused', reason, { remedy });
 const busy = (reason: string): ZkraftError => new ZkraftError('membership_busy', reason, { remedy: 'try again' });

@@ -7,6 +7,7 @@
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { raftPeer } from '../../common/rpc/index.ts';
+import { peerRefused } from '../membership/admission.ts';
 import type { Member } from '../membership/members.ts';
 import type { PeerIdentity } from '../node/ports.ts';
 import { id } from './codec.ts';
@@ -83,28 +84,28 @@ export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, 
   const from = decodeIdentity(hello.from);
   checkName(from.name, presented);
   if (hello.toName !== '' && hello.toName !== self.name) {
-    throw peerRejected(
+    throw peerRefused(
       `"${from.name}" expected "${hello.toName}" but reached "${self.name}": the member list of "${from.name}" has the wrong address. ` +
         `Correct the Raft address of "${hello.toName}" (see zkraft admin raft list-peers)`,
     );
   }
   if (hello.toNodeId !== BigInt(self.nodeId)) {
-    throw peerRejected(
+    throw peerRefused(
       `"${from.name}" expected "${self.name}" to have node ID ${hello.toNodeId}, but the actual ID is ${self.nodeId}: that node's Raft ` +
         `directory was lost or replaced. Remove "${self.name}" from the cluster, then add it again`,
     );
   }
   if (from.nodeId === self.nodeId) {
-    throw peerRejected(
+    throw peerRefused(
       `"${from.name}" has the same node ID as this node (${self.nodeId}), so one Raft directory is a copy of the other. Restart the node that uses the copy with an ` +
         'empty directory',
     );
   }
   if (from.clusterId === undefined) {
-    throw peerRejected(`"${from.name}" does not belong to a cluster`, 'add it to the cluster first');
+    throw peerRefused(`"${from.name}" does not belong to a cluster`, 'add it to the cluster first');
   }
   if (self.clusterId !== undefined && self.clusterId !== from.clusterId) {
-    throw peerRejected(
+    throw peerRefused(
       `"${from.name}" belongs to cluster ${from.clusterId}, but "${self.name}" belongs to cluster ${self.clusterId}; clusters ` +
         'cannot be merged. If one cluster was bootstrapped by mistake, restart its nodes with empty Raft directories and add them to the other cluster',
     );
@@ -115,7 +116,7 @@ export function checkHello(hello: raftPeer.Hello, presented: AuthenticatedName, 
 /** Throws `peer_refused` if the peer uses a different protocol version. `name` is the local node's name. */
 export function checkVersion(version: number, name: string): void {
   if (version === PROTOCOL_VERSION) return;
-  throw peerRejected(
+  throw peerRefused(
     `the peer uses Raft protocol version ${version}, but "${name}" uses version ${PROTOCOL_VERSION}`,
     'install the same zkraft release on both nodes',
   );
@@ -124,11 +125,8 @@ export function checkVersion(version: number, name: string): void {
 /** Throws `peer_refused` if `name` differs from the common name of the peer's certificate. */
 export function checkName(name: string, presented: AuthenticatedName): void {
   if (presented.kind === 'none' || presented.name === name) return;
-  throw peerRejected(
+  throw peerRefused(
     `node name "${name}" does not match the certificate common name "${presented.name}"`,
     `issue a matching certificate with zkraft admin certs issue ${name} --role coordinator, or change the node name`,
   );
 }
-
-export const peerRejected = (detail: string, remedy?: string): ZkraftError =>
-  new ZkraftError('peer_refused', detail, { remedy });

@@ -8,10 +8,11 @@
 import type { ServerDuplexStream, ServerReadableStream, sendUnaryData } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import { type raftPeer, toServiceError } from '../../common/rpc/index.ts';
+import { peerRefused } from '../membership/admission.ts';
 import type { PeerIdentity, Refusal, TransportHost } from '../node/ports.ts';
 import type { NodeId } from '../types.ts';
 import { decodeMessage, messageBytes } from './codec.ts';
-import { checkHello, checkVersion, encodeIdentity, PROTOCOL_VERSION, peerRejected } from './handshake.ts';
+import { checkHello, checkVersion, encodeIdentity, PROTOCOL_VERSION } from './handshake.ts';
 import type { TransportObserver } from './options.ts';
 import { INCOMING_PEERS_MAX, type TransportLimits } from './options.ts';
 import { RejectionLog } from './rejections.ts';
@@ -76,7 +77,7 @@ export class IncomingStreams {
 
   /** Records a client that failed the TLS handshake and is therefore known only by its address. */
   recordTlsFailure(from: string, detail: string): void {
-    this.#recordRejection(from, peerRejected(detail));
+    this.#recordRejection(from, peerRefused(detail));
   }
 
   /**
@@ -85,7 +86,7 @@ export class IncomingStreams {
    */
   disconnect(nodeId: NodeId): void {
     const stream = this.#streams.get(nodeId);
-    stream?.end(peerRejected(`"${stream.identity.name}" was removed from the cluster`));
+    stream?.end(peerRefused(`"${stream.identity.name}" was removed from the cluster`));
   }
 
   async close(): Promise<void> {
@@ -158,7 +159,7 @@ export class IncomingStreams {
         const message = decodeMessage(wire);
         const self = host.identity().nodeId;
         if (message.from !== nodeId || message.to !== self) {
-          throw peerRejected(
+          throw peerRefused(
             `received a message from ${message.from} to ${message.to} on the stream from "${name}" (${nodeId}) to ${self}; ` +
               'the sender and recipient must match the handshake',
           );

@@ -10,7 +10,8 @@ import type { PeerCertificate } from 'node:tls';
 import { ChannelCredentials, ServerCredentials } from '@grpc/grpc-js';
 import { ZkraftError } from '../../common/index.ts';
 import { hasRole, type Role, type SubjectFields } from '../../common/x509/index.ts';
-import { type AuthenticatedName, peerRejected } from './handshake.ts';
+import { peerRefused } from '../membership/admission.ts';
+import type { AuthenticatedName } from './handshake.ts';
 
 export type TransportSecurity =
   /** Mutual TLS with a PEM-encoded certificate, private key and CA certificate. Any change requires a restart. */
@@ -83,7 +84,7 @@ export function clientCredentials(
     checkServerIdentity: (host: string, presented: PeerCertificate) => {
       try {
         if (!hasRole(presented.subject, 'coordinator'))
-          throw peerRejected(lacksRole(`the certificate of ${host}`, 'coordinator'));
+          throw peerRefused(lacksRole(`the certificate of ${host}`, 'coordinator'));
         check(commonName(presented.subject) ?? '', host, presented);
         return undefined;
       } catch (error) {
@@ -101,10 +102,10 @@ export function clientCredentials(
 export function authenticatedName(security: TransportSecurity, context: AuthContext): AuthenticatedName {
   if (security.mode === 'insecure') return { kind: 'none' };
   const subject = context.sslPeerCertificate?.subject;
-  if (!hasRole(subject, 'coordinator')) throw peerRejected(lacksRole("the peer's certificate", 'coordinator'));
+  if (!hasRole(subject, 'coordinator')) throw peerRefused(lacksRole("the peer's certificate", 'coordinator'));
   const name = commonName(subject);
   if (name !== undefined) return { kind: 'certificate', name };
-  throw peerRejected(
+  throw peerRefused(
     'the certificate must have exactly one common name, the node name',
     'issue a new certificate with zkraft admin certs issue NAME --role coordinator',
   );
