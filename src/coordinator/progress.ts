@@ -54,7 +54,7 @@ const OUTLAST_MS = 5_000;
 const UNSTARTED_MS = 60_000;
 /** Limit on the owners whose next tasks a check reads, and on each published list. */
 const SAMPLE_MAX = 16;
-/** The key of the streak that covers all circuits. The others have the digest of a circuit. */
+/** The key of the streak that covers all circuits. The key of any other streak is the digest of its circuit. */
 const NETWORK = '';
 
 /** The failed attempts since the last proof. */

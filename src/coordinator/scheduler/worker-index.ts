@@ -34,8 +34,8 @@ const tierOf = ({ isConnected, reliability }: WorkerView): number => (isConnecte
 /** The workers that support one kind of task. Each array has one heap for each tier. */
 interface KindIndex {
   /**
-   * Workers with a free slot, least loaded first. Ejected workers come last, in the order in which their ejections end, so
-   * that they do not hide those whose trial is due.
+   * Workers with a free slot, least loaded first. Workers that are ejected or on trial, even for only one owner, come last, in
+   * the order in which their ejections end. Those that are still ejected then do not hide those whose trial is due.
    */
   readonly byLoad: Heap<WorkerView>;
   /** Workers with a free slot, most free memory first. */

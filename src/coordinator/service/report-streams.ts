@@ -47,7 +47,7 @@ type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 
 /** Number of unanswered reports at which the coordinator pauses reading from a stream. */
 const IN_FLIGHT_MAX = 256;
-/** A report of several proofs counts once for this many. */
+/** Number of proofs in one message that count as one report towards `IN_FLIGHT_MAX`. */
 const PROOFS_PER_REPORT = 4;
 
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {

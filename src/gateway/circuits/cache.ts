@@ -114,7 +114,8 @@ export class Circuits {
 
   /**
    * Reads a circuit version of any status from the database. If `version` is omitted, reads the default version.
-   * Rejects with `circuit_not_found` if the version does not exist, unless `mayGenerate` is true and `requestKeys` can provide it.
+   * Rejects with `circuit_not_found` if the version does not exist. With `mayGenerate`, a missing default version is first
+   * passed to `requestKeys`, which throws if `zkraft dev` will generate it.
    */
   async get(
     owner: string | undefined,

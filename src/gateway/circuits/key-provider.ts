@@ -28,7 +28,7 @@ class KeysPending extends ZkraftError {
 
 /**
  * Asks for the keys of a circuit that has none. If the provider offers them, throws an error that `addKeyWaiting`
- * handles by running the route's handler again, so call this before the handler changes anything.
+ * handles by running the route's handler again, so call this before the handler changes anything or reserves much memory.
  */
 export function requestKeys(provider: KeyProvider | undefined, circuitId: string): void {
   const published = provider?.provide(circuitId);

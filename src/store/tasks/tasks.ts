@@ -231,8 +231,8 @@ export class TaskStore {
   }
 
   /**
-   * Creates a successor of a failed or cancelled task, or of its last successor. That of an item takes its position and
-   * reopens its batch. Returns undefined if the owner has no such task. Rejects with
+   * Creates a successor of a failed or cancelled task, or of its last successor. The successor of a batch item takes the
+   * item's position and reopens the batch. Returns undefined if the owner has no such task. Rejects with
    * `task_input_erased` or `data_corrupt` if the input is no longer available, and with `circuit_suspended` or
    * `circuit_retired` unless the task's circuit version is ready.
    */
