@@ -74,7 +74,7 @@ const init = defineCommand(
     const { initContainers, initHosts, replacedDir } = await import('../../deploy/init.ts');
     const options = { out: argv.out, renew: argv.renew, newCa: argv['new-ca'], now: new Date() };
     const replaced_dir = options.newCa ? replacedDir(options) : undefined;
-    const replaced = `Replaced the CAs, the certificates and the worker token. The old files are in ${replaced_dir}.`;
+    const replaced = `Replaced the CAs, the certificates and the worker token. The old files, including the CAs' private keys, are in ${replaced_dir}. Delete that folder once the cluster runs with the new files.`;
     const upToDate = `Everything in ${argv.out} is up to date.`;
     if (argv.containers) {
       const changed = await initContainers(options);
