@@ -1,7 +1,5 @@
-/** What the commands that read a proving key have in common: `prove`, `ceremony`, `setup --fold` and `set-key`. */
-import { access, constants, lstat } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
-import { type ErrorCode, messageOf, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
+/** What the commands that read a proving key have in common: `prove`, `ceremony`, `circuits`, `info` and `setup --fold`. */
+import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
 import type { CeremonyOptions } from '../prover/internal.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
@@ -41,20 +39,10 @@ export async function plainPath(path: string, kind: PackedKind, { terminal, sign
   return (await unpackFile(path, kind, { signal, onProgress }).finally(() => progress?.stop())).path;
 }
 
-/** Rejects unless a new file can be created at `out`. A key is never replaced, because a contribution cannot be repeated. */
+/** Rejects, before any slow step, unless a new key can be written to `out`. A contribution cannot be repeated, so no file is replaced. */
 export async function checkNewKey(out: string): Promise<void> {
   if (out === '') throw usageError('--out is empty', 'out', 'give the name of a new file');
-  if (await lstat(out).catch(() => undefined)) {
-    const message = `--out ${out} already exists and was not changed`;
-    throw new ZkraftError('file_exists', message, { field: 'out', remedy: 'choose another file name' });
-  }
-  // The final slash makes the call fail for a file.
-  const directory = out.endsWith('/') ? out : `${dirname(resolve(out))}/`;
-  await access(directory, constants.W_OK).catch((cause: unknown) => {
-    const message = `--out ${out} cannot be written (${messageOf(cause)})`;
-    const remedy = 'create the directory, or choose a file in a writable one';
-    throw new ZkraftError('file_invalid', message, { field: 'out', cause, remedy });
-  });
+  (await import('../prover/internal.ts')).outputPath(out);
 }
 
 /** Runs an operation under a progress bar. The prover's errors name no paths, so this function adds them from `files`. */

@@ -60,6 +60,7 @@ export {
   estimateFolding,
   type FoldingEstimate,
   LEGACY_HASH_NOTE,
+  outputPath,
   type PtauIdentity,
   publicPtauFor,
   recognizePtau,
