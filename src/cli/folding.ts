@@ -39,8 +39,9 @@ export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyConte
 }
 
 /**
- * Calls `register` with the path of a new key for `circuit`, whose unpacked form is `plain`. If the circuit is built in and folding is quick, the path is
- * that of a folded copy. Folding is deterministic, so an interrupted upload of the copy can be resumed.
+ * Calls `register` with the path of a new key for `circuit`. `zkey` is the file that the user named, and `plain` is its
+ * unpacked form. If the circuit is built in and folding is quick, the path is that of a folded copy. Folding is
+ * deterministic, so an interrupted upload of the copy can be resumed.
  */
 export async function registerFolded(
   circuit: Circuit,

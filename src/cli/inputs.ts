@@ -164,7 +164,7 @@ export async function inputFlagOf(argv: object, output: string): Promise<string 
   return isTarget(fstatSync(0)) ? 'standard input' : undefined;
 }
 
-/** What a file holds, by its first bytes. A master key has a letter, unlike a leaf of 64 digits. */
+/** Recognizes a file by its start. 64 characters count as a hexadecimal key only with a letter, because a leaf can have 64 digits. */
 const IRREPLACEABLE: readonly (readonly [RegExp, string])[] = [
   [/^(zkey|zky[b-k])/, 'a proving key'],
   [/^ptau/, 'a powers-of-tau file'],

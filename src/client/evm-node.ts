@@ -254,7 +254,7 @@ export class EvmNode {
       text = await readText(response, RESPONSE_BYTES_MAX);
     } catch (thrown) {
       if (this.#signal?.aborted) throw cancelled(this.#signal);
-      // A proxy variable is malformed. The remedy names the node's host, which can contain a key.
+      // A proxy variable is malformed. Replace the error's remedy, which names the node's host: that can contain a key.
       if (thrown instanceof ZkraftError)
         throw new ZkraftError(thrown.code, thrown.problem, {
           remedy: "correct it, or add the RPC node's host to no_proxy",

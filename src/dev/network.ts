@@ -91,7 +91,7 @@ async function withFreePorts<T>(config: Config, launch: (config: Config) => Prom
   }
 }
 
-/** Waits until the gateway's diagnosis knows of the worker. The wait is short, because a drained worker has no capacity. */
+/** Waits until the gateway's diagnosis knows of the worker. The wait is limited, because a drained worker never appears there. */
 async function untilCapacityIsPublished(store: Store, signal: AbortSignal | undefined): Promise<void> {
   const deadlineMs = performance.now() + CAPACITY_MS_MAX;
   while (performance.now() < deadlineMs && !signal?.aborted) {
