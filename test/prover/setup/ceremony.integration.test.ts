@@ -206,9 +206,11 @@ it('a step writes through a symbolic link, and refuses an output before it compu
   const [link, target] = [join(directory, 'link'), join(directory, 'target')];
   writeFileSync(target, 'previous');
   symlinkSync(target, link);
+  symlinkSync(join(directory, 'unmounted'), join(directory, 'dangling'));
   const options = { threads: 0, onProgress: () => assert.fail('the step has started') };
   for (const [out, code] of [
     [link, 'file_exists'],
+    [join(directory, 'dangling'), 'file_exists'],
     [{ replace: directory }, 'file_invalid'],
     [join(directory, 'missing/key'), 'file_invalid'],
     [`${directory}/missing/`, 'file_invalid'],

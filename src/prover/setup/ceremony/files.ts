@@ -1,6 +1,6 @@
 /** The inputs, outputs and progress reports that all ceremony steps share. */
 import { randomBytes } from 'node:crypto';
-import { accessSync, constants, existsSync, realpathSync, renameSync, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, lstatSync, realpathSync, renameSync, statSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { messageOf, ZkraftError } from '../../../common/core/index.ts';
@@ -149,10 +149,13 @@ export function outputPath(out: string | { readonly replace: string }): string {
   if (typeof path !== 'string' || path === '') {
     throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
   }
-  if (!existsSync(path)) return checkDirectoryOf(path);
+  const ifPresent = { throwIfNoEntry: false };
+  // Only lstat finds a link to a missing file, which the key must not replace either.
+  if (!existsSync(path) && !lstatSync(checkDirectoryOf(path), ifPresent)) return path;
   const options = { field: 'out', remedy: 'choose another file name' };
   if (path === out) throw new ZkraftError('file_exists', `${path} already exists and was not changed`, options);
-  if (!statSync(path).isFile()) throw new ZkraftError('file_invalid', `${path} is not a regular file`, options);
+  if (!statSync(path, ifPresent)?.isFile())
+    throw new ZkraftError('file_invalid', `${path} is not a regular file`, options);
   return checkDirectoryOf(realpathSync(path));
 }
 
