@@ -68,7 +68,8 @@ export function App() {
         <p className="side-status">
           <span className={`dot ${toneOf(health)}`} />
           <span>
-            {identity.authentication === 'keys' ? identity.owner : 'No authentication'} · v{identity.version}
+            {identity.authentication === 'keys' ? identity.owner : 'No authentication'}
+            <br />v{identity.version}
           </span>
         </p>
       </header>
