@@ -7,35 +7,37 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 /** A column shows one measure, so it never compares a whole process with a warm one. */
 const COLUMNS: readonly { heading: string; note: string; measure: Measure; baseline: ProverName }[] = [
+  { heading: 'Warm task', note: 'Witness and proof, key in memory', measure: 'task', baseline: 'snarkjs' },
+  { heading: 'First call', note: 'Start, key loading, witness and proof', measure: 'first', baseline: 'snarkjs' },
   {
-    heading: 'A task in a running process',
-    note: 'Witness and proof, key in memory',
-    measure: 'task',
-    baseline: 'snarkjs',
-  },
-  {
-    heading: 'One command, given a witness',
+    heading: 'First call, given a witness',
     note: 'Start, key loading and proof',
     measure: 'wtns',
     baseline: 'rapidsnark',
   },
 ];
 
+/** zkraft's bars. `row` matches the names of the report's rows, which end with the kernel tier. */
+const TIERS = [
+  { style: 'avx2', label: 'zkraft AVX2', row: /\(avx2\)$/ },
+  { style: 'wasm', label: 'zkraft Wasm', row: /\((fma2|int2)\)$/ },
+];
+
 // Layout, in pixels.
-const MARGIN = 16;
-const LABEL_WIDTH = 170;
-const COLUMN_WIDTH = 290;
-const BAR_WIDTH_MAX = 150;
-const LINE_HEIGHT = 18;
-const HEADER_HEIGHT = 54;
-const ROW_HEIGHT = 54;
+const MARGIN = 12;
+const LABEL_WIDTH = 140;
+const COLUMN_WIDTH = 240;
+const BAR_WIDTH_MAX = 100;
+const LINE_HEIGHT = 16;
+const HEADER_HEIGHT = 46;
+const ROW_HEIGHT = 60;
 const WIDTH = LABEL_WIDTH + COLUMNS.length * COLUMN_WIDTH;
 
 /** The chart paints its own background, so that it is readable even if the page and the browser use different themes. */
 const STYLE = `<style>
-text { font: 13px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
-.bold { font-weight: 700 } .note { fill: #59636e; font-size: 12px } .background { fill: #fff } .rule { fill: #8884 }
-.zkraft { fill: #6366f1 } .snarkjs, .rapidsnark { fill: #8b949e }
+text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
+.bold { font-weight: 700 } .note { fill: #59636e } .background { fill: #fff } .rule { fill: #8884 }
+.avx2 { fill: #0d9488 } .wasm { fill: #6366f1 } .baseline { fill: #8b949e }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
 </style>`;
 
@@ -49,31 +51,31 @@ const rect = (x: number, y: number, width: number, height: number, style: string
 export function circuitsChart(report: Report, circuits: readonly string[]): string {
   const resultsOf = (circuit: string) => report.results.filter(({ params }) => params.circuit === circuit);
 
-  /** Draws zkraft's bar and the baseline's bar, scaled to the longer one. */
-  function pair(circuit: string, { measure, baseline }: (typeof COLUMNS)[number], x: number, top: number): string[] {
+  /** Draws zkraft's bars and the baseline's bar, scaled to the longest. */
+  function group(circuit: string, { measure, baseline }: (typeof COLUMNS)[number], x: number, top: number): string[] {
     const rows = resultsOf(circuit).find(({ params }) => params.measure === measure)?.rows;
-    const bars = ['zkraft', baseline].map((prover) => {
-      const ms = rows?.find(({ name }) => name.startsWith(prover))?.figures.wall_ms;
-      if (ms === undefined) throw new Error(`The report lacks ${prover}'s time for ${measure} on ${circuit}`);
-      return { prover, ms };
+    const bars = [...TIERS, { style: 'baseline', label: baseline, row: new RegExp(`^${baseline}`) }].map((bar) => {
+      const ms = rows?.find(({ name }) => bar.row.test(name))?.figures.wall_ms;
+      if (ms === undefined) throw new Error(`The report lacks the time of ${bar.label} for ${measure} on ${circuit}`);
+      return { ...bar, ms };
     });
     const times = bars.map(({ ms }) => ms);
-    return bars.flatMap(({ prover, ms }, i) => {
+    return bars.flatMap(({ style, label, ms }, i) => {
       const y = top + i * LINE_HEIGHT;
       const width = Math.max(1, Math.round((BAR_WIDTH_MAX * ms) / Math.max(...times)));
-      const style = ms === Math.min(...times) ? 'bold' : 'plain';
-      return [rect(x, y - 12, width, 14, prover), text(x + width + 6, y, `${prover} ${duration(ms)}`, style)];
+      const weight = ms === Math.min(...times) ? 'bold' : 'plain';
+      return [rect(x, y - 10, width, 12, style), text(x + width + 5, y, `${label} ${duration(ms)}`, weight)];
     });
   }
 
   if (report.simulated !== undefined) throw new Error('the README must not show simulated figures');
   const first = report.results.find(({ params }) => params.measure === 'task');
   const notes = [
-    `Medians of ${first?.rows[0]?.figures.runs} interleaved runs; shorter is better. Each pair has its own scale. zkraft uses its WebAssembly kernels.`,
-    `${machineText(report)}, ${first?.params.threads} threads.`,
+    `Medians of ${first?.rows[0]?.figures.runs} interleaved runs; shorter is better. Each group has its own scale. Wasm (WebAssembly) is the default; AVX2 is optional.`,
+    `${machineText(report)}, ${first?.params.threads} threads. Only zkraft's times include verification.`,
   ];
   const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;
-  const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + MARGIN;
+  const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + LINE_HEIGHT;
   const height = notesTop + notes.length * LINE_HEIGHT;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img">`,
@@ -81,18 +83,18 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
     STYLE,
     rect(0, 0, WIDTH, height, 'background'),
     ...COLUMNS.flatMap(({ heading, note }, i) => [
-      text(columnX(i), 26, heading, 'bold'),
-      text(columnX(i), 44, note, 'note'),
+      text(columnX(i), 22, heading, 'bold'),
+      text(columnX(i), 38, note, 'note'),
     ]),
     ...circuits.flatMap((circuit, row) => {
       const top = HEADER_HEIGHT + row * ROW_HEIGHT;
-      const y = top + 23;
+      const y = top + 19;
       const constraints = Number(resultsOf(circuit)[0]?.params.constraints).toLocaleString('en');
       return [
         rect(MARGIN, top, WIDTH - 2 * MARGIN, 1, 'rule'),
         text(MARGIN, y, circuit, 'bold'),
         text(MARGIN, y + LINE_HEIGHT, `${constraints} constraints`, 'note'),
-        ...COLUMNS.flatMap((column, i) => pair(circuit, column, columnX(i), y)),
+        ...COLUMNS.flatMap((column, i) => group(circuit, column, columnX(i), y)),
       ];
     }),
     ...notes.map((note, i) => text(MARGIN, notesTop + i * LINE_HEIGHT, note, 'note')),

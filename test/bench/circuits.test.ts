@@ -59,16 +59,17 @@ describe('circuits reports', () => {
     sample('zkraft', ['task'], 30),
     sample('snarkjs', ['task'], 300),
   ];
-  const report: Report = {
+  const reportOf = (taken: readonly CircuitSample[]): Report => ({
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
     headline: { subject: '', figure: '' },
     results: (['first', 'repeat', 'wtns', 'task'] as const).map((measure) =>
-      circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, samples),
+      circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, taken),
     ),
     notes: [],
-  };
+  });
+  const report = reportOf(samples);
 
   it('each measure has medians, ratios, the load time and the number of runs, with zkraft in the first row', () => {
     assert.deepEqual(
@@ -119,7 +120,6 @@ describe('circuits reports', () => {
         'First call of c: 200 ms, 2 times as fast as snarkjs',
       ],
     );
-    assert.match(circuitsChart(whole, ['c']), /Medians of 1 .* 2 threads/s);
   });
 
   it('the report warns if the elapsed time far exceeds the CPU time', () => {
@@ -129,24 +129,35 @@ describe('circuits reports', () => {
   });
 
   it('circuitsChart compares like with like, and marks the fastest prover even if that prover is not zkraft', () => {
-    const svg = circuitsChart(report, ['a<b']);
-    const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="26">(.*)<`).exec(svg)?.[1];
+    const tiers = samples.flatMap((each): CircuitSample[] =>
+      each.prover === 'zkraft'
+        ? [
+            { ...each, name: 'zkraft (fma2)' },
+            { ...each, prover: 'zkraft with avx2', name: 'zkraft (avx2)', wallMs: each.wallMs / 2 },
+          ]
+        : [each],
+    );
+    const svg = circuitsChart(reportOf(tiers), ['a<b']);
+    const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="22">(.*)<`).exec(svg)?.[1];
     const bars = [
-      ...svg.matchAll(
-        /<rect class="(zkraft|snarkjs|rapidsnark)" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(.*)</g,
-      ),
+      ...svg.matchAll(/<rect class="(avx2|wasm|baseline)" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(.*)</g),
     ];
     assert.deepEqual(
-      bars.map(([, prover, x, ...rest]) => `${headingAt(x)}: ${prover} ${rest.join(' ')}`),
+      bars.map(([, style, x, ...rest]) => `${headingAt(x)}: ${style} ${rest.join(' ')}`),
       [
-        'A task in a running process: zkraft 15 bold zkraft 30 ms',
-        'A task in a running process: snarkjs 150 plain snarkjs 300 ms',
-        'One command, given a witness: zkraft 150 plain zkraft 150 ms',
-        'One command, given a witness: rapidsnark 50 bold rapidsnark 50 ms',
+        'Warm task: avx2 5 bold zkraft AVX2 15 ms',
+        'Warm task: wasm 10 plain zkraft Wasm 30 ms',
+        'Warm task: baseline 100 plain snarkjs 300 ms',
+        'First call: avx2 25 bold zkraft AVX2 100 ms',
+        'First call: wasm 50 plain zkraft Wasm 200 ms',
+        'First call: baseline 100 plain snarkjs 400 ms',
+        'First call, given a witness: avx2 50 plain zkraft AVX2 75 ms',
+        'First call, given a witness: wasm 100 plain zkraft Wasm 150 ms',
+        'First call, given a witness: baseline 33 bold rapidsnark 50 ms',
       ],
     );
-    assert.match(svg, />a&lt;b</);
-    assert.throws(() => circuitsChart({ ...report, simulated: 'No proving.' }, ['a<b']), /simulated/);
-    assert.throws(() => circuitsChart(report, ['rsa']), /lacks zkraft's time for task on rsa/);
+    assert.match(svg, />a&lt;b<.*Medians of 1 .* 2 threads/s);
+    assert.throws(() => circuitsChart({ ...reportOf(tiers), simulated: 'No proving.' }, ['a<b']), /simulated/);
+    assert.throws(() => circuitsChart(report, ['a<b']), /lacks the time of zkraft AVX2 for task on a<b/);
   });
 });

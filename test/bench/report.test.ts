@@ -102,23 +102,30 @@ it('the README neither links to a simulated report nor quotes its headline', () 
     assert.ok(!readme.includes(file) && !readme.includes(readSaved(file).headline.figure), file);
 });
 
-it("the README's comparisons with snarkjs and rapidsnark agree with the run that its chart shows", () => {
+it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
-  const { results } = readSaved('circuits.json');
-  /** Returns a figure of `prover` divided by zkraft's, for each circuit from the smallest to the largest. */
-  const ratios = (prover: string, figure: string) =>
-    results.flatMap(({ rows }) =>
-      rows
-        .filter(({ name }) => name.startsWith(prover))
-        .map(({ figures }) => Number(figures[figure]) / Number(rows[0]?.figures[figure])),
-    );
-  const speedups = ratios('snarkjs', 'wall_ms').map(Math.round);
-  const range = `${Math.min(...speedups)} to ${Math.max(...speedups)}`;
-  assert.equal(/(\d+ to \d+) times as fast as snarkjs/.exec(readme)?.[1], range);
-  const [small = 1, medium = 1] = ratios('rapidsnark', 'wall_ms');
-  assert.ok(small < 1 && medium < 1, 'the README says that rapidsnark is faster on the two smaller circuits');
-  const memory = ratios('rapidsnark', 'peak_rss_mb').slice(0, 2);
-  assert.ok(Math.max(...memory) < 1, 'the README says that rapidsnark needs less memory for them');
+  /** Returns a figure of the baseline divided by that of a kernel tier, for each circuit from the smallest to the largest. */
+  const ratios = (file: string, measure: string, tier = 'fma2', figure = 'wall_ms') =>
+    readSaved(file)
+      .results.filter(({ params }) => params.measure === measure)
+      .map(({ rows }) => {
+        const [theirs, ours] = [rows.find((row) => row.baseline), rows.find((row) => row.name.endsWith(`(${tier})`))];
+        return Number(theirs?.figures[figure]) / Number(ours?.figures[figure]);
+      });
+  const range = (values: number[]) =>
+    [...new Set([Math.min(...values), Math.max(...values)].map(Math.round))].join(' to ');
+  for (const claim of [
+    `**${range(ratios('circuits.json', 'task'))} times as fast as snarkjs**`,
+    `or ${range(ratios('circuits.json', 'task', 'avx2'))} times with the optional AVX2`,
+    `A first call is ${range(ratios('circuits.json', 'first'))} times as fast`,
+    `a first proof was ${range(ratios('browser-chromium.json', 'first'))} times as fast`,
+    `later proofs ${range(ratios('browser-chromium.json', 'later'))} times`,
+  ]) {
+    assert.ok(readme.includes(claim), `the README must say: ${claim}`);
+  }
+  const wins = (figure: string) => ratios('circuits.json', 'wtns', 'fma2', figure).map((ratio) => ratio < 1);
+  assert.deepEqual(wins('wall_ms'), [true, true, false], 'the README says where rapidsnark was faster');
+  assert.deepEqual(wins('peak_rss_mb'), [true, true, true], 'the README says that rapidsnark needed less memory');
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {

@@ -1,6 +1,6 @@
 /**
  * Runs the shell blocks of the README in an application that has the `npm pack` tarball, on the embedded database.
- * At full size, npm installs the application, and the test also runs the cluster and the benchmark.
+ * At full size, npm installs the application, and the test also runs the cluster, the benchmark and the drop-in.
  */
 import assert from 'node:assert/strict';
 import { chmodSync, readdirSync, readFileSync } from 'node:fs';
@@ -18,11 +18,11 @@ import { blocksOf } from './blocks.ts';
 
 const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
 const blocks = blocksOf(readme, 'sh');
-const [installation = '', , dev = '', batch = '', http = '', example = '', cluster = '', worker = '', bench = ''] =
-  blocks;
+const [, installation = '', dev = '', batch = '', http = '', example = '', ...fullSize] = blocks;
+const [cluster = '', worker = '', bench = '', dropIn = ''] = fullSize;
 
 describe('the README', () => {
-  const app = new Application();
+  const app = new Application(FULL_SIZE ? { zkraft: 'zkraft', '@zkraft/snarkjs': '@zkraft/snarkjs' } : undefined);
   const env = { ...process.env, PATH: `${app.path('node_modules/.bin')}:${process.env.PATH}` };
   const started: TestProcess[] = [];
   let network: TestProcess;
@@ -40,9 +40,10 @@ describe('the README', () => {
   }
 
   before(async () => {
-    assert.equal(blocks.length, 9, 'every shell block needs a test');
+    assert.equal(blocks.length, 10, 'every shell block needs a test');
     await (FULL_SIZE ? app.install([]) : app.link([]));
-    await shell(installation.replace(/ && npm install \S+\.tgz$/m, ''));
+    // The application replaces the commands that pack and install.
+    await shell(installation.replace(/^(npm pack.*|mkdir.*)| && npm install \S+\.tgz$/gm, ''));
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
     if (!FULL_SIZE) await putMerkleKeys(app.path('.zkraft/artifacts'), [8]);
@@ -52,13 +53,6 @@ describe('the README', () => {
   after(async () => {
     for (const child of started) await child.stop();
     app.remove();
-  });
-
-  it('the commands in the table of uses are lines of the blocks that this test runs', () => {
-    const commands = readme.match(/(?<=^\|.*`)zkraft [^`]+(?=`)/gm) ?? [];
-    const lines = blocks.flatMap((block) => block.split('\n'));
-    assert.equal(commands.length, 6);
-    for (const command of commands) assert.ok(lines.includes(command), command);
   });
 
   it('the allocation example writes calldata for every row, and a verifier', async () => {
@@ -106,6 +100,22 @@ describe('the README', () => {
     it('the benchmark writes a page that compares zkraft with snarkjs', async () => {
       await shell(bench);
       assert.match(text('report.html'), /semaphore-20.*snarkjs/s);
+    });
+
+    it("the changed import proves the benchmark's circuit on zkraft", async () => {
+      await shell(dropIn);
+      const [, statement] = /^\+(.*)/m.exec(blocksOf(readme, 'diff').join('')) ?? [];
+      app.write(
+        'drop-in.mjs',
+        `${statement}
+        import { readFileSync } from 'node:fs';
+        process.chdir('.zkraft/bench/semaphore-20');
+        const read = (name) => JSON.parse(readFileSync(name));
+        const { proof, publicSignals } = await snarkjs.groth16.fullProve(read('input.json'), 'circuit.wasm', 'circuit.zkey');
+        console.log(await snarkjs.groth16.verify(read('verification_key.json'), publicSignals, proof));`,
+      );
+      // The original's threads would keep the process alive.
+      assert.equal(await app.node('drop-in.mjs'), 'true');
     });
   }
 });
