@@ -54,13 +54,14 @@ jobs:
     needs: pack
     uses: ./.github/workflows/ci.yml
 
-  long:
+  # The release and nightly tiers, in parallel jobs.
+  slow-tiers:
     needs: pack
     uses: ./.github/workflows/nightly.yml
 
   # The images come before the packages, because an image can be replaced and a package cannot.
   images:
-    needs: [checks, long]
+    needs: [checks, slow-tiers]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     permissions:

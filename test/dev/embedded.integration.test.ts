@@ -1,4 +1,4 @@
-/** Tests the embedded database through `pg`. databases.long.test.ts runs `zkraft dev` on it. */
+/** Tests the embedded database through `pg`. databases.release.test.ts runs `zkraft dev` on it. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';

@@ -1,4 +1,4 @@
-/** Tests `zkraft/testing` and keys on first use. test/package/testing.long.test.ts uses the package and other test runners. */
+/** Tests `zkraft/testing` and keys on first use. test/package/testing.release.test.ts uses the package and other test runners. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -39,7 +39,7 @@ before(async () => {
   gateway = await startGatewayFixture({
     'server.body_limit_bytes': LIMIT_BYTES,
     longPollMaxMs: 3_600_000,
-    // These tests send more invalid keys than an address may. hostile-client-floods.long.test.ts tests the limits.
+    // These tests send more invalid keys than an address may. hostile-client-floods.release.test.ts tests the limits.
     'rate_limit.enabled': false,
     ...cors,
   });

@@ -7,7 +7,7 @@ import { MUTANTS } from './mutants.ts';
 
 const options = await yargs(process.argv.slice(2))
   .scriptName('npm run test:mutants --')
-  .usage('$0 [ID...]\n\nRuns the named mutants, or those that a change affects. The group "mutants" runs all.')
+  .usage('$0 [ID...]\n\nRuns the named mutants, or those that a change affects. The nightly tier runs all.')
   .option('since', {
     type: 'string',
     default: 'main',
@@ -38,6 +38,13 @@ if (named.length === 0) {
 }
 if (options.list) console.log(ids.join('\n'));
 else if (ids.length > 0) {
-  process.argv.splice(2, Infinity, 'test/mutation/', '--tier=long', '--verbose', `--grep=(^| )(${ids.join('|')}): `);
+  process.argv.splice(
+    2,
+    Infinity,
+    'test/mutation/mutants.nightly.test.ts',
+    '--seed=1',
+    '--verbose',
+    `--grep=(^| )(${ids.join('|')}): `,
+  );
   await import('../runner/main.ts');
 }

@@ -1,4 +1,4 @@
-// One check for each export of `@zkraft/prover`. prover.e2e.test.ts runs them in an application, and writes their files.
+// One check for each export of `@zkraft/prover`. prover.release.test.ts runs them in an application, and writes their files.
 const assert = require('node:assert/strict');
 const { mkdtempSync, readFileSync } = require('node:fs');
 

@@ -1,5 +1,5 @@
 /**
- * The calls that runtimes.long.test.ts makes in each runtime. Each check receives a library and returns its results as
+ * The calls that runtimes.release.test.ts makes in each runtime. Each check receives a library and returns its results as
  * text. This file imports nothing, so that every runtime and bundler can load it.
  */
 const { url, key, proof } = require('./fixture.json');

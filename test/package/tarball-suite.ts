@@ -1,6 +1,6 @@
 /**
  * Tests of the `npm pack` tarball. tarball.e2e.test.ts runs these tests with linked dependencies, and
- * install.long.test.ts runs them after a real `npm install`.
+ * install.release.test.ts runs them after a real `npm install`.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

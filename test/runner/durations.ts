@@ -1,23 +1,34 @@
 /** The seconds that each test file took when it last passed with `--record`. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { runsAlone } from './tiers.ts';
 
-/** The long tier has its own record, because it runs some files of the other tiers at their full size. */
-const fileOf = (isLong: boolean): string => `test/runner/${isLong ? 'long-' : ''}durations.json`;
+export type Size = 'small' | 'full';
 
-export function readDurations(isLong: boolean): Record<string, number> {
-  return existsSync(fileOf(isLong)) ? JSON.parse(readFileSync(fileOf(isLong), 'utf8')) : {};
+const FILES = { small: 'test/runner/durations.json', full: 'test/runner/full-size-durations.json' };
+
+export function readDurations(size: Size): Record<string, number> {
+  return existsSync(FILES[size]) ? JSON.parse(readFileSync(FILES[size], 'utf8')) : {};
 }
 
 /** Saves the duration of one file, and forgets the files that no longer exist. */
-export function recordDuration(isLong: boolean, path: string, durationMs: number): void {
-  const entries = Object.entries({ ...readDurations(isLong), [path]: Math.ceil(durationMs / 1000) })
+export function recordDuration(size: Size, path: string, durationMs: number): void {
+  const entries = Object.entries({ ...readDurations(size), [path]: Math.ceil(durationMs / 1000) })
     .filter(([file]) => existsSync(file))
     .sort(([a], [b]) => (a < b ? -1 : 1));
-  writeFileSync(fileOf(isLong), `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
+  writeFileSync(FILES[size], `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
 }
 
 /** Orders the files so that a run does not end with one slow file. Files without a record come first. */
-export function slowestFirst(isLong: boolean, paths: readonly string[]): string[] {
-  const durations = readDurations(isLong);
+export function slowestFirst(size: Size, paths: readonly string[]): string[] {
+  const durations = readDurations(size);
   return paths.toSorted((a, b) => (durations[b] ?? 1e9) - (durations[a] ?? 1e9));
+}
+
+/** Estimates how long the files take, `jobs` at a time except those that run alone. An unrecorded file counts as 0. */
+export function estimateMinutes(size: Size, paths: readonly string[], jobs: number): number {
+  const durations = readDurations(size);
+  const sum = (seconds: number[]): number => seconds.reduce((total, each) => total + each, 0);
+  const alone = paths.filter(runsAlone).map((path) => durations[path] ?? 0);
+  const concurrent = paths.filter((path) => !runsAlone(path)).map((path) => durations[path] ?? 0);
+  return Math.ceil((sum(alone) + Math.max(sum(concurrent) / jobs, ...concurrent)) / 60);
 }

@@ -1,4 +1,5 @@
-/** The test runner behind `npm test`, `npm run test:integration` and `npm run test:long`. See test/README.md. */
+/** The test runner behind `npm test` and the scripts of the other tiers. See test/README.md. */
+import { randomInt } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
@@ -6,16 +7,17 @@ import { fileURLToPath } from 'node:url';
 import yargs from 'yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/binaries.ts';
-import { readDurations, recordDuration, slowestFirst } from './durations.ts';
-import { GROUPS, groupOf, listLongFiles, minutesOf } from './groups.ts';
+import { estimateMinutes, readDurations, recordDuration, slowestFirst } from './durations.ts';
 import { NO_REASON, type TestResult } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
 import { withSourcePositions } from './source-maps.ts';
+import { CI_TIERS, CPU_BUDGET_SECONDS, isIncluded, runsAlone, TIERS, type Tier, tierOf } from './tiers.ts';
 import { watchTests } from './watch.ts';
 
-const TIERS = ['long', 'e2e', 'integration', 'fast'];
 const FILE_TIMEOUT_MS = 10 * 60_000;
-const LONG_FILE_TIMEOUT_MS = 120 * 60_000;
+const SLOW_FILE_TIMEOUT_MS = 120 * 60_000;
+/** Leaves room below 2^31 for searches that use consecutive seeds. */
+const SEED_MAX = 1_000_000_000;
 const SLOWEST_FILES_SHOWN = 10;
 /** Lines of each error that the summary repeats, because a CI service may keep only the end of the output. */
 const ERROR_LINES_SHOWN = 8;
@@ -26,13 +28,20 @@ const options = await yargs(process.argv.slice(2))
   .option('tier', {
     type: 'string',
     describe: `Comma-separated tiers: ${TIERS.join(', ')}`,
-    defaultDescription: 'fast; with a PATH or WORD, all except long; long if only long files are given',
+    defaultDescription: 'fast; with a PATH or WORD, the first three; release or nightly if only its files are given',
   })
-  .option('group', {
-    type: 'string',
-    choices: GROUPS.map(({ name }) => name),
-    describe: 'Run only this group of the long tier',
+  .option('size', {
+    choices: ['small', 'full'] as const,
+    describe: 'The size of the tests that have two',
+    defaultDescription: 'full in a nightly run, otherwise small',
   })
+  .option('seed', {
+    type: 'number',
+    describe: 'The seed of the randomized tests',
+    defaultDescription: 'a new one in a nightly run, otherwise 1',
+  })
+  .option('exclude', { type: 'string', describe: 'Omit the files whose path matches this regular expression' })
+  .option('shard', { type: 'string', describe: 'Run only one part of the selected files, such as 2/6' })
   .option('grep', { type: 'string', describe: 'Run only the tests whose title matches this regular expression' })
   .option('database', {
     choices: ['embedded', 'server'] as const,
@@ -42,7 +51,7 @@ const options = await yargs(process.argv.slice(2))
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
   .option('list', {
     type: 'boolean',
-    describe: 'List the selected files without running them; long ones by group, with durations',
+    describe: 'List the selected files without running them; for release and nightly, with their durations',
   })
   .option('record', {
     type: 'boolean',
@@ -51,7 +60,7 @@ const options = await yargs(process.argv.slice(2))
   .option('skip', {
     type: 'boolean',
     describe: 'Skip a test whose tool is missing. With --no-skip, such a test fails',
-    defaultDescription: 'true, except for long tests that a WORD or --group selects',
+    defaultDescription: 'true, except for release and nightly tests that a WORD selects',
   })
   .option('verbose', { type: 'boolean', describe: 'Print every test with its duration, and all output' })
   .option('watch', { type: 'boolean', conflicts: 'record', describe: 'Build and run again after every edit' })
@@ -64,42 +73,36 @@ const options = await yargs(process.argv.slice(2))
 
 const words = options._.map(String);
 const paths = new Map(words.map((word) => [word, testPathOf(word)]));
-const namesLongFiles = words.every((word) => paths.get(word)?.endsWith('.long.test.ts'));
-const selectedTiers = namesLongFiles ? 'long' : 'fast,integration,e2e';
-const tiers = (options.tier ?? (words.length > 0 ? selectedTiers : 'fast')).split(',');
-const isLong = tiers.includes('long');
-const group = GROUPS.find(({ name }) => name === options.group);
-// By default, the number of concurrent files is the number of cores plus one, up to 8, because many tests spend time
-// waiting. Most long tests run one file at a time, because a single file can use every core.
-const jobs = options.jobs ?? (isLong ? (group?.jobs ?? 1) : Math.min(availableParallelism() + 1, 8));
-const maySkip = options.skip ?? !(isLong && (words.length > 0 || group !== undefined));
+const tiers = (options.tier?.split(',') as Tier[] | undefined) ?? defaultTiers();
+const isNightly = tiers.includes('nightly');
+const size = options.size ?? (isNightly ? 'full' : 'small');
+const seed = options.seed ?? (isNightly ? randomInt(2, SEED_MAX) : 1);
+const isSlow = size === 'full' || tiers.some((tier) => !CI_TIERS.includes(tier));
+// Many tests spend time waiting, so one more file runs than there are cores. A slow file often uses several cores.
+const jobs = options.jobs ?? (isSlow ? 2 : Math.min(availableParallelism() + 1, 8));
+const maySkip = options.skip ?? !(isSlow && words.length > 0);
+const [shard = 0, shards = 0] =
+  /^(\d+)\/(\d+)$/
+    .exec(options.shard ?? '1/1')
+    ?.slice(1)
+    .map(Number) ?? [];
 if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
-if (group !== undefined && !isLong)
-  usageError('Groups belong to the long tier. Use npm run test:long -- --group NAME.');
 if (options.record && options.grep) usageError('--record requires whole files. Omit --grep.');
 if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
+if (!Number.isInteger(seed) || seed < 1 || seed > SEED_MAX)
+  usageError(`--seed must be an integer from 1 to ${SEED_MAX}.`);
+if (shard < 1 || shard > shards) usageError('--shard must be PART/PARTS, such as 2/6.');
 
-const tierOf = (path: string): string => TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
-const mayDownload = (path: string): boolean => isLong || readFileSync(path, 'utf8').includes('/support/foreign-');
+const mayDownload = (path: string): boolean => isSlow || readFileSync(path, 'utf8').includes('/support/foreign-');
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s`;
 const indent = (text: string): string => withSourcePositions(text).trimEnd().replaceAll(/^/gm, '    ');
 
-const longFiles = isLong ? listLongFiles() : [];
-const files = listTestFiles('.')
-  .filter((path) => words.length === 0 || words.some((word) => selects(word, path)))
-  .filter((path) => tiers.includes(tierOf(path)) || longFiles.includes(path))
-  .filter((path) => group === undefined || groupOf(path) === group);
-const unmatched = words.filter((word) => !files.some((path) => selects(word, path)));
-if (files.length === 0 || unmatched.length > 0) {
-  usageError(
-    `No test file matches "${unmatched.join(' ')}" in ${group ? `the group ${group.name}` : `these tiers: ${tiers.join(', ')}. For long tests, use npm run test:long`}.`,
-  );
-}
+const files = selectFiles();
 if (options.inspect && files.length > 1) usageError(`--inspect requires one file. Choose from:\n${files.join('\n')}`);
 /** Whether each test is printed as it ends, so that an interrupted file has still shown its results. */
 const isLive = (options.verbose || options.inspect) && Math.min(jobs, files.length) === 1;
 const reported = new Set<TestResult>();
-if (options.list) console.log((isLong ? listGroups() : files).join('\n'));
+if (options.list) console.log((isSlow ? listWithDurations() : files).join('\n'));
 else if (options.watch) await watchTests([...process.argv.slice(2), '--no-watch']);
 else summarize(await runAll());
 
@@ -131,28 +134,47 @@ function selects(word: string, file: string): boolean {
   return path === undefined ? file.includes(word) : `${file}/`.startsWith(`${path}/`);
 }
 
-function listGroups(): string[] {
-  const durations = readDurations(true);
-  const lines: string[] = [];
-  const headings: string[] = [];
-  for (const each of GROUPS) {
-    const paths = files.filter((path) => groupOf(path) === each);
-    if (paths.length === 0) continue;
-    const needs = each.needs.length > 0 ? `; needs ${each.needs.join(', ')}` : '';
-    const unknown = paths.filter((path) => !(path in durations)).length;
-    const time = `about ${minutesOf(paths, each.jobs)} min${unknown > 0 ? ` without ${unknown} unrecorded` : ''}`;
-    headings.push(`${each.name}: ${paths.length} files, ${time}${needs}`);
-    lines.push(
-      each.name,
-      ...paths.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(9)}  ${path}`),
-    );
-  }
-  return [...lines, '', ...headings];
+function defaultTiers(): readonly Tier[] {
+  if (words.length === 0) return ['fast'];
+  const hasEveryFile = (tier: Tier): boolean => words.every((word) => tierOf(paths.get(word) ?? word) === tier);
+  const tier = (['release', 'nightly'] as const).find(hasEveryFile);
+  return tier === undefined ? CI_TIERS : [tier];
 }
 
-/** Returns whether a run shows how long its file takes. In the long tier, a skipped test can be most of that time. */
+/** Returns the files to run, in alphabetical order. Exits if a word selects none. */
+function selectFiles(): string[] {
+  const all = listTestFiles('.');
+  const matching = all
+    .filter((path) => words.length === 0 || words.some((word) => selects(word, path)))
+    .filter((path) => tiers.some((tier) => isIncluded(path, tier)));
+  const unmatched = words.find((word) => !matching.some((path) => selects(word, path)));
+  if (unmatched !== undefined) {
+    const others = new Set(all.filter((path) => selects(unmatched, path)).map(tierOf));
+    const remedy = others.size > 0 ? ` Add --tier ${[...others].join()}.` : '';
+    usageError(`No test file matches "${unmatched}" in these tiers: ${tiers.join(', ')}.${remedy}`);
+  }
+  const kept = matching.filter((path) => !(options.exclude && path.match(options.exclude)));
+  // Dealing the files in order of duration gives the shards similar durations.
+  const selected = slowestFirst(size, kept).filter((_, i) => i % shards === shard - 1);
+  if (selected.length === 0) usageError('No test file is selected. Check --tier, --exclude and --shard.');
+  return selected.sort();
+}
+
+function listWithDurations(): string[] {
+  const durations = readDurations(size);
+  const lines = files.map((path) => `${(path in durations ? `${durations[path]} s` : 'unknown').padStart(9)}  ${path}`);
+  const unrecorded = files.filter((path) => !(path in durations)).length;
+  const total = `${files.length} files, about ${estimateMinutes(size, files, jobs)} min with --jobs ${jobs}`;
+  return [...lines, '', unrecorded > 0 ? `${total}, without ${unrecorded} unrecorded` : total];
+}
+
+/** Returns whether a run shows how long its file takes. In a slow file, a skipped test can be most of that time. */
 function isRepresentative(result: FileResult): boolean {
-  return (isLong ? failSkipped(result) : result).tests.every(({ status }) => status !== 'failed');
+  return (isSlow ? failSkipped(result) : result).tests.every(({ status }) => status !== 'failed');
+}
+
+function printSeed(): void {
+  if (isNightly || options.seed) console.log(`Seed ${seed}. To repeat the same random cases, add --seed ${seed}.`);
 }
 
 /** Turns skipped tests into failures. A test that is skipped without a reason is for another platform, and stays so. */
@@ -167,7 +189,7 @@ function failSkipped(result: FileResult): FileResult {
 
 async function runAll(): Promise<FileResult[]> {
   exitOnSignals();
-  const prefersServer = files.some((path) => isLong || tierOf(path) !== 'fast') || (await describePostgresBinaries());
+  const prefersServer = files.some((path) => isSlow || tierOf(path) !== 'fast') || (await describePostgresBinaries());
   const isEmbedded = options.database === undefined ? !prefersServer : options.database === 'embedded';
   if (isEmbedded)
     console.log('Using the embedded database. The summary lists the tests that need a PostgreSQL server.');
@@ -186,36 +208,39 @@ async function runAll(): Promise<FileResult[]> {
   const server = isEmbedded ? undefined : await describePostgresBinaries();
   const database = server ? `PostgreSQL ${server.version} from ${server.source}` : 'no PostgreSQL server';
   console.log(`Node ${process.version} on ${process.platform}-${process.arch}, ${database}`);
+  printSeed();
   const run = {
     root: process.cwd(),
-    timeoutMs: isLong ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
+    timeoutMs: isSlow ? SLOW_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
     inspect: options.inspect ? options.inspectPort : undefined,
     titlePattern: options.grep,
     env: {
       ZKRAFT_TEST_RUN_DIR: runDir,
       ZKRAFT_TEST_EMBEDDED: isEmbedded ? runDir : undefined,
       ZKRAFT_TEST_POSTGRES: postgres?.connectionString(),
-      ZKRAFT_FULL: isLong ? '1' : undefined,
+      ZKRAFT_TEST_SIZE: size,
+      ZKRAFT_TEST_SEED: String(seed),
     },
   };
-  const queue = slowestFirst(isLong, files);
   const results: FileResult[] = [];
-  const runQueue = async (job: number): Promise<void> => {
+  const runQueue = async (queue: string[], job: number): Promise<void> => {
     while (queue.length > 0) {
       // Odd-numbered jobs leave end-to-end files for last, so that fewer multi-process clusters run at the same time.
-      const next = job % 2 === 0 || isLong ? 0 : queue.findIndex((path) => tierOf(path) !== 'e2e');
+      const next = job % 2 === 0 ? 0 : queue.findIndex((path) => tierOf(path) !== 'e2e');
       const [path] = queue.splice(Math.max(next, 0), 1) as [string];
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
       const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
       const outcome = await runFile(path, { ...run, env, onTest: isLive ? reportTest : undefined });
       const result = maySkip ? outcome : failSkipped(outcome);
-      if (options.record && isRepresentative(result)) recordDuration(isLong, path, result.durationMs);
+      if (options.record && isRepresentative(result)) recordDuration(size, path, result.durationMs);
       results.push(result);
       report(result, results.length);
     }
   };
+  const concurrent = slowestFirst(size, files).filter((path) => !runsAlone(path));
   try {
-    await Promise.all(Array.from({ length: jobs }, (_, job) => runQueue(job)));
+    await Promise.all(Array.from({ length: jobs }, (_, job) => runQueue(concurrent, job)));
+    await runQueue(files.filter(runsAlone), 0);
   } finally {
     await postgres?.stop();
   }
@@ -228,14 +253,24 @@ function reportTest(test: TestResult): void {
   if (test.status === 'failed') console.log(indent(test.detail ?? ''));
 }
 
-function report({ path, durationMs, tests, output }: FileResult, finished: number): void {
+function report({ path, durationMs, cpuMs, tests, output }: FileResult, finished: number): void {
   const hasFailed = tests.some(({ status }) => status === 'failed');
   const progress = `${finished}/${files.length}`.padStart(7);
-  console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}  ${path}`);
+  const cpu = cpuMs === undefined ? '' : ` ${seconds(cpuMs)} CPU`;
+  console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}${cpu}  ${path}`);
   for (const test of tests) {
     if (!reported.has(test) && (options.verbose || test.status === 'failed')) reportTest(test);
   }
-  if (output !== '' && (hasFailed || isLong || options.verbose)) console.log(indent(output));
+  if (output !== '' && (hasFailed || isSlow || options.verbose)) console.log(indent(output));
+}
+
+/** Returns a line with the CPU time of a tier and its budget, if both are known. */
+function describeCpuTime(tier: Tier, results: readonly FileResult[]): string[] {
+  const cpuMs = results.filter(({ path }) => tierOf(path) === tier).reduce((sum, { cpuMs = 0 }) => sum + cpuMs, 0);
+  const budgetSeconds = CPU_BUDGET_SECONDS[tier];
+  if (cpuMs === 0 || budgetSeconds === undefined) return [];
+  const verdict = cpuMs > budgetSeconds * 1000 ? 'OVER' : 'within';
+  return [`${seconds(cpuMs)}  ${tier}, ${verdict} its budget of ${budgetSeconds} s`];
 }
 
 function summarize(results: readonly FileResult[]): void {
@@ -252,6 +287,11 @@ function summarize(results: readonly FileResult[]): void {
       slowest.map(({ path, durationMs }) => `${seconds(durationMs)}  ${path}`),
     );
   }
+  if (words.length === 0 && !isSlow)
+    section(
+      'CPU time',
+      tiers.flatMap((tier) => describeCpuTime(tier, results)),
+    );
   for (const reason of new Set(skipped.map(({ detail }) => detail))) {
     section(
       `Skipped (${reason})`,
@@ -265,6 +305,7 @@ function summarize(results: readonly FileResult[]): void {
     ),
   );
   console.log(`\nFinished in ${seconds(performance.now()).trim()}`);
+  printSeed();
   console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped`);
   if (tests.length === 0) console.error('No test ran. Check the --grep pattern.');
   if (failed.length > 0 || tests.length === 0) process.exitCode = 1;

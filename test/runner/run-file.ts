@@ -1,7 +1,7 @@
 /** Finds test files, and runs one compiled test file in its own process group. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -11,6 +11,7 @@ import { RESULT_PREFIX, type TestResult } from './reporter.ts';
 const REPORTER = new URL('./reporter.js', import.meta.url).href;
 const OUTPUT_CHARS_MAX = 20_000;
 const OUTPUT_DRAIN_MS = 5_000;
+const TICK_MS = 10;
 
 export interface RunOptions {
   /** Root directory of the checkout that contains the test file. The checkout must already be built. */
@@ -28,6 +29,8 @@ export interface RunOptions {
 export interface FileResult {
   readonly path: string;
   readonly durationMs: number;
+  /** The CPU time of the process, and of the descendants for which it waited. Known only on Linux. */
+  readonly cpuMs?: number;
   /** The result of each test. A crash or a timeout of the process is reported as an additional failed test. */
   readonly tests: readonly TestResult[];
   /** The last `OUTPUT_CHARS_MAX` characters of standard output and standard error, without the result lines. */
@@ -38,6 +41,20 @@ const running = new Set<() => void>();
 process.on('exit', () => {
   for (const kill of running) kill();
 });
+
+let takenCpuMs = 0;
+// The runner's process may have built the project.
+takeChildCpuMs();
+
+/** Returns the CPU time of the children that have exited since the last call: `cutime` and `cstime` in proc(5). */
+function takeChildCpuMs(): number | undefined {
+  if (process.platform !== 'linux') return undefined;
+  const stat = readFileSync('/proc/self/stat', 'utf8');
+  const [userTicks, systemTicks] = stat.slice(stat.lastIndexOf(')')).split(' ').slice(14, 16);
+  const cpuMs = (Number(userTicks) + Number(systemTicks)) * TICK_MS - takenCpuMs;
+  takenCpuMs += cpuMs;
+  return cpuMs;
+}
 
 /** Turns termination signals into a normal exit, so that `exit` handlers stop child processes and remove files. */
 export function exitOnSignals(): void {
@@ -92,6 +109,7 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
   const timer = inspect === undefined ? setTimeout(killGroup, timeoutMs) : undefined;
   const closed = once(child, 'close');
   const [code, signal] = await once(child, 'exit');
+  const cpuMs = takeChildCpuMs();
   clearTimeout(timer);
   killGroup();
   running.delete(killGroup);
@@ -105,5 +123,5 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
     const detail = durationMs >= timeoutMs ? `Timed out after ${timeoutMs / 1000} s` : `Exited with ${signal ?? code}`;
     tests.push({ title: 'test process', status: 'failed', durationMs, detail });
   }
-  return { path, durationMs, tests, output };
+  return { path, durationMs, cpuMs, tests, output };
 }

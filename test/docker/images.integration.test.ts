@@ -1,4 +1,4 @@
-/** Checks that the Dockerfile agrees with the repository and the settings. compose.long.test.ts builds the images. */
+/** Checks that the Dockerfile agrees with the repository and the settings. compose.nightly.test.ts builds the images. */
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';

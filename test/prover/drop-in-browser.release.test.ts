@@ -1,4 +1,4 @@
-/** Tests `zkraft/snarkjs` in Chromium. test/package/bundlers.long.test.ts tests the tarball with other bundlers. */
+/** Tests `zkraft/snarkjs` in Chromium. test/package/bundlers.release.test.ts tests the tarball with other bundlers. */
 import assert from 'node:assert/strict';
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

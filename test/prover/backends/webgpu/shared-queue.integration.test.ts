@@ -1,4 +1,4 @@
-/** Tests how the GPU and the threads share work, on a simulated host. throughput.long.test.ts measures more hosts. */
+/** Tests how the GPU and the threads share work, on a simulated host. throughput.nightly.test.ts measures more hosts. */
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { ZkraftError } from '../../../../src/common/index.ts';

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { describe, it, type TestContext } from 'node:test';
+import { beforeEach, describe, it, type TestContext } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { runFile } from '../runner/run-file.ts';
 import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const directory = realpathSync(temporaryDirectory('scripts'));
+const directory = realpathSync(temporaryDirectory('runner'));
 
 function write(path: string, text: string): void {
   mkdirSync(dirname(path), { recursive: true });
@@ -18,27 +18,40 @@ function write(path: string, text: string): void {
 describe('test runner', () => {
   const root = join(directory, 'runner');
   write(join(root, 'package.json'), '{"type":"module"}');
+  const usesMachine = `import { mkdirSync, rmdirSync } from 'node:fs';
+    it('a', (_, done) => { mkdirSync('machine'); setTimeout(() => done(rmdirSync('machine')), 300); });`;
+  const printsScale = `import { scaled, SEED } from '${new URL('../support/scale.js', import.meta.url)}';
+    it('a', () => console.log(scaled('small', 'full'), 'with', SEED));`;
   for (const [name, body] of Object.entries({
     passing: "it('a', () => {}); it('b', { skip: 'no GPU' }, () => {});",
     failing:
       "describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('expected failure'); }); });",
     'hook.integration': "describe('suite', () => { after(() => { throw new Error('hook'); }); it('a', () => {}); });",
     'syntax.e2e': 'not JavaScript',
-    'tool.long': "it('a', () => {}); it('b', { skip: 'no buildah' }, () => {});",
-    'platform.long': "it('a', () => {}); it('b', { skip: 1 > 0 }, () => {});",
-    'raft/passing.long': "it('a', () => {});",
-    'raft/traced.long': "it('a', () => {}); it('b', { skip: 'no strace' }, () => {});",
-    'hanging.long': 'setInterval(() => {}, 1000);',
+    'tool.release': "it('a', () => {}); it('b', { skip: 'no buildah' }, () => {});",
+    'platform.release': "it('a', () => {}); it('b', { skip: 1 > 0 }, () => {});",
+    'scenarios/first.release': usesMachine,
+    'scenarios/second.release': usesMachine,
+    'search.release': printsScale,
+    'capacity.nightly': "it('a', () => {});",
+    'hanging.release': 'setInterval(() => {}, 1000);',
   })) {
     write(join(root, `test/${name}.test.ts`), '');
     write(join(root, `dist/test/${name}.test.js`), `import { after, describe, it } from 'node:test';\n${body}`);
   }
-  write(join(root, 'test/runner/long-durations.json'), '{ "test/hanging.long.test.ts": 100 }');
+  write(join(root, 'test/search.release.test.ts'), "import { search } from './support/search.ts';");
+  write(join(root, 'test/support/search.ts'), "import { SEED } from './scale.ts';");
+  write(join(root, 'test/support/scale.ts'), '');
+  const durations = { hanging: 600, search: 600, 'scenarios/first': 120, 'scenarios/second': 60, deleted: 1 };
+  const records = Object.entries(durations).map(([name, seconds]) => [`test/${name}.release.test.ts`, seconds]);
+  const durationsFile = join(root, 'test/runner/durations.json');
+  beforeEach(() => write(durationsFile, JSON.stringify(Object.fromEntries(records))));
   const runner = [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded'];
   const from = (path: string) => ({ cwd: root, env: { ...process.env, INIT_CWD: join(root, path) } });
   const runFrom = (path: string, ...args: string[]) =>
     spawnSync(process.execPath, [...runner, ...args], { ...from(path), encoding: 'utf8' });
   const run = (...args: string[]) => runFrom('.', ...args);
+  const list = (...args: string[]) => run('--list', ...args).stdout.match(/(?<=test\/)[\w/]+/g);
 
   /** Starts the runner, and returns a function that waits until its output matches. */
   function start(t: TestContext, ...args: string[]) {
@@ -82,19 +95,39 @@ describe('test runner', () => {
     assert.equal(runFrom('test/raft', '--list', ...forms).stdout, `${file}\n`);
   });
 
-  it('a directory selects the files below it, and the path of a long file selects the long tier', () => {
-    assert.match(runFrom('test/raft', '.', '--tier=long', '--list').stdout, /\n\nraft: 2 files.*\n$/);
-    assert.match(run('./test/tool.long.test.ts', '--list').stdout, /\n\ncommands: 1 files.*\n$/);
+  it('a directory selects the files below it, and the path of a release or nightly file selects its tier', () => {
+    assert.match(runFrom('test/scenarios', '.', '--tier=release', '--list').stdout, /\n\n2 files.*\n$/);
+    assert.deepEqual(list('./test/tool.release.test.ts'), ['tool']);
+    assert.deepEqual(list('./test/capacity.nightly.test.ts'), ['capacity']);
   });
 
-  it('files without a recorded duration start first, then the slowest, and --record saves those that pass', () => {
-    const path = join(root, 'test/runner/durations.json');
-    write(path, '{ "test/failing.test.ts": 900, "test/passing.test.ts": 901, "test/deleted.test.ts": 1 }');
-    const { stdout } = run('--tier=fast,integration', '--jobs=1', '--record');
-    assert.deepEqual(stdout.match(/(?<=\d\/3 .*test\/)\w+/g), ['hook', 'passing', 'failing']);
-    const { 'test/passing.test.ts': seconds, ...others } = JSON.parse(readFileSync(path, 'utf8'));
-    assert.ok(seconds > 0 && seconds !== 901);
-    assert.deepEqual(others, { 'test/failing.test.ts': 900 });
+  it('a nightly run has the nightly files, and the other files that have a full size', () => {
+    assert.deepEqual(list('--tier=nightly'), ['capacity', 'search']);
+  });
+
+  it('each nightly run prints a new seed, which --seed repeats, and other runs are small and use seed 1', () => {
+    const seedOf = (...args: string[]) =>
+      /^Seed (\d+)\..*full with \1\n/ms.exec(run('--tier=nightly', 'search', ...args).stdout)?.[1];
+    assert.notEqual(seedOf(), seedOf());
+    assert.equal(seedOf('--seed=77'), '77');
+    assert.match(run('--tier=release', 'search').stdout, /small with 1\n/);
+  });
+
+  it('release files that inject faults run one at a time', () => {
+    assert.match(run('--tier=release', 'scenarios').stdout, /\n2 passed, 0 failed/);
+  });
+
+  it('the shards together have each file that is not excluded once', () => {
+    const shards = ['1/2', '2/2'].map((shard) => list('--tier=release', '--exclude=tool', '--shard', shard));
+    assert.deepEqual(shards, [
+      ['platform', 'scenarios/second', 'search'],
+      ['hanging', 'scenarios/first'],
+    ]);
+    assert.match(run('--shard=3/2').stderr, /--shard must be/);
+  });
+
+  it('the summary compares the CPU time of a tier with its budget', { skip: process.platform !== 'linux' }, () => {
+    assert.match(run().stdout, /CPU time:\n +\d+\.\d s {2}fast, within its budget/);
   });
 
   it('--watch builds and runs again after an edit, also if the last build failed', async (t) => {
@@ -114,35 +147,33 @@ describe('test runner', () => {
   });
 
   it('the test runner fails if no file or no test matches the filter', () => {
-    assert.equal(run('hanging').status, 2);
+    const { status, stderr } = run('hanging');
+    assert.equal(status, 2);
+    assert.match(stderr, /Add --tier release/);
     assert.equal(run('passing', '--grep', 'nothing').status, 1);
   });
 
-  it('a long test that is selected by name fails if its tool is missing, but not if it is for another platform', () => {
-    const { status, stdout } = run('--tier', 'long', 'tool', 'platform');
+  it('a release test that is selected by name fails if its tool is missing, but not if it is for another platform', () => {
+    const { status, stdout } = run('--tier', 'release', 'tool', 'platform');
     assert.equal(status, 1);
     assert.match(stdout, /cannot run: no buildah.*\n2 passed, 1 failed, 1 skipped\n$/s);
-    assert.equal(run('--tier', 'long', 'tool', '--skip').status, 0);
+    assert.equal(run('--tier', 'release', 'tool', '--skip').status, 0);
   });
 
-  it('the list of the long tier shows the recorded duration of each file that passed in full', () => {
-    run('--tier', 'long', 'tool', 'platform', '--record');
-    assert.match(
-      run('--tier', 'long', '--list').stdout,
-      /^commands\n +100 s +test.hanging.*\n +\d+ s +test.platform.*\n +unknown +test.tool.*\n\nraft: 2 files.*\ncommands: 3 files, about \d+ min without 1 unrecorded; needs/m,
-    );
+  it('the list of the release tier estimates its duration, with two files at a time unless they inject faults', () => {
+    const { stdout } = run('--tier=release', '--list');
+    assert.match(stdout, /^ +600 s +test.hanging.*\n +unknown +test.platform/);
+    assert.match(stdout, /\n6 files, about 13 min with --jobs 2, without 2 unrecorded\n$/);
   });
 
-  it('a group runs only its own files, fails if a tool is missing, and keeps the durations of the other groups', () => {
-    const { status, stdout } = run('--tier', 'long', '--group', 'raft', '--record');
-    assert.equal(status, 1);
-    assert.match(stdout, /cannot run: no strace.*\n2 passed, 1 failed, 0 skipped\n$/s);
-    const recorded = JSON.parse(readFileSync(join(root, 'test/runner/long-durations.json'), 'utf8'));
-    assert.ok('test/raft/passing.long.test.ts' in recorded && 'test/hanging.long.test.ts' in recorded);
+  it('--record saves the files that passed in full, keeps the other records, and forgets deleted files', () => {
+    run('--tier=release', 'tool', 'platform', '--skip', '--record');
+    const recorded = readFileSync(durationsFile, 'utf8').match(/(?<=test\/)[\w/]+/g);
+    assert.deepEqual(recorded, ['hanging', 'platform', 'scenarios/first', 'scenarios/second', 'search']);
   });
 
   it('the test runner kills the process of a test file that exceeds its timeout, and reports a failure', async () => {
-    const { tests } = await runFile('test/hanging.long.test.ts', { root, timeoutMs: 100 });
+    const { tests } = await runFile('test/hanging.release.test.ts', { root, timeoutMs: 100 });
     assert.deepEqual(
       tests.map(({ status }) => status),
       ['failed'],

@@ -105,7 +105,7 @@ describe("the Semaphore tutorial's page", { skip: skipWithoutBrowser }, () => {
     cpSync(join(PACKAGE_ROOT, 'examples'), app.path('examples'), { recursive: true });
     const dev = [app.path('node_modules/.bin/zkraft'), 'dev', '--database=embedded', '--json', ...FREE_PORTS];
     network = await new TestProcess('zkraft dev', dev, { cwd: app.directory }).untilReady();
-    // readme/tutorials.long.test.ts also runs the download.
+    // readme/tutorials.release.test.ts also runs the download.
     const commands = TUTORIAL_COMMANDS.map((block) =>
       block.startsWith('npm pack') ? 'echo "$SEMAPHORE" > address\n' : block,
     );

@@ -31,7 +31,12 @@ async function detect(mutant: Mutant, checkout: MutantCheckout): Promise<string>
       root: checkout.root,
       timeoutMs: TIMEOUT_MS,
       titlePattern: `\\[mutant:${mutant.id}\\]`,
-      env: { ZKRAFT_FULL: undefined, ...(changesSchema && { ZKRAFT_TEST_POSTGRES: undefined }) },
+      // A mutant must be detected with the size and the seed that check every change.
+      env: {
+        ZKRAFT_TEST_SIZE: undefined,
+        ZKRAFT_TEST_SEED: undefined,
+        ...(changesSchema && { ZKRAFT_TEST_POSTGRES: undefined }),
+      },
     });
   // The two runs differ only in the mutant. A control run of several tests would hide that one cannot pass alone.
   const original = await run();
