@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { digestProgram, makeOnce } from '../support/fixture-cache.ts';
+import { dependenciesDigest, digestProgram, makeOnce } from '../support/fixture-cache.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { read } from './source-tree.ts';
 
 it('callers wait for the process that makes a fixture, and one of them starts afresh if it is killed', async (t) => {
   const parent = temporaryDirectory('fixture');
@@ -49,4 +50,14 @@ it('the digest of key generation covers its imports, threads and kernels, but no
     appendFileSync(join(dist, path), `\n${addition}`);
     assert.equal((await digest()) !== before, counts, `${addition} in ${path}`);
   }
+});
+
+it("fixtures survive a change of zkraft's version, but not of the compiler's", () => {
+  const lock = JSON.parse(read('package-lock.json'));
+  const before = dependenciesDigest(lock);
+  lock.version = '99.0.0';
+  lock.packages[''].version = '99.0.0';
+  assert.equal(dependenciesDigest(lock), before);
+  lock.packages['node_modules/circom2'].version = '99.0.0';
+  assert.notEqual(dependenciesDigest(lock), before);
 });

@@ -69,9 +69,15 @@ export async function makeOnce(parent: string, fill: (directory: string) => Prom
   return complete;
 }
 
+/** Returns a digest of the versions in a lock file. zkraft's own does not count, so a release keeps the fixtures. */
+export function dependenciesDigest(lock: { packages: Record<string, { version: string }> }): string {
+  const installed = Object.entries(lock.packages).filter(([path]) => path.startsWith('node_modules/'));
+  return digestOf(installed.map(([path, { version }]) => `${path}@${version}`));
+}
+
 /** Returns the directory of the cache for `key`, and marks it as used. */
 function entryOf(key: unknown): string {
-  dependencies ??= digestFiles(['package-lock.json']);
+  dependencies ??= dependenciesDigest(JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package-lock.json'), 'utf8')));
   const entry = join(CACHE, digestOf([process.version, dependencies, JSON.stringify(key)]).slice(0, 32));
   if (mkdirSync(entry, { recursive: true }) === undefined) utimesSync(entry, new Date(), new Date());
   else removeOldEntries();
@@ -87,8 +93,8 @@ function removeOldEntries(): void {
 
 /**
  * Returns the cached result of `create`, which must be serializable with `v8.serialize`. `key` must be JSON-serializable
- * and contain every input of `create`, including the `codeDigest` of the modules that it calls. The text of `create`,
- * Node's version and package-lock.json are added to it.
+ * and contain every input of `create`, including the `codeDigest` of the modules that it calls. The text of `create`
+ * and the versions of Node and of the dependencies are added to it.
  */
 export async function cachedFixture<T>(key: unknown, create: () => Promise<T>): Promise<T> {
   const directory = await cachedDirectory([key, String(create)], async (directory) =>

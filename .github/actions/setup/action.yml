@@ -1,5 +1,5 @@
 name: Set up
-description: Installs the system tools that the tests use and downloads etcd's Raft traces.
+description: Installs the system tools that the tests use, restores their fixtures and downloads etcd's Raft traces.
 runs:
   using: composite
   steps:
@@ -9,6 +9,12 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends chromium pgbouncer procps strace
+    # Each fixture is named after its own inputs, so the fixtures of any earlier commit are safe to restore.
+    - uses: actions/cache@v4
+      with:
+        path: .cache/fixtures
+        key: fixtures-${{ github.job }}-${{ strategy.job-index }}-${{ github.sha }}
+        restore-keys: fixtures-${{ github.job }}-${{ strategy.job-index }}-
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
