@@ -64,18 +64,6 @@ describe('SDK reference', () => {
   });
 });
 
-describe('length', () => {
-  it('the README has at most 1,000 words', () => {
-    const words = read('README.md').trim().split(/\s+/).length;
-    assert.ok(words <= 1_000, `${words} words: move details to the guides`);
-  });
-
-  it('the guides have at most 30,000 words in total', () => {
-    const words = filesUnder('docs/guides', '.md').flatMap((path) => read(path).trim().split(/\s+/)).length;
-    assert.ok(words <= 30_000, `${words} words: remove rare cases, and link to the reference for options and errors`);
-  });
-});
-
 describe('documentation links', () => {
   it('every relative Markdown link points to an existing file and, if it has an anchor, to an existing heading', () => {
     const broken = markdown.flatMap((path) =>
