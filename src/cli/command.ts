@@ -1,29 +1,46 @@
 /** Defines commands, and groups of subcommands, for yargs. */
 import type { Arguments, Argv, CommandModule } from 'yargs';
+import { ZkraftError } from '../common/index.ts';
 import { JSON_OPTION } from './options.ts';
-import { type CommandContext, run } from './run.ts';
+import { type CommandContext, type Parsed, report } from './run.ts';
+import { Terminal } from './terminal.ts';
 
 /** The arguments that a builder function declares. */
 export type ArgsOf<Builder> = Builder extends (yargs: Argv<object>) => Argv<infer Args> ? Args : never;
 
-/** The body of a command. It resolves to the exit code, or to nothing for 0. */
+/** The body of a command. It resolves to the exit code, or to nothing for 0. `args` is its command line. */
 export type CommandBody<Args, Context = CommandContext> = (
   argv: Arguments<Args>,
-  context: Context,
+  context: Context & { readonly args: readonly string[] },
 ) => Promise<number | undefined> | Promise<void>;
 
-/** Defines a command that executes `body` under `run`. The type of the arguments is inferred from `builder`. */
+/** The key under which a handler adds its command's body to the parsed arguments. Parsing itself runs no command. */
+const BODY = Symbol('body');
+
+/** Returns the command that yargs selected when it parsed `args` into `argv`. */
+export function selectedCommand(argv: Arguments & { [BODY]?: CommandBody<object> }, args: readonly string[]): Parsed {
+  const body = argv[BODY];
+  if (body === undefined) return 0;
+  return async (signal) => {
+    const terminal = new Terminal(Boolean(argv.json));
+    try {
+      return (await body(argv, { args, terminal, signal })) ?? 0;
+    } catch (thrown) {
+      return report(terminal, ZkraftError.from(thrown));
+    } finally {
+      terminal.stopProgress();
+    }
+  };
+}
+
+/** Defines a command that executes `body`. The type of the arguments is inferred from `builder`. */
 export function defineCommand<Args extends { readonly json: boolean }>(
   command: string,
   describe: string,
   builder: (yargs: Argv<object>) => Argv<Args>,
   body: CommandBody<NoInfer<Args>>,
 ): CommandModule {
-  const handler = (parsed: Arguments) => {
-    const argv = parsed as Arguments<Args>;
-    return run(argv.json, async (context) => (await body(argv, context)) ?? 0);
-  };
-  return { command, describe, builder, handler };
+  return { command, describe, builder, handler: (argv) => void Object.assign(argv, { [BODY]: body }) };
 }
 
 export interface CommandGroup extends CommandModule {

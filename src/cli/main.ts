@@ -1,6 +1,5 @@
 #!/usr/bin/env node
 /** Entry point of the `zkraft` executable. */
-import { createRequire } from 'node:module';
 
 // On Node 20, the AWS SDK would otherwise print a plain-text notice among the JSON log lines.
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';
@@ -16,13 +15,5 @@ if (/^zkraft( [^&]*)?$/.test(process.env.npm_lifecycle_script?.replaceAll(/['"]/
   }, 250).unref();
 }
 
-/** The commands of bundled-commands.ts. `tasks` is not among them, because its usage errors suggest `admin tasks`. */
-const BUNDLED = ['ceremony', 'circuits', 'login', 'prove', 'status', 'submit', 'trees', 'verify'];
-
-const argv = process.argv.slice(2);
-const wantsHelp = argv.some((word) => word === '-h' || word.startsWith('--help'));
-const { program } =
-  BUNDLED.includes(argv[0] ?? '') && !wantsHelp
-    ? (createRequire(import.meta.url)('../../bundles/commands.cjs') as typeof import('./bundled-commands.ts'))
-    : await import('./program.ts');
-await program(argv).parseAsync();
+const { runExecutable } = await import('./program.ts');
+await runExecutable(process.argv.slice(2));

@@ -299,7 +299,12 @@ const describe = ({ kind, dir }: LocalNetwork): string => `the ${kind === 'dev' 
 
 let hasAnnounced = false;
 
-/** Prints which network was chosen to standard error, once per process and even with `--json`. Returns `choice`. */
+/** Makes the next command of this process name its network again. */
+export function resetAnnouncement(): void {
+  hasAnnounced = false;
+}
+
+/** Prints which network was chosen to standard error, once per command and even with `--json`. Returns `choice`. */
 function announce<T>(choice: T, name: string | false): T {
   if (name && !hasAnnounced) process.stderr.write(`Using ${name}\n`);
   hasAnnounced = true;

@@ -5,16 +5,16 @@ import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
-import type { CommandGroup } from './command.ts';
+import { type CommandGroup, selectedCommand } from './command.ts';
 import { usageError } from './options.ts';
-import { report } from './run.ts';
+import { type Parsed, report } from './run.ts';
 import { fill, Terminal, wrapText } from './terminal.ts';
 
 /** Top-level commands by the title of their group in `zkraft --help`. */
 export type CommandGroups = Readonly<Record<string, readonly CommandModule[]>>;
 
 interface YargsInternals {
-  getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } };
+  getInternalMethods(): { getHasOutput(): boolean; getUsageInstance(): { cacheHelpMessage(): void } };
 }
 
 const COLUMNS_MAX = 120;
@@ -30,6 +30,15 @@ const COMPLETION_REQUEST = '--get-yargs-completions';
 export const commandName = ({ command }: Pick<CommandModule, 'command'>): string =>
   String(command).split(' ')[0] as string;
 
+/** Parses `args`, which exclude the program name. Prints the help, completions or usage error that they call for. */
+export function parse(groups: CommandGroups, args: readonly string[]): Parsed {
+  try {
+    return selectedCommand(createParser(groups, args).parseSync(), args);
+  } catch (thrown) {
+    return report(new Terminal(args.includes('--json')), ZkraftError.from(thrown));
+  }
+}
+
 /**
  * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
  */
@@ -44,7 +53,11 @@ export function createParser(
   const parser: Argv = yargs(argv)
     .scriptName('zkraft')
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
-    .middleware((parsed) => rejectRepeatedFlags(parsed, argv), true)
+    .exitProcess(false)
+    .middleware((parsed) => {
+      // yargs also calls middleware after it has printed the help or completions.
+      if (!internals.getHasOutput()) rejectRepeatedFlags(parsed);
+    }, true)
     .recommendCommands()
     .strict()
     .wrap(width)
@@ -52,18 +65,13 @@ export function createParser(
     .hide('version')
     .help()
     .fail((message, error) => {
-      const terminal = new Terminal(argv.includes('--json'));
       // yargs passes a YError for arguments that it cannot parse.
       const isUsage = !error || error.name === 'YError';
-      process.exit(
-        report(
-          terminal,
-          isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : ZkraftError.from(error),
-        ),
-      );
+      throw isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : error;
     });
+  const internals = (parser as unknown as YargsInternals).getInternalMethods();
   // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
-  (parser as unknown as YargsInternals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
+  internals.getUsageInstance().cacheHelpMessage = () => {};
   if (argv[0] === '--completion' || argv[0] === COMPLETION_REQUEST) {
     return parser
       .command(commands)
@@ -185,15 +193,11 @@ function commandPath(commands: readonly Partial<CommandGroup>[], [name = '', ...
   return command ? [name, ...commandPath(command.subcommands ?? [], rest)] : [];
 }
 
-/**
- * Exits with a usage error if a single-valued flag is repeated. yargs would otherwise turn the flag's values into an
- * array.
- */
-function rejectRepeatedFlags(parsed: Record<string, unknown>, argv: readonly string[]): void {
+/** Throws `usage` if a single-valued flag is repeated. yargs would otherwise turn the flag's values into an array. */
+function rejectRepeatedFlags(parsed: Record<string, unknown>): void {
   const lists = [...LIST_FLAGS, ...SETTING_KEYS.filter((key) => Array.isArray(SETTINGS[key].default)).map(flagOf)];
   for (const [flag, value] of Object.entries(parsed)) {
     if (!Array.isArray(value) || flag === '_' || lists.includes(flag)) continue;
-    const error = usageError(`--${flag} was specified ${value.length} times but is allowed only once`, flag);
-    process.exit(report(new Terminal(argv.includes('--json')), error));
+    throw usageError(`--${flag} was specified ${value.length} times but is allowed only once`, flag);
   }
 }

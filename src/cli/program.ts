@@ -20,7 +20,9 @@ import { trees } from './commands/trees.ts';
 import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
-import { type CommandGroups, createParser } from './parser.ts';
+import { resetAnnouncement } from './network.ts';
+import { type CommandGroups, createParser, parse } from './parser.ts';
+import { runAsProcess } from './run.ts';
 
 /** All top-level commands. */
 export const COMMAND_GROUPS: CommandGroups = {
@@ -32,3 +34,16 @@ export const COMMAND_GROUPS: CommandGroups = {
 
 /** Builds a parser for all commands. `argv` excludes the program name, and `columns` is the width of the help text. */
 export const program = (argv: readonly string[], columns?: number): Argv => createParser(COMMAND_GROUPS, argv, columns);
+
+/**
+ * Runs a command line and resolves to its exit code. It neither ends the process nor handles signals. The command uses
+ * the working directory, environment and standard streams of the process, so calls must not overlap.
+ */
+export async function main(argv: readonly string[]): Promise<number> {
+  resetAnnouncement();
+  const parsed = parse(COMMAND_GROUPS, argv);
+  return typeof parsed === 'number' ? parsed : await parsed(new AbortController().signal);
+}
+
+/** Runs a command line as the `zkraft` executable, which handles signals and ends the process. */
+export const runExecutable = (argv: readonly string[]): Promise<void> => runAsProcess(parse(COMMAND_GROUPS, argv));

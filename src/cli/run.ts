@@ -1,9 +1,9 @@
 /**
- * Runs a command handler. Converts errors to a message and an exit code (see docs/reference/errors.md), and converts
- * termination signals to an AbortSignal.
+ * Connects a command to its process. Converts errors to a message and an exit code (see docs/reference/errors.md), and
+ * converts termination signals to an AbortSignal.
  */
 import { ZkraftError } from '../common/index.ts';
-import { Terminal } from './terminal.ts';
+import type { Terminal } from './terminal.ts';
 
 export interface CommandContext {
   readonly terminal: Terminal;
@@ -13,6 +13,12 @@ export interface CommandContext {
    */
   readonly signal: AbortSignal;
 }
+
+/**
+ * A parsed command line: a command that resolves to its exit code, or only an exit code if the parser has already printed
+ * the help or a usage error.
+ */
+export type Parsed = ((signal: AbortSignal) => Promise<number>) | number;
 
 /** Time limit for a graceful shutdown. */
 let stopMsMax = 60_000;
@@ -39,12 +45,9 @@ function handleOutputErrors(): void {
   }
 }
 
-/** Runs `body` and uses its result as the exit code. An undefined result means 0. */
-export async function run(
-  json: boolean,
-  body: (context: CommandContext) => Promise<number | undefined>,
-): Promise<void> {
-  const terminal = new Terminal(json);
+/** Runs a command that owns the process: signals interrupt it, and the process exits with its code. */
+export async function runAsProcess(parsed: Parsed): Promise<void> {
+  if (typeof parsed === 'number') process.exit(parsed);
   const abort = new AbortController();
   let firstSignalMs = 0;
   const onSignal = (): void => {
@@ -63,11 +66,8 @@ export async function run(
   process.on('SIGINT', onSignal);
   process.on('SIGTERM', onSignal);
   try {
-    process.exitCode = (await body({ terminal, signal: abort.signal })) ?? 0;
-  } catch (thrown) {
-    process.exitCode = report(terminal, ZkraftError.from(thrown));
+    process.exitCode = await parsed(abort.signal);
   } finally {
-    terminal.stopProgress();
     process.off('SIGINT', onSignal);
     process.off('SIGTERM', onSignal);
     setTimeout(exitOnceWritten, EXIT_GRACE_MS).unref();

@@ -20,7 +20,7 @@ const LEAK_HANDLE = `
 
 /** Runs `body` as a command handler in a child process. */
 function spawnCommand(body: string) {
-  const script = `import { run } from '${RUN_MODULE}'; await run(false, async () => { ${body} });`;
+  const script = `import { runAsProcess } from '${RUN_MODULE}'; await runAsProcess(async () => { ${body} });`;
   const child = spawn(process.execPath, ['--input-type=module', '--eval', script], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
@@ -32,7 +32,9 @@ test('the process exits with the code that the command returns, even if the comm
 });
 
 test('a command does not exit until a slow reader has received all its output', async () => {
-  const { child, exitCode } = spawnCommand(`${LEAK_HANDLE} process.stdout.write('x'.repeat(${OUTPUT_BYTES}));`);
+  const { child, exitCode } = spawnCommand(
+    `${LEAK_HANDLE} process.stdout.write('x'.repeat(${OUTPUT_BYTES})); return 0;`,
+  );
   await once(child.stdout, 'readable');
   await sleep(300);
   let length = 0;

@@ -4,16 +4,17 @@ import { dirname, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timingPage } from '../../../bench/index.ts';
 import { ZkraftError } from '../../common/index.ts';
+import { defineCommand } from '../command.ts';
 import { connect } from '../gateway-calls.ts';
 import { checkOut, writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
-import { type CommandContext, run, stopped } from '../run.ts';
+import { type CommandContext, stopped } from '../run.ts';
 
 interface Args {
   readonly [flag: string]: unknown;
-  readonly out?: string;
-  readonly html?: string;
+  readonly out?: string | undefined;
+  readonly html?: string | undefined;
   readonly json: boolean;
 }
 
@@ -34,43 +35,43 @@ export const bench: CommandModule = {
   handler: () => {},
 };
 
-const page: CommandModule<object, Args & { readonly port?: string }> = {
-  command: 'page',
-  describe: "Serve a web page that times a visitor's own circuit, beside snarkjs",
-  builder: (yargs) =>
+const page = defineCommand(
+  'page',
+  "Serve a web page that times a visitor's own circuit, beside snarkjs",
+  (yargs) =>
     yargs
       .option('port', stringOption('Port on 127.0.0.1 [default: a free port]'))
       .option('out', stringOption('Write the page to this empty directory for a static host, and exit'))
       .conflicts('port', 'out')
       .option('json', JSON_OPTION),
-  handler: ({ json, port, out }) =>
-    run(json, async ({ terminal, signal }) => {
-      const { serveTimingPage, writeTimingPage } = await timingPage();
-      if (out !== undefined) {
-        const path = await writeOut(out, writeTimingPage);
-        terminal.result({ path }, [`Wrote the timing page to ${path}`]);
-        return 0;
-      }
-      using server = await serveTimingPage(port);
-      terminal.event({ event: 'ready', url: server.url }, [`Open ${server.url} in a browser. Press Ctrl-C to stop.`]);
-      await stopped(signal);
+  async ({ port, out }, { terminal, signal }) => {
+    const { serveTimingPage, writeTimingPage } = await timingPage();
+    if (out !== undefined) {
+      const path = await writeOut(out, writeTimingPage);
+      terminal.result({ path }, [`Wrote the timing page to ${path}`]);
       return 0;
-    }),
-};
+    }
+    using server = await serveTimingPage(port);
+    terminal.event({ event: 'ready', url: server.url }, [`Open ${server.url} in a browser. Press Ctrl-C to stop.`]);
+    await stopped(signal);
+    return 0;
+  },
+);
 
 /** Returns the subcommand that runs a benchmark and writes its reports. */
-export const commandOf = (benchmark: Benchmark): CommandModule<object, Args> => ({
-  command: benchmark.name,
-  describe: benchmark.summary,
-  builder: (yargs) => {
-    for (const [flag, { describe }] of Object.entries(benchmark.options)) yargs.option(flag, stringOption(describe));
-    return settingsFlags(yargs, ['data', ...(benchmark.settings ?? [])])
-      .option('out', stringOption('Write the JSON report to this file'))
-      .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
-      .option('json', JSON_OPTION);
-  },
-  handler: (argv) => run(argv.json, (context) => runBenchmark(benchmark, argv, context)),
-});
+export const commandOf = (benchmark: Benchmark): CommandModule =>
+  defineCommand(
+    benchmark.name,
+    benchmark.summary,
+    (yargs) => {
+      for (const [flag, { describe }] of Object.entries(benchmark.options)) yargs.option(flag, stringOption(describe));
+      return settingsFlags(yargs, ['data', ...(benchmark.settings ?? [])])
+        .option('out', stringOption('Write the JSON report to this file'))
+        .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
+        .option('json', JSON_OPTION);
+    },
+    (argv, context) => runBenchmark(benchmark, argv, context),
+  );
 
 async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal }: CommandContext): Promise<number> {
   const { html } = argv;

@@ -212,7 +212,7 @@ const importFile = gatewayCommand(
         'Create a sparse tree of addresses',
       ),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { args, client, terminal, signal } = context;
     const { kind, depth, zeroValue } = shapeOf(argv);
     const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
     const unit = argv.entries === undefined ? 'leaves' : 'entries';
@@ -231,8 +231,8 @@ const importFile = gatewayCommand(
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
-      wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand()}\n` },
-      confirm: argv.yes ? undefined : (changes) => confirmSync(changes, context),
+      wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand(args)}\n` },
+      confirm: argv.yes ? undefined : (changes) => confirmSync(changes, args, context),
       signal,
       onCompare: (compared, total) => report('Comparing', compared, total),
       onProgress: ({ imported, count = 0 }) => report('Importing', imported, count),
@@ -275,9 +275,8 @@ const importFile = gatewayCommand(
 );
 
 /** Returns the running import command as a sync, for a POSIX shell. It omits `--yes`, so the user first sees the changes. */
-function syncCommand(): string {
-  const words = process.argv
-    .slice(2)
+function syncCommand(args: readonly string[]): string {
+  const words = args
     .filter((word, i, all) => !/^--(start|merge|allow-duplicates|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`));
   return `zkraft ${words.join(' ')} --sync`;
@@ -292,10 +291,10 @@ function changeLines(changes: SyncChanges): string[] {
   return [`Rows: ${kinds.map((kind) => `${changes[kind]} ${kind}`).join(', ')}.`, ...places];
 }
 
-async function confirmSync(changes: SyncChanges, context: GatewayContext): Promise<boolean> {
+async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
   const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
   if (!process.stdin.isTTY)
-    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand()} --yes\nNothing was changed`, 'yes');
+    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand(args)} --yes\nNothing was changed`, 'yes');
   return await confirm(`${text}\nApply these changes?`, context);
 }
 
