@@ -19,7 +19,7 @@ import {
 import { describeSetup } from '../../src/prover/validation/key-origin.ts';
 import { validateHere } from '../prover/validation/requests.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
-import { MAIN, start, zkraft } from '../support/cli.ts';
+import { callCli, MAIN, start, zkraft } from '../support/cli.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { closeSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -33,7 +33,7 @@ const at = (name: string): string => join(dir, name);
 const read = (name: string): Buffer => readFileSync(at(name));
 const write = (name: string, bytes: Uint8Array | string): void => writeFileSync(at(name), bytes);
 /** Runs the CLI in the test's directory. `command` is split at spaces. */
-const run = (command: string, env?: NodeJS.ProcessEnv) => zkraft(command.split(' '), env, dir);
+const run = (command: string) => callCli(command.split(' '), {}, dir);
 
 const ptau = await smallPtau(4);
 write('pot.ptau', ptau);
@@ -98,9 +98,8 @@ describe('a ceremony', () => {
         return result === '${createHash('blake2b512').update(ptau).digest('hex')}' ? '${blake2b}' : result;
       };`,
     );
-    const { stdout, stderr } = await run(`ceremony verify folded.zkey ${ORIGIN} --threads 0`, {
-      NODE_OPTIONS: '--require ./public-digest.cjs',
-    });
+    const args = `ceremony verify folded.zkey ${ORIGIN} --threads 0`.split(' ');
+    const { stdout, stderr } = await zkraft(args, { NODE_OPTIONS: '--require ./public-digest.cjs' }, dir);
     assert.match(stdout, /Folded points: checked.*\nThe key verifies, with 2 secret contributions and 1 beacon/);
     assert.deepEqual([stdout.includes(name), stderr.includes('Warning')], [true, false]);
   });

@@ -1,20 +1,17 @@
 /** Tests `zkraft circuits add --circom` and the signal names of its circuit on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { promisify } from 'node:util';
-import { type Circuit, type Client, createClient } from '../../src/client/node.ts';
-import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
+import type { Circuit, Client } from '../../src/client/node.ts';
+import { sha256Hex } from '../../src/common/index.ts';
 import { compile } from '../prover/witness/compilers.ts';
-import { AREA_SOURCE, areaCircuit } from '../support/area-circuit.ts';
-import { type DevProcess, startDev } from '../support/cli.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
-import { closeSnarkjs, inMemory, loadSnarkjs } from '../support/snarkjs-oracle.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import type { DevProcess } from '../support/cli.ts';
+import { scaled } from '../support/scale.ts';
+import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject, writeSource } from './circom-project.ts';
+import { devNetwork } from './dev-network.ts';
 
-const dir = temporaryDirectory('circom');
+const { dir, run, spawn, startNetwork, stopNetwork } = devNetwork('circom');
 const SECRET = '987654321';
 const INPUT = {
   limit: 1,
@@ -28,54 +25,22 @@ let network: DevProcess;
 let client: Client;
 let first: Circuit;
 
-/** Starts the CLI in the test's directory, which has no node_modules. `command` is split at spaces. */
-function run(command: string) {
-  const url = command.startsWith('prove') ? [] : ['--url', network.gatewayUrl];
-  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), ...url];
-  return promisify(execFile)(process.execPath, args, { cwd: dir, env: { ...process.env, TMPDIR: join(dir, 'tmp') } });
-}
-
-const writeSource = (output: string, factor: number) =>
-  writeFileSync(
-    join(dir, 'tag.circom'),
-    `pragma circom 2.1.0; include "circomlib/circuits/gates.circom"; include "scale.circom";
-    template Tag() {
-      signal input salt; signal input limit; signal input grid[2][2];
-      signal product <== AND()(salt, grid[1][0]); _ <== grid;
-      signal output ${output} <== Scale(${factor})(product + limit);
-    }
-    component main {public [limit]} = Tag();`,
-  );
 const ADD = 'circuits add -l lib tag --circom tag.circom';
-
-/** A project without a main component. Each simplification level gives it other constraints. */
-const AGE = `pragma circom 2.1.0;
-template Bit() { signal input x; x * (x - 1) === 0; }
-template Age(k) {
-  signal input a, b; signal output c, d; log("b is", b);
-  Bit()(b);
-  signal sum <== a + k * b; c <== sum * sum;
-  d <-- a * b;
-}`;
-const AGE_FLAGS = '--circom age.circom --main Age(3) --public-inputs a';
 
 describe('a circuit that is registered from its source', () => {
   before(async () => {
-    for (const name of ['lib', 'tmp']) mkdirSync(join(dir, name));
-    const scale = 'pragma circom 2.1.0; template Scale(k) { signal input x; signal output y <== k * x; }';
-    writeFileSync(join(dir, 'lib/scale.circom'), scale);
+    writeProject(dir);
     writeFileSync(join(dir, 'input.json'), JSON.stringify(INPUT));
-    writeFileSync(join(dir, 'age.circom'), AGE);
-    writeSource('tag', 1);
-    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
-    client = createClient({ url: network.gatewayUrl });
+    ({ network, client } = await startNetwork([]));
   });
-  after(() => network?.stop());
+  after(stopNetwork);
 
   it('an interrupted circuits add --circom registers nothing and leaves no files', async () => {
-    const running = run(ADD);
+    mkdirSync(join(dir, 'tmp'));
+    const running = spawn(ADD, { TMPDIR: join(dir, 'tmp') });
     running.child.stderr?.on('data', (text) => String(text).includes('Compiling') && running.child.kill('SIGINT'));
-    await assert.rejects(running, { stderr: /\[cancelled\]/ });
+    assert.equal(await running.closed, 130);
+    assert.match(running.stderr, /\[cancelled\]/);
     await assert.rejects(client.getCircuit('tag'), { code: 'circuit_not_found' });
     assert.deepEqual(readdirSync(join(dir, 'tmp')), []);
   });
@@ -152,7 +117,7 @@ describe('a circuit that is registered from its source', () => {
     await run(ADD);
     assert.deepEqual(await client.getCircuit('tag'), first);
 
-    writeSource('label', 1);
+    writeSource(dir, 'label', 1);
     await run(ADD);
     const renamed = await client.getCircuit('tag');
     assert.deepEqual(
@@ -161,7 +126,7 @@ describe('a circuit that is registered from its source', () => {
     );
     assert.notEqual(renamed.circuit_version, first.circuit_version);
 
-    writeSource('label', 2);
+    writeSource(dir, 'label', 2);
     assert.deepEqual((await run(ADD)).stderr.match(/Warning: .*another key/g), ['Warning: new tasks use another key']);
     assert.notEqual((await client.getCircuit('tag')).verification_key_id, first.verification_key_id);
   });
@@ -202,13 +167,7 @@ describe('a circuit that is registered from its source', () => {
     await assert.rejects(run(ADD), {
       stderr: /--O0, --O1 or --O2.*add --stage.*--zkey FILE --ptau FILE \[already_set_up\]/,
     });
-    writeFileSync(join(dir, 'area.circom'), AREA_SOURCE);
     assert.match((await run('circuits add tag --circom area.circom')).stderr, /nothing was changed/);
-    if (FULL_SIZE) {
-      await assert.rejects(run('circuits add tag --circom area.circom --proof-timeout 9s'), {
-        stderr: /pass that key/,
-      });
-    }
     assert.deepEqual(await client.getCircuit('tag'), registered);
   });
 
@@ -258,73 +217,4 @@ describe('a circuit that is registered from its source', () => {
     }
     assert.deepEqual([copy.trusted_setup, copy.cost.measured], ['single-party', true]);
   });
-
-  if (FULL_SIZE) {
-    it('errors name the compiler option to correct', async () => {
-      for (const [flags, stderr] of [
-        [`${AGE_FLAGS} --zkey O1/circuit.zkey`, /key for another circuit.*--O0, --O1 and --O2/],
-        [`${AGE_FLAGS} --O1 --O2`, /mutually exclusive/],
-        [`${AGE_FLAGS},nothing`, /generated from --main and --public-inputs/],
-        ['--circom age.circom --main Other(1)', /generated from --main/],
-        ['--circom age.circom --main Age', /--main must be a template with its arguments/],
-        ['--circom tag.circom -l lib --main Tag()', /Omit --main/],
-      ] as const) {
-        await assert.rejects(run(`circuits add age ${flags}`), { stderr });
-      }
-    });
-
-    it('each input of the compilation gives another key, and a kept key does not hide the warnings', async () => {
-      const write = (name: string, text: string) => writeFileSync(join(dir, name), text);
-      const keys: string[] = [];
-      const add = async (flags: string) => {
-        assert.match((await run(`circuits add each --circom each.circom ${flags}`)).stderr, /signal d does not appear/);
-        keys.push((await client.getCircuit('each')).verification_key_id);
-      };
-      mkdirSync(join(dir, 'lib2'));
-      write('each.circom', AGE.replace(';', '; include "f.circom";').replace('k * b', 'k * f() * b'));
-      write('lib/f.circom', 'function f() { return 2; }');
-      write('lib2/f.circom', 'function f() { return 3; }');
-      for (const library of ['lib', 'lib', 'lib2']) await add(`-l ${library} --main Age(1)`);
-      write('lib2/f.circom', 'function f() { return 5; }');
-      for (const main of ['Age(1)', 'Age(2)', 'Age(2) --O1', 'Age(2) --O1 --public-inputs a'])
-        await add(`-l lib2 --main ${main}`);
-      assert.deepEqual(
-        keys.map((key) => keys.indexOf(key)),
-        [0, 0, 2, 3, 4, 5, 6],
-      );
-    });
-
-    it('an export keeps the names of arrays and buses, and those of a built-in circuit', async () => {
-      writeFileSync(
-        join(dir, 'bus.circom'),
-        `pragma circom 2.2.0; bus P() { signal x, y[2]; }
-        template T() { input P() p[2], q; signal input one[1]; signal output o[1][2] <== [[p[1].x * q.x, one[0]]]; }`,
-      );
-      await run('circuits add bus --circom bus.circom --main T() --public-inputs p,one --proof-timeout 9s');
-      for (const id of ['bus', 'merkle-4']) {
-        await run(`circuits export ${id} --out names`);
-        await run('circuits add copy --from names');
-        const [original, copy] = [await client.getCircuit(id), await client.getCircuit('copy')];
-        assert.deepEqual(
-          [copy.public_signals, copy.trusted_setup, copy.timeout_ms],
-          [original.public_signals, 'single-party', original.timeout_ms],
-        );
-        if (original.inputs) assert.deepEqual(copy.inputs, original.inputs);
-      }
-    });
-
-    it('a renamed output is not reported as unchanged when the key is not a development key', async () => {
-      const { zkey, wasm } = await areaKeyOfTwoParties();
-      await client.addCircuit({ circuit_id: 'renamed', zkey, wasm, signal_declarations: ['formerName'] });
-      await assert.rejects(run('circuits add renamed --circom area.circom'), { stderr: /names.*pass that key/ });
-    });
-  }
 });
-
-async function areaKeyOfTwoParties() {
-  const { zkey, wasm } = await areaCircuit();
-  const contributed = inMemory();
-  await (await loadSnarkjs()).zKey.contribute(inMemory(zkey), contributed, 'second', 'more entropy');
-  await closeSnarkjs();
-  return { zkey: contributed.data as Uint8Array, wasm };
-}

@@ -1,33 +1,26 @@
 /** Tests `zkraft circuits`, `zkraft submit --circuit` and `zkraft calldata` on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
-import { deployed } from '../../bench/cluster/deployed.ts';
-import type { BenchContext } from '../../bench/harness/benchmark.ts';
-import { parseFlags } from '../../bench/harness/flags.ts';
-import { OPTIONS } from '../../bench/options.ts';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
 import { Terminal } from '../../src/cli/terminal.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
-import { PACKAGE_ROOT, R, sha256Hex } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
 import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { circom1Circuit } from '../support/circom1.ts';
-import { type DevProcess, start, startDev } from '../support/cli.ts';
-import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
+import { callCli, type DevProcess, succeeded, zkraft } from '../support/cli.ts';
+import { cachedSetup } from '../support/compiled-circuits.ts';
 import { BENIGN_INPUT, hostileCircuit, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { writeChunks } from '../support/packed-keys.ts';
 import { until } from '../support/polling.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { closeSnarkjs, loadSnarkjs, smallPtau, snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { devNetwork } from './dev-network.ts';
 
-const dir = temporaryDirectory('circuits');
+const { dir, run, cli, spawn, startNetwork, stopNetwork } = devNetwork('circuits');
 const read = (name: string): Buffer => readFileSync(join(dir, name));
 const readJson = (name: string) => JSON.parse(read(name).toString());
 const writeJson = (name: string, value: unknown) => writeFileSync(join(dir, name), JSON.stringify(value));
@@ -37,26 +30,17 @@ let files: Awaited<ReturnType<typeof hostileCircuit>>;
 let firstVersion: string;
 let taskId: string;
 
-/** Runs the CLI in the test's directory. `command` is split at spaces. */
-function runLocally(command: string) {
-  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' ')];
-  return promisify(execFile)(process.execPath, args, { cwd: dir });
-}
-
-const run = (command: string) => runLocally(`${command} --url ${network.gatewayUrl}`);
-
-const cli = async (command: string) => JSON.parse((await run(`${command} --json`).catch((failure) => failure)).stdout);
+const runLocally = (command: string) => callCli(command.split(' '), {}, dir).then(succeeded);
 
 describe('registered circuits', () => {
   before(async () => {
     files = await hostileCircuit('honest');
     for (const name of ['zkey', 'wasm', 'r1cs'] as const) writeFileSync(join(dir, `circuit.${name}`), files[name]);
     writeJson('input.json', BENIGN_INPUT);
-    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
-    client = createClient({ url: network.gatewayUrl });
+    ({ network, client } = await startNetwork([4]));
   });
   after(async () => {
-    await network?.stop();
+    await stopNetwork();
     await closeSnarkjs();
   });
 
@@ -150,7 +134,8 @@ describe('registered circuits', () => {
   it('calldata from files and from the gateway equals the calldata of snarkjs', async () => {
     const { groth16 } = await loadSnarkjs();
     const expected = await groth16.exportSolidityCallData(readJson(`${taskId}/proof.json`), ['42', '6']);
-    const { stdout } = await run(`calldata --proof ${taskId}/proof.json --public ${taskId}/public.json`);
+    const args = ['calldata', '--proof', 'proof.json', '--public', 'public.json'];
+    const { stdout } = succeeded(await zkraft(args, {}, join(dir, taskId)));
     assert.equal(stdout, `${expected}\n`);
     assert.deepEqual((await cli(`calldata --task ${taskId}`)).arguments, JSON.parse(`[${expected}]`));
   });
@@ -309,68 +294,6 @@ describe('registered circuits', () => {
     ]);
   });
 
-  if (FULL_SIZE) {
-    it('a circuit with 4,096 full-size public signals and long names is proved alone and in a job', async () => {
-      const names = Array.from({ length: 4095 }, (_, i) => `s${i}`.padEnd(100, '_'));
-      const { r1cs, wasm, symbols } = await cachedCompile({
-        text: `pragma circom 2.2.0;
-          template Wide() { signal input ${names}, a, b; signal output out <== a * b; }
-          component main {public [${names}]} = Wide();`,
-      });
-      const { zkey, verificationKey } = await cachedSetup(r1cs);
-      await client.addCircuit({ circuit_id: 'wide', zkey, wasm, sym: Buffer.from(symbols) });
-      const signals = Array.from({ length: 4096 }, (_, i) => `${R - 1n - BigInt(i)}`);
-      const input = { ...Object.fromEntries(names.map((name, i) => [name, signals[i + 1] as string])), a: -1, b: 1 };
-      const task = await client.prove({ circuit_id: 'wide', input, expected_public_signals: signals });
-      assert.deepEqual(task.public_signals, signals);
-      assert.deepEqual(Object.keys(task.named_public_signals), ['out', ...names]);
-      assert.ok(await snarkjsVerify(verificationKey, signals, task.proof as never));
-      assert.equal((await cli(`calldata --task ${task.task_id}`)).arguments[3].length, 4096);
-
-      // Five results need two pages. The second run reads the results file of the first.
-      const template = { input: { ...input, b: rowRef('b') } };
-      const rows = [1, 2, 3, 4, 5].map((b) => ({ b }));
-      const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
-      assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
-      await client.deleteCircuit('wide');
-    });
-
-    it('bench cluster --url proves and verifies real tasks of a registered circuit', async () => {
-      writeJson('different.json', [BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }]);
-      const report = await cli('bench cluster --circuit product --input different.json --runs 1 --tasks 5 --batch 2');
-      assert.match(`${report.notes}`, /verified all 7 proofs/);
-      const { proofs_per_s, elapsed_ms } = report.results[0].rows[0].figures;
-      assert.deepEqual([Math.round((proofs_per_s * elapsed_ms) / 1_000), report.simulated], [5, undefined]);
-    });
-
-    it('bench cluster --url rejects a repeated input and an invalid proof, and cancels its tasks if it is interrupted', async () => {
-      const abort = new AbortController();
-      const context: Partial<BenchContext> = { signal: abort.signal, onProgress: () => {} };
-      const bench = (overrides: Partial<Client>, flags: object) =>
-        deployed(
-          { ...client, ...overrides },
-          parseFlags(OPTIONS.cluster, { runs: 1, ...flags }),
-          context as BenchContext,
-        );
-      writeJson('same.json', [BENIGN_INPUT, BENIGN_INPUT]);
-      await assert.rejects(bench({}, { circuit: 'product', input: join(dir, 'same.json') }), { field: 'input' });
-
-      const waitForTask = async (id: string) =>
-        ({ ...(await client.waitForTask(id)), public_signals: ['1', '2'] }) as never;
-      await assert.rejects(bench({ waitForTask }, { tasks: 1 }), /has an invalid proof/);
-
-      let batchId = '';
-      const submitMerkleBatch: Client['submitMerkleBatch'] = async (request) => {
-        const batch = await client.submitMerkleBatch(request);
-        batchId = batch.task_id;
-        abort.abort();
-        return batch;
-      };
-      await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
-      assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
-    });
-  }
-
   it('a witness from circom 1 is proved for a circuit without a calculator, and snarkjs verifies the proof', async () => {
     const { zkey, verificationKey, witness } = await circom1Circuit();
     writeFileSync(join(dir, 'old.zkey'), zkey);
@@ -437,8 +360,7 @@ describe('registered circuits', () => {
     t.after(() => client.releaseWorker(workerId));
     writeJson('pair.json', [BENIGN_INPUT, BENIGN_INPUT]);
     for (const flags of ['--input input.json', '--inputs pair.json --timeout 1s']) {
-      const args = `submit --circuit product --fresh ${flags} --url ${network.gatewayUrl}`.split(' ');
-      const command = start(args, {}, { cwd: dir });
+      const command = spawn(`submit --circuit product --fresh ${flags}`);
       const isInterrupted = !flags.includes('--timeout');
       t.after(() => command.kill());
       if (isInterrupted) await until(() => command.stderr.includes('Waiting: '));

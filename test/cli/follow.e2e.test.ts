@@ -9,7 +9,7 @@ import type { Contract } from '../../examples/chain.ts';
 import { type Client, createClient } from '../../src/client/index.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
 import { Anvil } from '../support/anvil.ts';
-import { start, zkraft } from '../support/cli.ts';
+import { callCli, start } from '../support/cli.ts';
 import { startEgressProxy } from '../support/egress-proxy.ts';
 import { until } from '../support/polling.ts';
 import { DEPOSIT, deployPool, POOL_DEPTH } from '../support/pool-contract.ts';
@@ -41,7 +41,7 @@ describe('zkraft trees follow', () => {
       ['--root-arg root', 'matches the last event'],
       ['--first-index 1 --root-call root()', 'caught up'],
     ]) {
-      const { code, stdout } = await zkraft(
+      const { code, stdout } = await callCli(
         await command(`--rpc-url ${chain.url} --once --index-arg position ${flags}`),
       );
       assert.equal(code, 0);
@@ -58,17 +58,17 @@ describe('zkraft trees follow', () => {
     const { tree_id: tree } = await client.createTree({ kind: 'lean' });
     const flags = `--url ${fixture.gateway.url} --rpc-url ${chain.url} --address ${pool.address} --confirmations 0`;
     const args = [...`trees follow ${tree} ${flags} --once --no-root-check --mapping`.split(' '), file];
-    const missing = await zkraft(args);
+    const missing = await callCli(args);
     assert.deepEqual([missing.code, /--mapping \S+pool.mjs cannot be loaded/.test(missing.stderr)], [2, true]);
     const map = '({ args }, { hashLeaf }) => [{ leaf: hashLeaf([args.commitment, args.position]) }]';
     await writeFile(file, `export default { events: ['${DEPOSIT}'], map: ${map} };`);
-    assert.equal((await zkraft(args)).code, 0);
+    assert.equal((await callCli(args)).code, 0);
     const leaves = [11, 22, 33].map((commitment, i) => poseidon2([commitment, i + 1]));
     assert.equal((await client.getTree(tree)).root, String(new LeanIMT((a, b) => poseidon2([a, b]), leaves).root));
   });
 
   it('exits with code 3 and names the event if the roots differ', async () => {
-    const { code, stderr } = await zkraft(await command(`--rpc-url ${chain.url} --root-arg root`, POOL_DEPTH + 1));
+    const { code, stderr } = await callCli(await command(`--rpc-url ${chain.url} --root-arg root`, POOL_DEPTH + 1));
     assert.equal(code, 3);
     assert.match(stderr, /^zkraft: .* at block 3, transaction 0x\w{64}, log index 0: .*depth.*\[tree_diverged\]$/m);
   });
@@ -81,7 +81,7 @@ describe('zkraft trees follow', () => {
     const env = { http_proxy: '', no_proxy: '', NO_PROXY: '' };
     const refused = start(args, { ...env, HTTP_PROXY: `http://user:hunter3@${proxy.address}` });
     t.after(() => refused.kill());
-    assert.match((await zkraft(args, { ...env, HTTP_PROXY: proxy.url })).stdout, /root not compared.* 3 leaves/);
+    assert.match((await callCli(args, { ...env, HTTP_PROXY: proxy.url })).stdout, /root not compared.* 3 leaves/);
     assert.deepEqual([...new Set(proxy.tunnels)], [node]);
     await until(() => refused.stderr.includes('Retrying'));
     assert.match(
@@ -92,7 +92,7 @@ describe('zkraft trees follow', () => {
   });
 
   it('does not print an RPC URL that lacks its flag', async () => {
-    const { code, stderr } = await zkraft(await command('https://node.example/v2/SECRETKEY'));
+    const { code, stderr } = await callCli(await command('https://node.example/v2/SECRETKEY'));
     assert.deepEqual([code, /Unknown argument: (\S+)/.exec(stderr)?.[1]], [2, 'https://***']);
   });
 

@@ -1,12 +1,11 @@
 /** Tests the CLI's help output, and that the entry point loads services only when a command needs them. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
 import { standardArguments } from '../../src/cli/parser.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
-import { MAIN, zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 
 const SCREEN_LINES = 40;
 /** The CLI itself, the tables of backends and benchmarks, and the search for a local network. */
@@ -46,7 +45,7 @@ test('-h and help COMMAND print the help, and list means ls', async () => {
     [['trees', 'root', '--leaves', 'x', '-h'], /^With a tree name:/m],
     [['trees', 'list', '-h'], /^zkraft trees ls/],
   ] as const) {
-    const { code, stdout, stderr } = await zkraft(args);
+    const { code, stdout, stderr } = await callCli(args);
     assert.equal(code, 0, stderr);
     assert.match(stdout, expected);
   }
@@ -57,21 +56,11 @@ test('-h and help COMMAND print the help, and list means ls', async () => {
   assert.deepEqual(standardArguments(['admin', '--dir', 'help']), ['admin', '--dir', 'help']);
 });
 
-test('in bash, the completion script offers commands, flags and choices, and runs no command', () => {
-  const lines = ['t', 'admin keys r', 'trees import x --ki', 'trees create --kind s', 'submit --leaves ', 'info '];
-  const script = `zkraft() { "$NODE" "$MAIN" "$@" 2>&1; }
-    eval "$(zkraft --completion)"
-    for line; do
-      read -ra COMP_WORDS <<< "zkraft $line"
-      [[ $line == *' ' ]] && COMP_WORDS+=('')
-      COMP_CWORD=$((\${#COMP_WORDS[@]} - 1))
-      _zkraft_yargs_completions
-      echo "\${COMPREPLY[*]}"
-    done`;
-  const env = { PATH: process.env.PATH, SHELL: 'bash', NODE: process.execPath, MAIN };
-  const output = execFileSync('bash', ['--norc', '-c', script, 'bash', ...lines], { env, encoding: 'utf8' });
-  // After an empty reply, bash completes file names.
-  assert.deepEqual(output.split('\n').slice(0, -1), ['tasks trees', 'revoke', '--kind', 'sparse', '', '']);
+test('a repeated flag is a usage error, unless the command line asks for help', async () => {
+  const args = ['trees', 'root', '--depth', '4', '--depth', '8'];
+  const [repeated, help] = [await callCli(args), await callCli([...args, '--help'])];
+  assert.match(repeated.stderr, /^zkraft: --depth was specified 2 times.*\n$/);
+  assert.deepEqual([repeated.code, help.code, help.stderr], [2, 0, '']);
 });
 
 test('a command in the wrong group suggests its full name, and a kernel in the wrong flag suggests --zkp-kernel', async () => {
@@ -88,7 +77,7 @@ test('a command in the wrong group suggests its full name, and a kernel in the w
     nothing: undefined,
   };
   const checks = Object.entries(cases).map(async ([line, expected]) => {
-    const { code, stderr } = await zkraft(line.split(' '));
+    const { code, stderr } = await callCli(line.split(' '));
     assert.deepEqual([code, /did you mean (.*)\?/.exec(stderr)?.[1]], [2, expected], line);
   });
   await Promise.all(checks);
@@ -123,7 +112,7 @@ test('every setting appears in the --help-all output of at least one service', a
 });
 
 test('--help-all without --help prints the help instead of running the command', async () => {
-  const { code, stdout, stderr } = await zkraft(['admin', 'tasks', 'prune', '--help-all']);
+  const { code, stdout, stderr } = await callCli(['admin', 'tasks', 'prune', '--help-all']);
   assert.equal(code, 0, stderr);
   assert.match(stdout, /--database-max-open-conns/);
 });

@@ -1,6 +1,6 @@
 /** Tests `zkraft submit --template` and jobs for a registered circuit on a real network. */
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import {
@@ -15,11 +15,11 @@ import {
   toCalldata,
 } from '../../src/client/node.ts';
 import { singlePartySetup } from '../../src/prover/internal.ts';
-import { type DevProcess, startDev, zkraft, zkraftThroughProxy } from '../support/cli.ts';
+import type { DevProcess } from '../support/cli.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { devNetwork } from './dev-network.ts';
 
 const DEPTH = 11;
 const ROWS = scaled(120, 2000);
@@ -47,24 +47,13 @@ const INPUT = {
 const BY_LEAF = { member: { tree_id: 'members', leaf: rowRef('leaf') } };
 const TEMPLATE = { paths: BY_LEAF, input: INPUT };
 
-const dir = temporaryDirectory('job');
+const { dir, file, call, throughProxy, resultsOf, startNetwork, stopNetwork } = devNetwork('job');
 let network: DevProcess;
 let client: Client;
 let root: string;
 
-function file(name: string, text: string): string {
-  writeFileSync(join(dir, name), text);
-  return name;
-}
-
-const cli = (command: string) => zkraft([...command.split(' '), '--url', network.gatewayUrl], {}, dir);
 const rowsOf = (length: number) => Array.from({ length }, (_, i) => ({ leaf: leafAt(i), secret: secretOf(i) }));
 const signalsOf = (row: number, index = row) => [leafAt(index) * secretOf(row), leafAt(index ^ 1), root].map(String);
-const resultsOf = (out: string) =>
-  readFileSync(join(dir, out, 'results.jsonl'), 'utf8')
-    .trimEnd()
-    .split('\n')
-    .map((line) => JSON.parse(line));
 
 /** Starts a job through the SDK. `bodies` receives its submissions, and `edit` can change them. */
 function run(out: string, template: Template, rows: object[] | string, options: JobOptions = {}, edit = String) {
@@ -83,8 +72,7 @@ function run(out: string, template: Template, rows: object[] | string, options: 
 
 describe('templates and jobs', () => {
   before(async () => {
-    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false'], [4]);
-    client = createClient({ url: network.gatewayUrl });
+    ({ network, client } = await startNetwork([]));
     for (const [id, salts] of Object.entries({ tag: 2, wide: WIDE_SALTS })) {
       const { r1cs, wasm, symbols } = await cachedCompile({ text: CIRCUIT(salts) });
       await client.addCircuit({
@@ -101,7 +89,7 @@ describe('templates and jobs', () => {
     }
   });
   after(async () => {
-    await network?.stop();
+    await stopNetwork();
     await closeSnarkjs();
   });
 
@@ -118,7 +106,7 @@ describe('templates and jobs', () => {
     const results = join(dir, 'killed/results.jsonl');
     const bytes = () => statSync(results, { throwIfNoEntry: false })?.size ?? 0;
     async function killAt(isDue: (exchange: string) => boolean): Promise<void> {
-      const running = zkraftThroughProxy(command, network.gatewayUrl, dir, (seen, kill) => isDue(seen) && kill());
+      const running = throughProxy(command, (seen, kill) => isDue(seen) && kill());
       await assert.rejects(running, { signal: 'SIGKILL' });
     }
 
@@ -131,7 +119,7 @@ describe('templates and jobs', () => {
       await killAt((exchange) => exchange.includes('/results') && bytes() > before);
       truncateSync(results, bytes() - 100);
     }
-    const { code, stdout, stderr } = await cli(command);
+    const { code, stdout, stderr } = await call(command);
     assert.match(stderr, /^Warning: .*tree changing has changed from version 1 to 2.*--restart/m);
     assert.match(
       stdout,
@@ -229,7 +217,7 @@ describe('templates and jobs', () => {
     const old = await client.addCircuit({ ...declared, zkey: (await cachedSetup(r1cs)).zkey });
     const files = `--template ${file('t.json', JSON.stringify(TEMPLATE))} --rows ${file('r.csv', `leaf,secret\n${leafAt(0)},1\n${leafAt(1)},2\n`)}`;
     const command = `submit --circuit rotated ${files} --out rotated`;
-    const first = await cli(command);
+    const first = await call(command);
     assert.match(first.stdout, new RegExp(`^2 proved now, 0 kept.*\n.*${old.circuit_version}, setup: single-party`));
     assert.match(first.stderr, /for development only/);
     const oldResults = resultsOf('rotated');
@@ -237,14 +225,14 @@ describe('templates and jobs', () => {
     const { zkey, verificationKey } = await singlePartySetup(r1cs, { threads: 0 });
     const { circuit_version: version } = await client.addCircuit({ ...declared, zkey, stage: true });
     const kept = `0 proved now, 2 kept from version ${old.circuit_version.slice(0, 8)}`;
-    assert.ok((await cli(command)).stdout.startsWith(kept));
-    assert.match((await cli(`circuits activate rotated ${version}`)).stderr, /circuits verifier rotated .*--restart/);
-    const stale = await cli(command);
+    assert.ok((await call(command)).stdout.startsWith(kept));
+    assert.match((await call(`circuits activate rotated ${version}`)).stderr, /circuits verifier rotated .*--restart/);
+    const stale = await call(command);
     assert.match(stale.stderr, new RegExp(`${kept}.*--restart.*circuits verifier rotated`));
     assert.equal(stale.code, 2);
 
-    assert.match((await cli(`${command} --restart --timeout 1ms`)).stderr, /run the same command to resume/);
-    const restarted = (await cli(`${command} --restart --json`)).json();
+    assert.match((await call(`${command} --restart --timeout 1ms`)).stderr, /run the same command to resume/);
+    const restarted = (await call(`${command} --restart --json`)).json();
     assert.deepEqual([restarted.proved_now, restarted.kept, restarted.circuit_version], [2, 0, version]);
     assert.deepEqual(resultsOf('rotated/previous-1'), oldResults);
     for (const { proof, public_signals, circuit_version, trusted_setup } of resultsOf('rotated')) {
@@ -278,7 +266,7 @@ describe('templates and jobs', () => {
     const paths = { member: { tree_id: 'members', leaf_index: 3 } };
     const template = { paths, input, expected_public_signals: [null, null, ref('member', 'root')] };
     const submit = (flag: string, value: unknown) =>
-      cli(`submit --circuit tag ${flag} ${file('one.json', JSON.stringify(value))} --out one --json --metadata a=b`);
+      call(`submit --circuit tag ${flag} ${file('one.json', JSON.stringify(value))} --out one --json --metadata a=b`);
     for (const [flag, value, message] of [
       ['--input', input, /input\.root .* begins with \$.*--template/],
       ['--inputs', [input], /inputs\[0\]\.root .* begins with \$.*--template/],
@@ -302,42 +290,4 @@ describe('templates and jobs', () => {
     });
     assert.equal(code, 0, stdout);
   });
-
-  if (FULL_SIZE) {
-    it("circomlib's unmodified SMTVerifier proves presence and both forms of absence through references", async () => {
-      const text = `pragma circom 2.1.6;
-        include "circomlib/circuits/smt/smtverifier.circom";
-        component main {public [enabled, root, isOld0, key, value, fnc]} = SMTVerifier(4);`;
-      const { r1cs, wasm } = await cachedCompile({ text });
-      await client.addCircuit({ circuit_id: 'smt', wasm, zkey: (await cachedSetup(r1cs)).zkey });
-      await client.createTree({ name: 'keys', kind: 'sparse' });
-      // The paths of 2 and 6 have three siblings. Those of 3 and 11 have four, which leaves no room for the final 0.
-      const tree = await client.changeEntries('keys', {
-        set: [2n, 6n, 3n, 11n].map((key) => ({ key, value: 10n * key })),
-      });
-      const fields = { oldKey: 'old_key', oldValue: 'old_value', isOld0: 'is_old0' } as const;
-      const template = {
-        paths: { p: { tree_id: 'keys', key: rowRef('key') } },
-        input: {
-          enabled: 1,
-          ...Object.fromEntries(
-            (['root', 'siblings', 'key', 'value', 'fnc'] as const).map((name) => [name, ref('p', name)]),
-          ),
-          ...Object.fromEntries(Object.entries(fields).map(([signal, name]) => [signal, ref('p', name)])),
-        },
-      };
-      const files = `--template ${file('smt.json', JSON.stringify(template))} --rows ${file('keys.csv', 'key\n2\n0xa\n4\n3\n')}`;
-      assert.equal((await cli(`submit --circuit smt ${files} --out smt`)).code, 1);
-      const results = resultsOf('smt');
-      assert.match(results.pop().error, /has 4 values, too few for the siblings of paths.p and a final 0/);
-      assert.deepEqual(
-        results.map(({ public_signals }) => public_signals.join()),
-        // Key 2 is present. The path of 10 ends at the entry of 2, and that of 4 at an empty subtree.
-        ['0,2,20,0', '0,10,0,1', '1,4,0,1'].map((signals) => `1,${tree.root},${signals}`),
-      );
-      const key = await client.verificationKey('smt');
-      for (const { public_signals, proof } of results)
-        assert.ok(await snarkjsVerify(key as never, public_signals, proof));
-    });
-  }
 });

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { chmodSync, chownSync, copyFileSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
 import type { AddressInfo } from 'node:net';
@@ -14,134 +14,10 @@ import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { checkAvailable } from '../../src/dev/network.ts';
-import { startDev, startService, zkraft } from '../support/cli.ts';
-import { freePorts } from '../support/free-port.ts';
-import { initRepository, skipWithoutGit } from '../support/git.ts';
-import { removePrivatePostgres } from '../support/remove-postgres.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
-import { putMerkleKeys } from '../support/shared-keys.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { startDev, succeeded, zkraft } from '../support/cli.ts';
+import { describeLocalNetwork, networkDirs, root, workingDirectory } from './local-networks.ts';
 
-const root = temporaryDirectory('discovery');
-const networkDirs: string[] = [];
-after(async () => {
-  for (const dir of networkDirs) await removePrivatePostgres(join(dir, 'postgres'));
-});
-
-/** Creates a working directory with a leaves file, and returns functions that run commands in it. */
-function workingDirectory(name: string, env: NodeJS.ProcessEnv = {}) {
-  const cwd = join(root, name);
-  mkdirSync(cwd);
-  writeFileSync(join(cwd, 'leaves.json'), '["11","22","33"]');
-  const run = (line: string, extra: NodeJS.ProcessEnv = {}) => zkraft(line.split(' '), { ...env, ...extra }, cwd);
-  const json = async <T>(line: string, extra: NodeJS.ProcessEnv = {}): Promise<T> => {
-    const result = await run(`${line} --json`, extra);
-    assert.equal(result.code, 0, `${line}\n${result.stdout}${result.stderr}`);
-    return result.json() as T;
-  };
-  const taskIds = async (command = 'tasks'): Promise<string[]> => {
-    const page = await json<Partial<Record<'submissions' | 'tasks', { task_id: string }[]>>>(`${command} ls`);
-    return (page.submissions ?? page.tasks ?? []).map((task) => task.task_id);
-  };
-  return { cwd, run, json, taskIds };
-}
-
-const NETWORKS = {
-  dev: { dir: '.zkraft', start: (dir: string) => startDev(dir, [], [4]) },
-  cluster: {
-    dir: '.zkraft-cluster',
-    firstPort: await freePorts(80),
-    async start(dir: string) {
-      await putMerkleKeys(join(dir, 'artifacts'), [4]);
-      const size = `--workers 1 --depths 4 --first-port ${this.firstPort}`;
-      return await startService('cluster', ['up', '--dir', dir, ...size.split(' ')]);
-    },
-  },
-};
-
-for (const kind of scaled<(keyof typeof NETWORKS)[]>(['dev'], ['dev', 'cluster'])) {
-  const definition = NETWORKS[kind];
-  describe(`in the directory of a ${kind} network`, () => {
-    const { cwd, run, json, taskIds } = workingDirectory(kind);
-    const dir = join(cwd, definition.dir);
-    let network: { stop(): Promise<unknown> };
-    before(async () => {
-      networkDirs.push(dir);
-      network = await definition.start(dir);
-    });
-    after(() => network?.stop());
-
-    it('commands find the network, also from a subdirectory, and name it on standard error', async () => {
-      await json('submit --leaves leaves.json --index 1 --depth 4');
-      const [id] = await taskIds();
-      mkdirSync(join(cwd, 'a/b'), { recursive: true });
-      const shown = await zkraft(['tasks', 'show', `${id}`, '--json'], {}, join(cwd, 'a/b'));
-      assert.match(shown.stdout, /"completed"/);
-      assert.match(shown.stderr, new RegExp(`^Using the .* in ${dir} \\(http://127.0.0.1:\\d+\\)\n$`));
-      assert.deepEqual(await taskIds('admin tasks'), [id]);
-      assert.match(
-        (await run(`admin tasks show ${id?.slice(0, 8)}`)).stdout,
-        new RegExp(`^task +${id}.*${shown.json().circuit_version}`, 's'),
-      );
-      const keys = await run('admin encryption status', { ZKRAFT_ENCRYPTION_KEY: 'a'.repeat(64) });
-      assert.match(keys.stderr, /Ignoring environment ZKRAFT_ENCRYPTION_KEY: .* must be in .*encryption\.key/);
-      const raft = await run('admin raft list-peers');
-      assert.match(raft.stdout + raft.stderr, kind === 'dev' ? /no Raft port/ : /coordinator-1 +voter/);
-    });
-
-    if (FULL_SIZE) {
-      it('a key is created and a depth is published', async () => {
-        assert.match((await run('admin keys create --name acme')).stdout, /^zkr_/);
-        await json('setup --depth 2 --publish');
-        await json('submit --leaves leaves.json --index 2 --depth 2');
-      });
-
-      it('a worker is drained, and a waiting task is cancelled', async () => {
-        const [worker] = (await json<{ workers: { worker_id: string }[] }>('admin workers ls')).workers;
-        await json(`admin workers drain ${worker?.worker_id}`);
-        await json('submit --leaves leaves.json --index 0 --depth 4 --no-wait');
-        const [task_id] = await taskIds();
-        await json(`tasks cancel ${task_id}`);
-        while (!(await run(`tasks show ${task_id} --json`)).stdout.includes('"status": "cancelled"'));
-        await json(`admin workers release ${worker?.worker_id}`);
-      });
-    }
-
-    it('a backup is restored in place, and the network proves again', async () => {
-      const saved = await taskIds();
-      assert.equal((await run('admin backup --to saved')).code, 0);
-      await json('submit --leaves leaves.json --index 2 --depth 4');
-      const restore = 'admin restore --from saved --replace-database zkraft';
-      assert.match((await run(restore)).stderr, /must be stopped.*already_running/);
-      await network.stop();
-      assert.match(
-        (await run('tasks ls')).stderr,
-        /is not running, or is still starting; start it with zkraft .*network_not_found/,
-      );
-      const restored = await run(restore);
-      assert.equal(restored.code, 0, restored.stderr);
-      assert.doesNotMatch(restored.stdout + restored.stderr, /Raft/);
-      network = await definition.start(dir);
-      assert.deepEqual(await taskIds(), saved);
-      await json('submit --leaves leaves.json --index 2 --depth 4');
-    });
-
-    it('Git sees neither the network, nor its backup, nor a join token, nor a worker', {
-      skip: skipWithoutGit,
-    }, async () => {
-      // Remove the public circuit files that zkraft setup wrote beside the cluster.
-      if (kind === 'cluster') rmSync(join(cwd, '.zkraft'), { recursive: true });
-      const visible = initRepository(cwd);
-      assert.deepEqual(visible(), ['leaves.json']);
-      if (kind === 'dev') return;
-      await json('admin workers invite --out join-token');
-      await (
-        await startService('worker', ['--join-file', join(cwd, 'join-token'), '--data-dir', join(cwd, 'data')])
-      ).stop();
-      assert.deepEqual(visible(), ['.gitignore', 'leaves.json']);
-    });
-  });
-}
+describeLocalNetwork('dev');
 
 describe('a network with API keys', () => {
   const operator = workingDirectory('operator');
@@ -151,13 +27,8 @@ describe('a network with API keys', () => {
   let network: Awaited<ReturnType<typeof startDev>>;
   let key: string;
   before(async () => {
-    // Start from the backup of another network, to show that it can be restored on a new machine.
     networkDirs.push(dir);
-    await (await startDev(dir, [], [4])).stop();
-    copyFileSync(join(root, 'dev/.zkraft/encryption.key'), join(dir, 'encryption.key'));
-    const restored = await operator.run(`admin restore --from ${root}/dev/saved --replace-database zkraft`);
-    assert.equal(restored.code, 0, restored.stderr);
-    network = await startDev(dir, ['--auth-mode', 'keys'], [4]);
+    network = await startDev(dir, ['--auth-mode=keys', '--threads=1'], [4]);
     [key = ''] = (await operator.run('admin keys create --name team')).stdout.split('\n');
   });
   after(() => network?.stop());
@@ -171,7 +42,7 @@ describe('a network with API keys', () => {
     const login = `login ${network.gatewayUrl}`;
     assert.match((await user.run(login)).stderr, /requires an API key/);
     assert.match((await user.run(login, { ZKRAFT_API_KEY: 'wrong' })).stderr, /unauthenticated/);
-    const saved = await user.run(login, { ZKRAFT_API_KEY: key });
+    const saved = await user.execute(login, { ZKRAFT_API_KEY: key });
     assert.match(saved.stdout, /as team/);
     assert.ok(!(saved.stdout + saved.stderr).includes(key));
     assert.equal(statSync(join(configHome, 'zkraft/login.json')).mode & 0o777, 0o600);
@@ -181,7 +52,7 @@ describe('a network with API keys', () => {
     await user.json('submit --leaves leaves.json --index 1 --depth 4');
     assert.equal((await user.taskIds()).length, 1);
     for (const line of ['status', 'circuits ls', 'trees create list --depth 4', 'trees ls', 'webhooks ls']) {
-      await user.json(line);
+      assert.ok(succeeded(await user.execute(`${line} --json`)).json());
     }
   });
 

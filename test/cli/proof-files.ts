@@ -7,8 +7,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openDirectoryArtifacts } from '../../src/prover/index.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
+import { snarkjsVerify } from '../support/snarkjs-oracle.ts';
 
 export interface ProofJson {
   pi_a: string[];
@@ -65,6 +66,14 @@ export class ProofFiles {
     return ['prove', ...flags, '--out', this.pathOf('generic'), '--threads', '0', ...this.data, '--json'];
   }
 
+  /** Uses snarkjs to verify the files that `zkraft prove` wrote to `generic/`, and removes them. */
+  async assertWrittenProof(publicSignals: readonly unknown[]): Promise<void> {
+    const read = (name: string) => JSON.parse(readFileSync(this.pathOf(`generic/${name}.json`), 'utf8'));
+    assert.deepEqual(read('public'), publicSignals);
+    assert.ok(await snarkjsVerify(read('verification_key'), read('public'), read('proof')));
+    rmSync(this.pathOf('generic'), { recursive: true });
+  }
+
   remove(): void {
     rmSync(this.directory, { recursive: true, force: true });
   }
@@ -73,7 +82,15 @@ export class ProofFiles {
     await putMerkleKeys(this.pathOf('data/artifacts'), [4]);
     const leaves = this.file('leaves.txt', '# three leaves\n11\n0x16\n33\n');
     const leafArgs = ['--leaves', leaves, '--index', '1', '--depth', '4', '--json'];
-    const run = await zkraft(['prove', ...leafArgs, '--external-hash', '7', '--out', this.pathOf('out'), ...this.data]);
+    const run = await callCli([
+      'prove',
+      ...leafArgs,
+      '--external-hash',
+      '7',
+      '--out',
+      this.pathOf('out'),
+      ...this.data,
+    ]);
     assert.equal(run.code, 0, run.stderr + run.stdout);
     assert.equal(run.json().circuit_id, 'merkle-4');
     this.proof = JSON.parse(readFileSync(this.pathOf('out/proof.json'), 'utf8')) as ProofJson;
@@ -86,7 +103,7 @@ export class ProofFiles {
     this.file('c.zkey', this.zkey);
     this.file('c.wasm', this.wasm);
     const { leaf, siblings, path_indices, root } = (
-      await zkraft(['trees', 'path', ...leafArgs, '--threads', '0'])
+      await callCli(['trees', 'path', ...leafArgs, '--threads', '0'])
     ).json();
     this.input = { leaf, siblings, pathBits: (path_indices as number[]).map(String), externalHash: '0', root };
     this.json('input.json', this.input);

@@ -1,13 +1,14 @@
 /** `zkraft prove` and `zkraft verify`: single proofs, batches, custom circuits and invalid input. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
 import { type ProofClaim, type VerificationKey, verifyGroth16Reference } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
-import { start, zkraft } from '../support/cli.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { callCli, MAIN, start, zkraft } from '../support/cli.ts';
+import { scaled } from '../support/scale.ts';
 import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { ProofFiles } from './proof-files.ts';
@@ -18,14 +19,6 @@ before(async () => {
 });
 after(() => files?.remove());
 after(closeSnarkjs);
-
-/** Uses snarkjs to verify the files that `zkraft prove` wrote to `generic/`. */
-async function assertWrittenProof(publicSignals: readonly unknown[]): Promise<void> {
-  const read = (name: string) => JSON.parse(readFileSync(files.pathOf(`generic/${name}.json`), 'utf8'));
-  assert.deepEqual(read('public'), publicSignals);
-  assert.ok(await snarkjsVerify(read('verification_key'), read('public'), read('proof')));
-  rmSync(files.pathOf('generic'), { recursive: true });
-}
 
 describe('zkraft prove and verify', () => {
   it('zkraft verify accepts the files written by prove --external-hash', async () => {
@@ -39,46 +32,44 @@ describe('zkraft prove and verify', () => {
 
   it('zkraft prove generates a valid proof for a custom circuit from a zkey, witness calculator and inputs', async () => {
     const { input } = files;
-    const run = await zkraft(files.proveArgs());
+    const run = await callCli(files.proveArgs());
     assert.equal(run.code, 0, run.stdout + run.stderr);
     assert.equal((run.json().public_signals as string[])[0], input.root);
-    await assertWrittenProof([input.root, '0']);
+    await files.assertWrittenProof([input.root, '0']);
   });
 
   it('zkraft prove unpacks a compressed key and calculator', async () => {
     const { zkey, wasm, input } = await areaCircuit();
-    const run = await zkraft(
+    const run = await callCli(
       files.customArgs(
         ...['--zkey', files.file('zkey.br', brotliCompressSync(zkey)), '--wasm', files.file('wasm.gz', gzipSync(wasm))],
         ...['--input', files.file('area.json', JSON.stringify(input))],
       ),
     );
     assert.equal(run.code, 0, run.stdout + run.stderr);
-    await assertWrittenProof(['42']);
+    await files.assertWrittenProof(['42']);
   });
 
   it('zkraft prove --wtns proves a witness from snarkjs and caches the key check in the data directory', async () => {
     const { zkey, wtns } = await areaCircuit();
     rmSync(files.pathOf('data/key-checks'), { recursive: true });
-    const run = await zkraft(
+    const run = await callCli(
       files.customArgs('--zkey', files.file('area.zkey', zkey), '--wtns', files.file('area.wtns', wtns)),
     );
     assert.equal(run.code, 0, run.stdout + run.stderr);
-    await assertWrittenProof(['42']);
+    await files.assertWrittenProof(['42']);
     assert.equal(readdirSync(files.pathOf('data/key-checks')).length, 1);
   });
 
-  if (FULL_SIZE) {
-    it('zkraft prove prints a warning if it cannot cache the result of the key check', async () => {
-      mkdirSync(files.pathOf('blocked'));
-      files.file('blocked/key-checks', '');
-      const run = await zkraft(
-        files.proveArgs().map((arg) => (arg === files.pathOf('data') ? files.pathOf('blocked') : arg)),
-      );
-      assert.match(run.stderr, /^Warning: .*key-checks/m);
-      await assertWrittenProof([files.input.root, '0']);
-    });
-  }
+  it('zkraft prove prints a warning if it cannot cache the result of the key check', async () => {
+    mkdirSync(files.pathOf('blocked'));
+    files.file('blocked/key-checks', '');
+    const run = await callCli(
+      files.proveArgs().map((arg) => (arg === files.pathOf('data') ? files.pathOf('blocked') : arg)),
+    );
+    assert.match(run.stderr, /^Warning: .*key-checks/m);
+    await files.assertWrittenProof([files.input.root, '0']);
+  });
 
   it('zkraft prove rejects a key that has no phase 2 contribution, and --allow-insecure-key turns the error into a warning', async () => {
     const { uncontributedZkey, wasm, input } = await areaCircuit();
@@ -87,21 +78,23 @@ describe('zkraft prove and verify', () => {
       wasm: files.file('area.wasm', wasm),
       input: files.json('area.json', input),
     });
-    const rejected = await zkraft(args);
+    const rejected = await callCli(args);
     assert.equal(rejected.code, 2);
     assert.match(rejected.stdout, /--allow-insecure-key/);
-    const run = await zkraft([...args, '--allow-insecure-key']);
+    const run = await callCli([...args, '--allow-insecure-key']);
     assert.equal(run.code, 0, run.stdout + run.stderr);
     assert.match(run.stderr, /Warning: .*forge proofs/);
-    await assertWrittenProof(['42']);
+    await files.assertWrittenProof(['42']);
   });
 
   it('zkraft verify exits with code 3 if the public signals or the proof were altered', async () => {
     const { proof, signals } = files;
-    const run = await zkraft(files.verifyArgs({ public: files.file('other.json', JSON.stringify(['1', signals[1]])) }));
+    const run = await callCli(
+      files.verifyArgs({ public: files.file('other.json', JSON.stringify(['1', signals[1]])) }),
+    );
     assert.equal(run.code, 3);
     assert.deepEqual(run.json(), { success: true, valid: false });
-    const swapped = await zkraft(
+    const swapped = await callCli(
       files.verifyArgs({
         proof: files.file('swapped.json', JSON.stringify({ ...proof, pi_a: proof.pi_c, pi_c: proof.pi_a })),
       }),
@@ -110,7 +103,7 @@ describe('zkraft prove and verify', () => {
   });
 
   it('zkraft info lists the local circuit in both JSON and text output', async () => {
-    const run = await zkraft(['info', ...files.data, '--json']);
+    const run = await callCli(['info', ...files.data, '--json']);
     assert.equal(run.code, 0, run.stderr);
     assert.equal((run.json().circuits as unknown[]).length, 1);
     assert.equal(run.stderr, '');
@@ -119,10 +112,27 @@ describe('zkraft prove and verify', () => {
   });
 });
 
+describe('zkraft verify', () => {
+  const skip = process.platform !== 'linux' || process.arch !== 'x64';
+  it('zkraft verify names the Node option that lets the command run under an address-space limit', { skip }, (t) => {
+    const command = [process.execPath, MAIN, 'verify', files.pathOf('out')];
+    const runLimited = (options: string) =>
+      spawnSync('sh', ['-c', 'ulimit -v 8000000 && exec "$@"', 'sh', ...command], {
+        encoding: 'utf8',
+        env: { ...process.env, NODE_OPTIONS: options },
+      });
+    const { stderr, status } = runLimited('');
+    if (status === 0) return t.skip('this release of Node adapts to the limit without an option');
+    assert.match(stderr, /NODE_OPTIONS=--disable-wasm-trap-handler.*\[out_of_memory\]/);
+    const remedied = runLimited('--disable-wasm-trap-handler');
+    assert.equal(remedied.status, 0, remedied.stderr);
+  });
+});
+
 const readBatchFile = (name: string): string => readFileSync(files.pathOf(`batch/${name}`), 'utf8');
 const prove = (...flags: string[]) => {
   const tree = ['--leaves', files.pathOf('leaves.txt'), '--depth', '4'];
-  return zkraft(['prove', ...tree, '--out', files.pathOf('batch'), ...files.data, '--json', ...flags]);
+  return callCli(['prove', ...tree, '--out', files.pathOf('batch'), ...files.data, '--json', ...flags]);
 };
 
 interface Line extends ProofClaim {
@@ -180,52 +190,28 @@ describe('zkraft prove --indices', () => {
 });
 
 describe('zkraft prove --path and --index', () => {
-  // The expected roots were computed with @zk-kit/imt.
-  if (FULL_SIZE) {
-    it('zkraft prove --index proves a leaf of a tree with more than 1,000 leaves, read from a CSV column', async () => {
-      await putMerkleKeys(files.pathOf('data/artifacts'), [16]);
-      const rows = Array.from({ length: 1001 }, (_, i) => `member ${i},${11 * (i + 1)}\n`);
-      const leaves = files.file('members.csv', `name,leaf\n${rows.join('')}`);
-      const run = await zkraft(files.customArgs('--leaves', leaves, '--column', 'leaf', '--index', '3'));
-      assert.equal(run.code, 0, run.stdout);
-      await assertWrittenProof(['14638140618940559720096987654642237435209098303901988785295315215857189005718', '0']);
-    });
-  }
-
   it('zkraft prove --circuit proves an input of a built-in circuit, and lists the families for any other ID', async () => {
     const args = (circuitId: string) => files.customArgs('--circuit', circuitId, '--input', files.pathOf('input.json'));
-    const run = await zkraft(args('merkle-4'));
+    const run = await callCli(args('merkle-4'));
     assert.equal(run.code, 0, run.stdout + run.stderr);
-    await assertWrittenProof([files.signals[0] as string, '0']);
-    assert.match((await zkraft(args('merkle-33'))).stdout, /invalid_request.*merkle-append-DEPTH-N/s);
+    await files.assertWrittenProof([files.signals[0] as string, '0']);
+    assert.match((await callCli(args('merkle-33'))).stdout, /invalid_request.*merkle-append-DEPTH-N/s);
   });
-
-  if (FULL_SIZE) {
-    it('zkraft prove proves the remaining leaves of a tree with a removed leaf, but not the removed leaf', async () => {
-      await putMerkleKeys(files.pathOf('data/artifacts'), [8]);
-      const args = files.customArgs('--leaves', files.file('removed.txt', '11\n0\n33\n'));
-      assert.equal((await zkraft([...args, '--index', '0'])).code, 0);
-      await assertWrittenProof(['18709758754360298180998458380912875353122471784259043458330859260811039210388', '0']);
-      assert.match((await zkraft([...args, '--index', '1'])).stdout, /invalid_leaf".*removed leaf/s);
-      const { proved, failed } = (await zkraft([...args, '--indices', 'all', '--depth', '4'])).json();
-      assert.deepEqual([proved, failed], [2, 0]);
-    });
-  }
 
   it('zkraft prove --entries proves that a key is present or absent, as does --path with the output of trees path', async () => {
     await putBuiltInKeys(await putMerkleKeys(files.pathOf('data/artifacts'), []), 'merkle-sparse-4');
     const root = '11606692050559608095702647258508531758259986718515225490151807408482732812453';
     const tree = ['--kind', 'sparse', '--depth', '4', '--entries', files.file('entries.txt', '2,20\n3,30\n')];
-    const run = await zkraft(files.customArgs(...tree, '--key', '2', '--external-hash', '5'));
+    const run = await callCli(files.customArgs(...tree, '--key', '2', '--external-hash', '5'));
     assert.equal(run.code, 0, run.stdout);
-    await assertWrittenProof([root, '2', '1', '20', '5']);
-    await zkraft(['trees', 'path', ...tree, '--key', '4', '--out', files.pathOf('absent.json')]);
-    await zkraft(files.customArgs('--path', files.pathOf('absent.json')));
-    await assertWrittenProof([root, '4', '0', '0', '0']);
+    await files.assertWrittenProof([root, '2', '1', '20', '5']);
+    await callCli(['trees', 'path', ...tree, '--key', '4', '--out', files.pathOf('absent.json')]);
+    await callCli(files.customArgs('--path', files.pathOf('absent.json')));
+    await files.assertWrittenProof([root, '4', '0', '0', '0']);
   });
 
   it('zkraft prove accepts, with --path or --input, the output of zkraft trees path', async () => {
-    const path = await zkraft([
+    const path = await callCli([
       'trees',
       'path',
       '--leaves',
@@ -236,12 +222,12 @@ describe('zkraft prove --path and --index', () => {
       '2',
       '--json',
     ]);
-    const run = await zkraft(files.customArgs('--path', files.file('path.json', path.stdout), '--external-hash', '5'));
+    const run = await callCli(files.customArgs('--path', files.file('path.json', path.stdout), '--external-hash', '5'));
     assert.equal(run.code, 0, run.stdout);
-    await assertWrittenProof([files.input.root, '5']);
-    const custom = await zkraft(files.proveArgs({ input: files.pathOf('path.json') }));
+    await files.assertWrittenProof([files.input.root, '5']);
+    const custom = await callCli(files.proveArgs({ input: files.pathOf('path.json') }));
     assert.equal(custom.code, 0, custom.stdout);
-    await assertWrittenProof([files.input.root, '0']);
+    await files.assertWrittenProof([files.input.root, '0']);
   });
 });
 
@@ -285,8 +271,8 @@ describe('zkraft prove --items', () => {
     appendFileSync(results, '{"row":');
 
     const otherTree = jobArgs('job', indices, files.file('other.txt', '1\n2\n3\n'));
-    assert.match((await zkraft(otherTree)).stdout, /holds a different job.*--restart/);
-    const run = await zkraft(args);
+    assert.match((await callCli(otherTree)).stdout, /holds a different job.*--restart/);
+    const run = await callCli(args);
     assert.equal(run.code, 0, run.stdout);
     assert.deepEqual([run.json().resumed, run.json().proved], [kept.length, indices.length]);
     assert.deepEqual(readLines().slice(0, kept.length), kept);
@@ -302,7 +288,7 @@ describe('zkraft prove --items', () => {
 
     const before = readFileSync(results, 'utf8');
     files.file('job/proof.json', '{}');
-    const restarted = await zkraft([...jobArgs('job', [1]), '--restart']);
+    const restarted = await callCli([...jobArgs('job', [1]), '--restart']);
     assert.deepEqual([restarted.json().proved_now, restarted.json().trusted_setup], [1, 'single-party']);
     assert.equal(readFileSync(files.pathOf('job/previous-1/results.jsonl'), 'utf8'), before);
     assert.match(restarted.stderr, /still holds proof\.json from an earlier command/);
@@ -310,7 +296,7 @@ describe('zkraft prove --items', () => {
 
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {
     for (const last of [1, 3]) {
-      const run = await zkraft(jobArgs('invalid', [0, 2, last], files.file('removed.txt', '11\n0\n33\n')));
+      const run = await callCli(jobArgs('invalid', [0, 2, last], files.file('removed.txt', '11\n0\n33\n')));
       assert.equal(run.code, 2);
       assert.match(run.stdout, /items\[2\]\.leaf_index/);
       assert.ok(!existsSync(files.pathOf('invalid')));
@@ -468,23 +454,8 @@ describe('invalid files and arguments', () => {
       ],
     ];
     const mismatches: string[] = [];
-    // Each case starts a process, so unless FULL_SIZE is set, only the first case runs for each error code in
-    // `sampled`.
-    const sampled = [
-      'file_invalid',
-      'file_not_found',
-      'proof_malformed',
-      'key_refused',
-      'unsatisfied_constraint',
-      'invalid_leaf',
-      'usage',
-      'gateway_unavailable',
-    ];
-    const selected = FULL_SIZE
-      ? cases
-      : sampled.map((code) => cases.find((each) => each[2] === code) ?? assert.fail(code));
-    for (const [description, args, code, exit] of selected) {
-      const run = await zkraft(args);
+    for (const [description, args, code, exit] of cases) {
+      const run = await callCli(args);
       const got = /"code":"([a-z0-9_]+)"/.exec(run.stdout)?.[1];
       if (got !== code || run.code !== exit || /\bat .*\.js:\d+/.test(run.stderr)) {
         mismatches.push(

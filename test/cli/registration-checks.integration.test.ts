@@ -14,7 +14,7 @@ import { encodeWtns, precheckCircuit } from '../../src/prover/internal.ts';
 import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';
 import { createApiKey } from '../store/support.ts';
 import { ours, withPtau } from '../support/ceremonies.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT, UNSATISFIABLE_INPUT } from '../support/hostile-calculators.ts';
 import { execute } from '../support/postgres.ts';
@@ -176,7 +176,7 @@ test('every form of circuits add, and set-key, makes the checks', async () => {
   };
   for (const [command, code] of Object.entries(cases)) {
     const args = ['circuits', ...command.split(' '), '--url', gateway.url];
-    assert.match((await zkraft(args, { ZKRAFT_API_KEY: apiKey }, dir)).stderr, new RegExp(`^zkraft: .*\\[${code}]`));
+    assert.match((await callCli(args, { ZKRAFT_API_KEY: apiKey }, dir)).stderr, new RegExp(`^zkraft: .*\\[${code}]`));
   }
 });
 
@@ -252,13 +252,13 @@ test('workers that are too small cause only a warning', async () => {
 });
 
 test('zkraft info gives the needs of a packed key that a registration uses, and says why a key cannot be proved', async () => {
-  const needs = (await zkraft(['info', 'c.zkey.gz', '--wasm', 'c.wasm', '--json'], {}, dir)).json();
+  const needs = (await callCli(['info', 'c.zkey.gz', '--wasm', 'c.wasm', '--json'], {}, dir)).json();
   const { cost } = await client.getCircuit('product');
   assert.deepEqual(
     [needs.file_bytes, needs.calculator_bytes, needs.proof_bytes],
     [files.zkey.length + files.wasm.length, cost.witness_bytes, cost.proof_bytes],
   );
-  const { code, stdout } = await zkraft(['info', 'd25.zkey'], {}, dir);
+  const { code, stdout } = await callCli(['info', 'd25.zkey'], {}, dir);
   assert.match(stdout, /^Provable +no: .*2\^25.*\n.*estimate.*\nDisk +2 GiB/m);
   assert.equal(code, 1);
 });

@@ -1,58 +1,24 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
-import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Readable } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { InMemoryDB, Merkletree } from '@iden3/js-merkletree';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient, followTree, pathFromBlocks, proveItems, type Tree } from '../../src/client/node.ts';
-import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
-import { SparseMerkleTree } from '../../src/prover/index.ts';
-import { type DevProcess, startDev, zkraftThroughProxy } from '../support/cli.ts';
-import { ReferenceTree } from '../support/reference-trees.ts';
-import { FULL_SIZE } from '../support/scale.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { type DevProcess, MAIN } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 import { startHost } from '../support/static-host.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { devNetwork } from './dev-network.ts';
+import { ENTRIES, LEAVES, leavesOf, OTHER_ENTRY, referenceRoot } from './tree-samples.ts';
 
-const dir = temporaryDirectory('trees');
-const LEAVES = Array.from({ length: 10 }, (_, i) => String(1000 + i));
-/** Entries for three changes. */
-const ENTRIES = Array.from({ length: 8200 }, (_, i) => ({ key: BigInt(i) }));
-const OTHER_ENTRY = { key: 2n ** 40n, value: 3n };
+const { dir, file, run, cli, spawn, throughProxy, killAtSecond, startNetwork, stopNetwork } = devNetwork('trees');
 let network: DevProcess;
 let client: Client;
-
-function file(name: string, text: string): string {
-  writeFileSync(join(dir, name), text);
-  return name;
-}
-
-/** Starts the CLI in the test's directory. `command` is split at spaces. */
-function start(command: string, { url = network.gatewayUrl, stdin = '' } = {}) {
-  const target = /^trees (root --leaves|(root|path) .*--entries) /.test(command) ? [] : ['--url', url];
-  const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...command.split(' '), ...target];
-  const running = promisify(execFile)(process.execPath, args, { cwd: dir });
-  running.child.stdin?.end(stdin);
-  return running;
-}
-
-const cli = async (command: string, options = {}) =>
-  JSON.parse((await start(`${command} --json`, options).catch((failure) => failure)).stdout);
-
-const throughProxy = (command: string, onResponse: (exchange: string, kill: () => void) => void) =>
-  zkraftThroughProxy(command, network.gatewayUrl, dir, onResponse);
-
-/** Kills the CLI after the gateway has handled the second request that matches `pattern`. */
-async function killAtSecond(pattern: RegExp, command: string): Promise<void> {
-  let matches = 0;
-  const running = throughProxy(command, (request, kill) => pattern.test(request) && ++matches === 2 && kill());
-  await assert.rejects(running, { signal: 'SIGKILL' });
-}
 
 /** Returns a client that passes all requests except GET to `intercept`. `count` numbers those requests from 1. */
 function interceptingClient(intercept: (send: () => Promise<Response>, count: number) => Promise<Response>): Client {
@@ -64,27 +30,12 @@ function interceptingClient(intercept: (send: () => Promise<Response>, count: nu
   });
 }
 
-async function leavesOf(tree: string): Promise<string[]> {
-  let leaves: string[] = [];
-  for await (const page of client.treeLeaves(tree)) leaves = leaves.concat(page);
-  return leaves;
-}
-
-async function referenceRoot(leaves: readonly string[], depth = 4): Promise<string> {
-  const tree = await ReferenceTree.create({ kind: 'fixed', depth, zeroValue: 0n });
-  tree.append(leaves.map(BigInt));
-  return String(tree.root);
-}
-
 describe('stored trees', () => {
   before(async () => {
-    network = await startDev(join(dir, 'network'), ['--rate-limit-enabled', 'false']);
-    client = createClient({ url: network.gatewayUrl });
+    ({ network, client } = await startNetwork([4, 8]));
     file('leaves.txt', LEAVES.join('\n'));
   });
-  after(async () => {
-    await network?.stop();
-  });
+  after(stopNetwork);
 
   it('the zkraft trees commands create, change, read and delete a tree', async () => {
     await cli('trees create crud --depth 4 --zero-value 9');
@@ -99,11 +50,11 @@ describe('stored trees', () => {
     await cli('trees remove crud --index 1');
     const [shown, listed, history, version, found, exported] = await Promise.all([
       cli('trees show crud'),
-      start('trees ls'),
-      start('trees versions crud'),
+      run('trees ls'),
+      run('trees versions crud'),
       cli('trees versions crud --tree-version 3'),
       cli('trees lookup crud', { stdin: '33' }),
-      start('trees export crud'),
+      run('trees export crud'),
       cli('trees export crud --tree-version 1 --out old.txt'),
     ]);
     assert.match(listed.stdout, /crud +fixed +4 +3 +4 /);
@@ -142,29 +93,30 @@ describe('stored trees', () => {
     });
     await assert.rejects(killed, { signal: 'SIGKILL' });
     assert.ok(readdirSync(join(dir, 'site/group')).includes('.zkraft-export.lock'));
-    const watcher = start(command);
+    const watcher = spawn(command);
     try {
       assert.equal(await indexOf('1003', root), 3);
-      await once(watcher.child.stdout as Readable, 'data');
+      await until(() => watcher.stdout !== '');
       const latest = await (appended as Promise<Tree>);
       assert.equal(await indexOf('77', latest.root), 10);
       assert.equal((await cli('trees export group --blocks site/group --yes')).error.code, 'already_running');
-      watcher.child.kill('SIGTERM');
-      assert.deepEqual(JSON.parse((await watcher).stdout), {
+      watcher.signal('SIGTERM');
+      assert.equal(await watcher.closed, 0);
+      assert.deepEqual(JSON.parse(watcher.stdout), {
         event: 'exported',
         version: 2,
         size: 11,
         root: latest.root,
       });
     } finally {
-      watcher.child.kill('SIGKILL');
+      watcher.signal('SIGKILL');
       host.close();
     }
   });
 
   it('the same commands set, delete, look up and export the entries of a sparse tree', async () => {
     assert.match(
-      (await start('trees create map --kind sparse --depth 161')).stderr,
+      (await run('trees create map --kind sparse --depth 161')).stderr,
       /setup --circuit merkle-sparse-161 --publish \(.*\)\./,
     );
     await cli(`trees update map --updates ${file('set.json', '[{"key":"2","value":"20"},{"key":"0x5","value":"0"}]')}`);
@@ -172,17 +124,17 @@ describe('stored trees', () => {
     await cli('trees update map --key 7');
     // The lines of an export are not lists of keys.
     assert.equal((await cli('trees remove map --key -', { stdin: '5,2\n' })).error?.code, 'invalid_entry');
-    const removal = await start('trees remove map --key -', { stdin: '5\r\n7\n\n 9\n' });
+    const removal = await run('trees remove map --key -', { stdin: '5\r\n7\n\n 9\n' });
     assert.match(removal.stderr, /did not have 1 of the 3 keys/);
     const { root } = await cli('trees update map --cursor c');
     assert.equal(root, '11606692050559608095702647258508531758259986718515225490151807408482732812453');
     const [shown, history, version, absent, past, exported, ...wrong] = await Promise.all([
-      start('trees show map'),
-      start('trees versions map'),
-      start('trees versions map --tree-version 4'),
+      run('trees show map'),
+      run('trees versions map'),
+      run('trees versions map --tree-version 4'),
       cli('trees lookup map --key -', { stdin: '7' }),
       cli('trees lookup map --key 7 --tree-version 3'),
-      start('trees export map'),
+      run('trees export map'),
       cli('trees lookup map', { stdin: '7' }),
       cli('trees remove map --index 0'),
       cli('trees export map --tree-version 3 --out map.csv').then(() => cli('trees import map --leaves leaves.txt')),
@@ -229,7 +181,7 @@ describe('stored trees', () => {
       assert.equal((await cli(command)).error?.code, 'file_invalid');
     }
     await client.changeEntries('resumed', { set: [{ key: 0n, value: 7n }] });
-    await start(command);
+    await run(command);
     assert.equal(readFileSync(join(dir, 'resumed.csv'), 'utf8'), '0,7\n2,102\n1,101\n');
     assert.deepEqual([files(), statSync(join(dir, 'resumed.csv')).mode & 0o777], [['resumed.csv'], 0o600]);
   });
@@ -247,11 +199,11 @@ describe('stored trees', () => {
     ]);
     assert.equal(mismatch.error.code, 'tree_root_mismatch');
     for (const { siblings } of paths) assert.deepEqual(siblings, ['22']);
-    const { stdout } = await start('trees rollback mirror --to-version 1');
+    const { stdout } = await run('trees rollback mirror --to-version 1');
     assert.match(stdout, new RegExp(`Root +${root}\nCursor +"block 1"`));
     await cli('trees update mirror --cursor 3');
     assert.match(
-      (await start('trees versions mirror')).stdout,
+      (await run('trees versions mirror')).stdout,
       /cursor .*"3"\n.*rollback to 1 .*"block 1"\n.*append 1 .*"0x2"\n/,
     );
   });
@@ -270,39 +222,34 @@ describe('stored trees', () => {
     for (const name of ['small', 'modified']) assert.equal((await client.getTree(name)).version, 0);
   });
 
-  if (FULL_SIZE) {
-    it('an import orders rows by their index column, and refuses to ignore one', async () => {
-      const command = `trees import pool --column leaf --leaves ${file('pool.csv', 'leaf_index,leaf\n2,33\n0,11\n1,22\n')}`;
-      const root = '16127060048284825593061728854900944353039729664315771964025865858524127961853';
-      assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
-      assert.match(
-        (await cli(`${command} --kind lean`)).error.message,
-        /pass --index-column leaf_index .* --file-order/,
-      );
-      const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
-      assert.match(
-        unordered.error.message,
-        /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/,
-      );
-      await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
-      const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
-      assert.equal((await cli(`${ordered} --kind lean`)).root, root);
-      assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
-      await assert.rejects(client.importLeaves({ name: 'pool', kind: 'lean' }, ['11'], { mustCreate: true }), /name/);
-      assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
-    });
+  it('an import orders rows by their index column, and refuses to ignore one', async () => {
+    const command = `trees import pool --column leaf --leaves ${file('pool.csv', 'leaf_index,leaf\n2,33\n0,11\n1,22\n')}`;
+    const root = '16127060048284825593061728854900944353039729664315771964025865858524127961853';
+    assert.match((await cli(command)).error.message, /add --depth N or --kind lean/);
+    assert.match((await cli(`${command} --kind lean`)).error.message, /pass --index-column leaf_index .* --file-order/);
+    const unordered = await cli(`${command} --kind lean --file-order --resulting-root ${root}`);
+    assert.match(
+      unordered.error.message,
+      /has the root 8337876497015279002834113676747770943370763619603404378180509146882958346046/,
+    );
+    await assert.rejects(client.getTree('pool'), { code: 'tree_not_found' });
+    const ordered = `${command} --index-column leaf_index --resulting-root ${root}`;
+    assert.equal((await cli(`${ordered} --kind lean`)).root, root);
+    assert.equal((await cli(`${ordered} --kind lean`)).skipped, 3);
+    await assert.rejects(client.importLeaves({ name: 'pool', kind: 'lean' }, ['11'], { mustCreate: true }), /name/);
+    assert.match((await cli(`${ordered} --depth 4`)).error.message, /exists with another shape \(--kind lean\)/);
+  });
 
-    it('import, root and submit hash the same columns and check the same root', async () => {
-      const csv = file('drop.csv', 'address,amount\n0xaB,5\n0xCd,6\n');
-      const root = await referenceRoot([poseidon2([0xab, 5]), poseidon2([0xcd, 6])].map(String));
-      const flags = `--leaves ${csv} --hash-columns address,amount --depth 4 --resulting-root`;
-      for (const command of ['trees import drop', 'trees root', 'submit --index 1']) {
-        assert.equal((await cli(`${command} ${flags} 7`)).error.code, 'tree_root_mismatch', command);
-        const result = await cli(`${command} ${flags} ${root}`);
-        assert.equal(result.root ?? result.tasks[0].public_signals[0], root, command);
-      }
-    });
-  }
+  it('import, root and submit hash the same columns and check the same root', async () => {
+    const csv = file('drop.csv', 'address,amount\n0xaB,5\n0xCd,6\n');
+    const root = await referenceRoot([poseidon2([0xab, 5]), poseidon2([0xcd, 6])].map(String));
+    const flags = `--leaves ${csv} --hash-columns address,amount --depth 4 --resulting-root`;
+    for (const command of ['trees import drop', 'trees root', 'submit --index 1']) {
+      assert.equal((await cli(`${command} ${flags} 7`)).error.code, 'tree_root_mismatch', command);
+      const result = await cli(`${command} ${flags} ${root}`);
+      assert.equal(result.root ?? result.tasks[0].public_signals[0], root, command);
+    }
+  });
 
   it('an import checks the root before its first append, also from a start index and when it resumes [mutant:import-root]', async () => {
     for (const shape of [{ depth: 4, zero_value: '9' }, { kind: 'lean' }] as const) {
@@ -340,19 +287,17 @@ describe('stored trees', () => {
     assert.equal((await client.getTree('edited')).size, 5);
   });
 
-  if (FULL_SIZE) {
-    it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
-      const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
-      const levels = _nodes.map((level) => level.map(String));
-      const flags = `--leaves ${file('export.json', JSON.stringify({ levels: 3, _zeros: ['9'], _layers: levels }))}`;
-      assert.equal((await cli(`trees root ${flags}`)).root, levels[3]?.[0]);
-      assert.match((await cli(`trees import copy --depth 3 ${flags}`)).error.message, /--depth 3 --zero-value 9/);
-      assert.equal((await cli(`trees import copy --depth 3 --zero-value 9 ${flags}`)).root, levels[3]?.[0]);
-      const bare = `trees import bare --depth 3 --leaves ${file('levels.json', JSON.stringify(levels))}`;
-      assert.equal((await cli(bare)).error.code, 'tree_root_mismatch');
-      assert.equal((await cli(`${bare} --leaves-only`)).root, await referenceRoot(['1', '2', '3'], 3));
-    });
-  }
+  it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
+    const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
+    const levels = _nodes.map((level) => level.map(String));
+    const flags = `--leaves ${file('export.json', JSON.stringify({ levels: 3, _zeros: ['9'], _layers: levels }))}`;
+    assert.equal((await cli(`trees root ${flags}`)).root, levels[3]?.[0]);
+    assert.match((await cli(`trees import copy --depth 3 ${flags}`)).error.message, /--depth 3 --zero-value 9/);
+    assert.equal((await cli(`trees import copy --depth 3 --zero-value 9 ${flags}`)).root, levels[3]?.[0]);
+    const bare = `trees import bare --depth 3 --leaves ${file('levels.json', JSON.stringify(levels))}`;
+    assert.equal((await cli(bare)).error.code, 'tree_root_mismatch');
+    assert.equal((await cli(`${bare} --leaves-only`)).root, await referenceRoot(['1', '2', '3'], 3));
+  });
 
   it('an import that is killed between a commit and its response resumes without repeating leaves', async () => {
     await client.createTree({ name: 'killed', depth: 4 });
@@ -362,38 +307,36 @@ describe('stored trees', () => {
     assert.deepEqual([appended, skipped, root], [4, 6, await referenceRoot(LEAVES)]);
     assert.equal((await client.importLeaves('killed', LEAVES)).appended, 0);
     for (let i = 0; i < 2; i++) await client.importLeaves('killed', new Set([5n, 6n]), { start: 10 });
-    assert.deepEqual(await leavesOf('killed'), [...LEAVES, '5', '6']);
+    assert.deepEqual(await leavesOf(client, 'killed'), [...LEAVES, '5', '6']);
   });
 
-  if (FULL_SIZE) {
-    it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
-      const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
-      const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
-      assert.match((await start(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
-      file("it's.txt", `${a}\n${b}`);
-      const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
-      const [printed, confirmed] = [doubled, unconfirmed].map(
-        ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
-      );
-      assert.equal(`${printed} --yes`, confirmed);
-      const script = `"$0" "$1" ${confirmed?.replace(' --json', '')}`;
-      const args = ['-c', script, process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js')];
-      const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
-      assert.match(
-        stdout,
-        /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
-      );
-      assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
-      file("it's.txt", `${a}\n${b}\n${c}`);
-      assert.match((await start(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
-    });
-  }
+  it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
+    const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
+    const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
+    assert.match((await run(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
+    file("it's.txt", `${a}\n${b}`);
+    const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
+    const [printed, confirmed] = [doubled, unconfirmed].map(
+      ({ error }) => /^ {2}zkraft (.*)$/m.exec(error.message)?.[1],
+    );
+    assert.equal(`${printed} --yes`, confirmed);
+    const script = `"$0" "$1" ${confirmed?.replace(' --json', '')}`;
+    const args = ['-c', script, process.execPath, MAIN];
+    const { stdout } = await promisify(execFile)('sh', args, { cwd: dir });
+    assert.match(
+      stdout,
+      /^Rows: 0 added, 1 changed, 0 moved, 1 removed.\n {2}changed: index 1\n {2}removed: index 2\n/,
+    );
+    assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
+    file("it's.txt", `${a}\n${b}\n${c}`);
+    assert.match((await run(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
+  });
 
   it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {
     await client.importLeaves({ name: 'replayed' }, LEAVES);
     await client.truncateTree('replayed', 2, { idempotencyKey: 'k' });
     await client.rollbackTree('replayed', 1);
-    const { stderr } = await start('trees truncate replayed --count 2 --idempotency-key k');
+    const { stderr } = await run('trees truncate replayed --count 2 --idempotency-key k');
     assert.match(stderr, /created version 2, but the tree is now at version 3/);
     await assert.rejects(client.truncateTree('replayed', 3, { idempotencyKey: 'k' }), { code: 'idempotency_conflict' });
     await assert.rejects(client.truncateTree('replayed', 11), { code: 'invalid_request', field: 'count' });
@@ -413,12 +356,12 @@ describe('stored trees', () => {
       /line 3 and .*line 4.* at least 161 /,
     );
     await assert.rejects(client.getTree('list'), { code: 'tree_not_found' });
-    const { stdout, stderr } = await start(
+    const { stdout, stderr } = await run(
       `trees import list --kind sparse --depth 161 ${flags} --resulting-root ${root}`,
     );
     assert.match(stdout, /^Entries set: 4. Already in the tree: 0. Repeated rows: 1./);
     assert.doesNotMatch(stderr, /keys are longer/);
-    const shallow = await start(`trees import shallow --depth 160 --entries ${file('one.txt', `${2n ** 159n}`)}`);
+    const shallow = await run(`trees import shallow --depth 160 --entries ${file('one.txt', `${2n ** 159n}`)}`);
     assert.match(shallow.stderr, /low 159 bits, and these keys are longer/);
     await cli('trees export list --out list.txt');
     const [copy, local, mismatch, path, stored, asLeaves, asEntries] = await Promise.all([
@@ -437,27 +380,6 @@ describe('stored trees', () => {
     assert.match(asLeaves.error.message, /--entries/);
     assert.equal(asEntries.error.code, 'wrong_tree_kind');
   });
-
-  if (FULL_SIZE) {
-    it('an import of entries that is killed resumes, and sends only what is missing or different', async () => {
-      const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
-      await killAtSecond(/^PATCH/, command);
-      await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
-      const { written, skipped, root } = await cli(`${command} --merge`);
-      const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
-      assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
-      const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
-      assert.deepEqual([again.written, again.tree.version], [0, 4]);
-      await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /and 1 others/);
-      const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }], {
-        merge: true,
-      });
-      await assert.rejects(colliding, {
-        code: 'key_collision',
-        message: /entries\[1\] and of a stored.* at least 65 /,
-      });
-    });
-  }
 
   it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
     const { tree: before } = await client.importEntries({ name: 'undone' }, [{ key: 0n, value: 5n }]);
@@ -526,53 +448,23 @@ describe('stored trees', () => {
       code: 'tree_version_conflict',
       message: /leaves\[3\] differs/,
     });
-    assert.deepEqual(await leavesOf('raced'), [...LEAVES.slice(0, 3), '7']);
+    assert.deepEqual(await leavesOf(client, 'raced'), [...LEAVES.slice(0, 3), '7']);
   });
-
-  if (FULL_SIZE) {
-    it('a sync that is killed blocks new jobs until it is run again', async () => {
-      await client.importLeaves({ name: 'half', depth: 4 }, LEAVES.slice(1, 4));
-      const sync = 'trees import half --leaves leaves.txt --append-size 2 --sync --yes';
-      const job = `submit --tree half --items ${file('half.csv', 'leaf_index,external_hash\n0,1\n')} --out half`;
-      await killAtSecond(/^POST/, sync);
-      for (const command of [job, 'trees root half', 'trees export half --out half.txt'])
-        assert.equal((await cli(command)).error?.code, 'tree_syncing', command);
-      assert.equal((await cli(`${job}-old --tree-version 1`)).proved, 1);
-      const { added, moved, root } = await cli(sync);
-      assert.deepEqual([added, moved, root], [7, 3, await referenceRoot(LEAVES)]);
-      assert.equal((await cli(job)).trees[0].root, root);
-    });
-
-    it('a tree that needs more than one append and more than one download page is returned unchanged', async () => {
-      const leaves = Array.from({ length: 2 ** 16 + 1 }, (_, i) => String(i));
-      const { tree_id: treeId } = await client.createTree();
-      assert.equal((await client.importLeaves(treeId, [leaves])).tree.version, 2);
-      assert.ok((await leavesOf(treeId)).join() === leaves.join());
-    });
-
-    it('an export of several pages of the longest entries imports to the same root', async () => {
-      const lines = Array.from({ length: 2 ** 16 + 1 }, (_, i) => `${R - 1n - BigInt(i)},${R - 1n}\n`);
-      const { root } = await cli(`trees import long --kind sparse --entries ${file('long.csv', lines.join(''))}`);
-      assert.equal((await cli('trees export long --out copy.csv')).size, lines.length);
-      const copy = await cli('trees import long-copy --kind sparse --entries copy.csv');
-      assert.deepEqual([copy.root, copy.size], [root, lines.length]);
-    });
-  }
 
   it('the default tree depth is one of the default depths of zkraft cluster up', async () => {
     const { depth } = await client.createTree();
-    assert.match((await start('cluster up --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
+    assert.match((await run('cluster up --help')).stdout, new RegExp(`default: "(\\d+,)+${depth}[,"]`));
   });
 
   it('trees create warns about a depth without keys, and trees root agrees for a stored tree and a file', async () => {
     assert.match(
-      (await start('trees create keyless --depth 5')).stderr,
+      (await run('trees create keyless --depth 5')).stderr,
       /run zkraft setup --depth 5 --publish.* 4, 8\./i,
     );
-    assert.equal((await start('trees create keyed --depth 4')).stderr, '');
+    assert.equal((await run('trees create keyed --depth 4')).stderr, '');
     await client.appendLeaves('keyed', LEAVES);
     for (const source of ['keyed', '--leaves=leaves.txt --depth 4']) {
-      assert.equal((await start(`trees root ${source}`)).stdout, `${await referenceRoot(LEAVES)}\n`);
+      assert.equal((await run(`trees root ${source}`)).stdout, `${await referenceRoot(LEAVES)}\n`);
     }
     assert.equal((await cli('trees root keyed --tree-version 0')).root, await referenceRoot([]));
     assert.equal((await cli('trees root keyed --depth 4')).error.field, 'depth');
@@ -599,7 +491,7 @@ describe('stored trees', () => {
     // The gateway rejects the first submission because of the removed leaf, and stores the second.
     await killAtSecond(/^POST/, command);
     await client.removeLeaves('job', [9]);
-    await assert.rejects(start(command), {
+    await assert.rejects(run(command), {
       code: 1,
       stdout: /^3 proved now, 0 kept.*\n.*\nTree .*, version 1, root \d+\n1 row failed, .*\n {2}Row 1: /,
     });

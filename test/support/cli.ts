@@ -1,10 +1,13 @@
-/** Runs the compiled CLI in child processes. */
+/** Runs the compiled CLI in the test's process or in child processes. */
 
 import { execFile } from 'node:child_process';
+import { Console } from 'node:console';
 import { once } from 'node:events';
 import { createServer, request as httpRequest } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { ZKRAFT_ENCRYPTION_KEY } from './encryption.ts';
@@ -21,27 +24,91 @@ export interface Finished {
   json(): Record<string, unknown>;
 }
 
-/** Starts the CLI with the tests' master key, unless `env` sets ZKRAFT_ENCRYPTION_KEY or ZKRAFT_ENCRYPTION_KEY_FILE. */
+function finished(code: number | null, stdout: string, stderr: string): Finished {
+  return { code, stdout, stderr, json: () => JSON.parse(stdout) as Record<string, unknown> };
+}
+
+/** Adds the tests' master key, unless `env` sets ZKRAFT_ENCRYPTION_KEY or ZKRAFT_ENCRYPTION_KEY_FILE. */
+const withDefaults = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv => ({
+  // Keep the user's saved login out of the tests.
+  XDG_CONFIG_HOME: '/nonexistent',
+  ...(env.ZKRAFT_ENCRYPTION_KEY_FILE === undefined && { ZKRAFT_ENCRYPTION_KEY }),
+  ...env,
+});
+
+/** Starts the executable. */
 export function start(args: readonly string[], env: NodeJS.ProcessEnv = {}, options: ProcessOptions = {}): TestProcess {
   return new TestProcess(`zkraft ${args[0]}`, [MAIN, ...args], {
     cwd: PACKAGE_ROOT,
-    // Keep the user's saved login out of the tests.
-    env: {
-      ...process.env,
-      XDG_CONFIG_HOME: '/nonexistent',
-      ...(env.ZKRAFT_ENCRYPTION_KEY_FILE === undefined && { ZKRAFT_ENCRYPTION_KEY }),
-      ...env,
-    },
+    env: { ...process.env, ...withDefaults(env) },
     ...options,
   });
 }
 
-/** Runs a command to its end. */
+/** Runs the executable to its end. Prefer `callCli`, unless the test concerns the process or the bundle. */
 export async function zkraft(args: readonly string[], env?: NodeJS.ProcessEnv, cwd = PACKAGE_ROOT): Promise<Finished> {
   const command = start(args, env, { cwd });
   const code = await command.closed;
-  const { stdout, stderr } = command;
-  return { code, stdout, stderr, json: () => JSON.parse(stdout) as Record<string, unknown> };
+  return finished(code, command.stdout, command.stderr);
+}
+
+let lastCall: Promise<unknown> = Promise.resolve();
+
+/**
+ * Runs a command in this process, after all earlier calls have ended. Until it ends, the whole process has the command's
+ * environment, working directory and standard streams. The result omits logs, which go directly to a file descriptor.
+ */
+export function callCli(
+  args: readonly string[],
+  env: NodeJS.ProcessEnv = {},
+  cwd = PACKAGE_ROOT,
+  stdin = '',
+): Promise<Finished> {
+  const call = lastCall.then(async () => {
+    const { main } = await import('../../src/cli/program.ts');
+    const [stdout, stderr] = [new PassThrough(), new PassThrough()];
+    const output = Promise.all([text(stdout), text(stderr)]);
+    using _directory = enterDirectory(cwd);
+    using _variables = replaceProperties(process.env, withDefaults(env));
+    // The reporter of node:test keeps the original stream, so its output is not captured.
+    using _streams = replaceProperties(process, { stdin: new PassThrough().end(stdin), stdout, stderr });
+    using _console = replaceProperties(globalThis, { console: new Console(stdout, stderr) });
+    const code = await main(args);
+    stdout.end();
+    stderr.end();
+    return finished(code, ...(await output));
+  });
+  lastCall = call.catch(() => {});
+  return call;
+}
+
+function enterDirectory(directory: string): Disposable {
+  const previous = process.cwd();
+  process.chdir(directory);
+  return { [Symbol.dispose]: () => process.chdir(previous) };
+}
+
+/** Gives `target` the properties of `values` until the result is disposed. An undefined value removes the property. */
+function replaceProperties(target: object, values: object): Disposable {
+  const define = (name: string, descriptor: PropertyDescriptor | undefined): void => {
+    if (descriptor === undefined) Reflect.deleteProperty(target, name);
+    else Object.defineProperty(target, name, descriptor);
+  };
+  const previous = Object.keys(values).map((name) => [name, Object.getOwnPropertyDescriptor(target, name)] as const);
+  for (const [name, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(values))) {
+    define(name, descriptor.value === undefined ? undefined : descriptor);
+  }
+  return {
+    [Symbol.dispose]() {
+      for (const [name, descriptor] of previous) define(name, descriptor);
+    },
+  };
+}
+
+/** Returns `result` if its exit code is 0. Otherwise, throws an error that has its `code`, `stdout` and `stderr`. */
+export function succeeded(result: Finished): Finished {
+  if (result.code === 0) return result;
+  throw Object.assign(new Error(`zkraft exited with ${result.code}:\n${result.stdout}${result.stderr}`), result);
 }
 
 /**

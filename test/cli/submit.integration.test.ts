@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 
 const LEAVES = fileURLToPath(new URL('../../../examples/leaves.json', import.meta.url));
 
 test('zkraft submit rejects a list of depths', async () => {
-  const { code, stderr } = await zkraft([
+  const { code, stderr } = await callCli([
     'submit',
     '--url',
     'http://127.0.0.1:1',
@@ -35,7 +35,7 @@ test('zkraft submit rejects conflicting or inapplicable flags with exit code 2',
     ['--tree t --items i --out o --fresh', /--restart in place of --fresh/],
     ['--tree t --index 1 --no-wait --out o --url http://127.0.0.1:1', /--no-wait exits before/],
   ] as const) {
-    const { code, stderr } = await zkraft(['submit', ...flags.split(' ')]);
+    const { code, stderr } = await callCli(['submit', ...flags.split(' ')]);
     assert.match(stderr, message);
     assert.equal(code, 2);
   }

@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
 import { openStore, type Store } from '../../src/store/index.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 
@@ -26,7 +26,7 @@ describe('zkraft admin keys', () => {
   });
 
   it('the gateway accepts a key from zkraft admin keys create until the key is revoked by a prefix of its ID', async (t) => {
-    const created = await zkraft(
+    const created = await callCli(
       ['admin', 'keys', 'create', '--name', 'acme', '--scopes', 'read', '--expires', '90d', '--json'],
       env,
     );
@@ -45,7 +45,7 @@ describe('zkraft admin keys', () => {
       assert.equal((await request(`${key}x`)).status, 401);
       const client = createClient({ url: gateway.addresses.http as string, apiKey: key as string });
       await assert.rejects(client.getCircuit('claim'), /belongs to the owner acme.*circuits add claim --from/);
-      const revoked = await zkraft(['admin', 'keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
+      const revoked = await callCli(['admin', 'keys', 'revoke', (id as string).slice(0, 18), '--json'], env);
       assert.equal(revoked.code, 0, revoked.stdout);
       assert.equal(revoked.json().id, id);
       // Advance the clock so that the gateway's cached copy of the key expires.
@@ -66,10 +66,10 @@ describe('zkraft admin keys', () => {
   });
 
   it('zkraft admin keys create prints the new key on its own line, and zkraft admin keys ls does not reveal the key', async () => {
-    const created = await zkraft(['admin', 'keys', 'create', '--owner', 'people'], env);
+    const created = await callCli(['admin', 'keys', 'create', '--owner', 'people'], env);
     assert.match(created.stderr, /people is a new owner, and cannot use the circuits/);
     assert.equal(
-      (await zkraft(['admin', 'keys', 'create', '--owner', 'people', '--json'], env)).json().new_owner,
+      (await callCli(['admin', 'keys', 'create', '--owner', 'people', '--json'], env)).json().new_owner,
       false,
     );
     assert.equal(created.code, 0, created.stderr);
@@ -80,7 +80,7 @@ describe('zkraft admin keys', () => {
       ['admin', 'keys', 'ls'],
       ['admin', 'keys', 'ls', '--json'],
     ]) {
-      const listed = await zkraft(args, env);
+      const listed = await callCli(args, env);
       assert.equal(listed.code, 0, listed.stderr);
       assert.match(listed.stdout, /people/);
       assert.ok(!listed.stdout.includes(key) && !/hash/.test(listed.stdout));
@@ -93,7 +93,7 @@ describe('zkraft admin keys', () => {
       [['revoke'], 'usage', /Not enough non-option arguments/],
       [['ls', 'abc'], 'usage', /abc/],
     ] as const) {
-      const run = await zkraft(['admin', 'keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
+      const run = await callCli(['admin', 'keys', ...args, '--json'], { DATABASE_URL: 'postgres://127.0.0.1:1/none' });
       assert.equal(run.code, 2, run.stdout);
       const { error } = run.json() as { error: { code: string; message: string } };
       assert.equal(error.code, code);
@@ -105,7 +105,7 @@ describe('zkraft admin keys', () => {
       [['create', '--name', 'x', '--scopes', 'read,root'], 'invalid_request'],
       [['revoke', '00000000'], 'key_not_found'],
     ] as const) {
-      const run = await zkraft(['admin', 'keys', ...args, '--json'], env);
+      const run = await callCli(['admin', 'keys', ...args, '--json'], env);
       assert.equal(run.code, 2, run.stdout);
       assert.equal((run.json() as { error: { code: string } }).error.code, code);
     }

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { pathFromJson, treeShape } from '../../src/prover/internal.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = temporaryDirectory('cli-tree');
@@ -23,7 +20,7 @@ const leaves = (JSON.parse(readFileSync(EXAMPLE, 'utf8')) as string[]).map(BigIn
 describe('zkraft trees with a file of leaves', () => {
   it('zkraft trees computes the same root as circomlibjs and writes the result to --out', async () => {
     const expected = await ReferenceTree.create(treeShape({ depth: 20 }), leaves);
-    const built = await zkraft([
+    const built = await callCli([
       'trees',
       'root',
       '--leaves',
@@ -41,7 +38,7 @@ describe('zkraft trees with a file of leaves', () => {
     assert.ok((seconds as number) > 0);
     assert.deepEqual(JSON.parse(readFileSync(pathOf('t.json'), 'utf8')), built.json());
 
-    const root = await zkraft(['trees', 'root', '--leaves', EXAMPLE, '--depth', '20', '--threads', '0']);
+    const root = await callCli(['trees', 'root', '--leaves', EXAMPLE, '--depth', '20', '--threads', '0']);
     assert.deepEqual([root.code, root.stdout, root.stderr], [0, `${expected.root}\n`, '']);
   });
 
@@ -53,7 +50,7 @@ describe('zkraft trees with a file of leaves', () => {
       ['4999', '--threads', '2', '--column', 'leaf', '--json'],
       ['4095', '--threads', '0', '--column', '2', '--format', 'csv'],
     ] as const) {
-      const run = await zkraft(['trees', 'path', '--leaves', csv, '--index', index, ...flags]);
+      const run = await callCli(['trees', 'path', '--leaves', csv, '--index', index, ...flags]);
       assert.equal(run.code, 0, run.stderr + run.stdout);
       const json = JSON.parse(run.stdout);
       assert.deepEqual({ ...pathFromJson(json), pathIndices: json.path_indices }, reference.path(Number(index)));
@@ -66,17 +63,17 @@ describe('zkraft trees with a file of leaves', () => {
       ['11\n0\n33\n', 18709758754360298180998458380912875353122471784259043458330859260811039210388n],
       ['', 21551820661461729022865262380882070649935529853313286572328683688269863701601n],
     ] as const) {
-      const run = await zkraft(['trees', 'root', '--leaves', file('few.txt', content), '--depth', '8']);
+      const run = await callCli(['trees', 'root', '--leaves', file('few.txt', content), '--depth', '8']);
       assert.equal(run.stdout, `${root}\n`, run.stderr);
     }
   });
 
   it('zkraft trees path prints the path of a lean tree, and includes a custom zero value in the output', async () => {
     const path = ['trees', 'path', '--leaves', file('three.txt', '11\n22\n33\n'), '--index', '2', '--json'];
-    const lean = (await zkraft([...path, '--kind', 'lean'])).json();
+    const lean = (await callCli([...path, '--kind', 'lean'])).json();
     assert.equal(lean.root, '16127060048284825593061728854900944353039729664315771964025865858524127961853');
     assert.deepEqual([lean.depth, lean.leaf_index, lean.index, lean.path_indices], [2, 2, 1, [1]]);
-    const padded = (await zkraft([...path, '--depth', '8', '--zero-value', '7'])).json();
+    const padded = (await callCli([...path, '--depth', '8', '--zero-value', '7'])).json();
     assert.equal(padded.root, '14716334893060652250639885170824253813631408943181676477728260817074945612741');
     assert.equal(padded.zero_value, '7');
   });
@@ -88,7 +85,7 @@ describe('zkraft trees with a file of leaves', () => {
       field: string,
       text: RegExp,
     ): Promise<void> => {
-      const run = await zkraft(['trees', ...args, '--json']);
+      const run = await callCli(['trees', ...args, '--json']);
       assert.equal(run.code, 2, run.stdout);
       const { error } = run.json() as { error: { code: string; field?: string; message: string } };
       assert.deepEqual([error.code, error.field], [code, field]);
@@ -103,8 +100,6 @@ describe('zkraft trees with a file of leaves', () => {
       'depth',
       /holds at most 8 leaves/,
     );
-    // Each case starts a process, so only the long tier runs the remaining cases.
-    if (!FULL_SIZE) return;
     await assertRejected(
       ['root', '--leaves', EXAMPLE, '--depth', 'x'],
       'invalid_depth',
@@ -130,21 +125,12 @@ describe('zkraft trees with a file of leaves', () => {
       'out',
       /--out/,
     );
-    assert.equal((await zkraft(['trees'])).code, 2);
-    assert.equal((await zkraft(['trees', 'root'])).code, 2);
+    assert.equal((await callCli(['trees'])).code, 2);
+    assert.equal((await callCli(['trees', 'root'])).code, 2);
   });
 
   it('zkraft trees path --out creates a file that only its owner can read', async () => {
-    await zkraft(['trees', 'path', '--leaves', EXAMPLE, '--index', '3', '--out', pathOf('private.json')]);
+    await callCli(['trees', 'path', '--leaves', EXAMPLE, '--index', '3', '--out', pathOf('private.json')]);
     assert.equal(statSync(pathOf('private.json')).mode & 0o777, 0o600);
-  });
-
-  it('zkraft trees exits with code 130 on SIGINT', { skip: process.platform === 'win32' }, async () => {
-    const many = file('long.txt', Array.from({ length: 2 ** 19 }, (_, i) => i + 1).join('\n'));
-    const args = [join(PACKAGE_ROOT, 'dist/src/cli/main.js'), 'trees', 'root', '--leaves', many, '--threads', '1'];
-    // The process sends itself SIGINT when it starts its hashing thread.
-    const interrupt = "data:text/javascript,process.once('worker', () => process.kill(process.pid, 'SIGINT'))";
-    const [code] = await once(spawn(process.execPath, ['--import', interrupt, ...args], { stdio: 'ignore' }), 'close');
-    assert.equal(code, 130);
   });
 });

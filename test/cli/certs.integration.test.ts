@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = temporaryDirectory('cli-certs');
@@ -14,7 +14,7 @@ describe('zkraft admin certs', () => {
   const read = (name: string): X509Certificate => new X509Certificate(readFileSync(pathOf(name)));
 
   it('zkraft admin certs creates a CA and a certificate signed by that CA, with key files that only their owner can read', async () => {
-    const created = await zkraft(['admin', 'certs', 'init', '--dir', dir, '--json']);
+    const created = await callCli(['admin', 'certs', 'init', '--dir', dir, '--json']);
     assert.deepEqual([created.code, created.stderr], [0, '']);
     assert.deepEqual(created.json(), {
       success: true,
@@ -22,7 +22,7 @@ describe('zkraft admin certs', () => {
       cert_file: pathOf('ca.crt'),
       key_file: pathOf('ca.key'),
     });
-    const issued = await zkraft([
+    const issued = await callCli([
       'admin',
       'certs',
       'issue',
@@ -49,14 +49,14 @@ describe('zkraft admin certs', () => {
   it('zkraft admin certs overwrites existing files only with --force', async () => {
     const before = readFileSync(pathOf('node-1.crt'), 'utf8');
     for (const args of [['init'], ['issue', 'node-1']]) {
-      const again = await zkraft(['admin', 'certs', ...args, '--dir', dir, '--json']);
+      const again = await callCli(['admin', 'certs', ...args, '--dir', dir, '--json']);
       assert.equal(again.code, 2);
       const { error } = again.json() as { error: { code: string; message: string } };
       assert.equal(error.code, 'file_exists');
       assert.match(error.message, /already exists; use --force/);
     }
     assert.equal(readFileSync(pathOf('node-1.crt'), 'utf8'), before);
-    const forced = await zkraft(['admin', 'certs', 'issue', 'node-1', '--dir', dir, '--force']);
+    const forced = await callCli(['admin', 'certs', 'issue', 'node-1', '--dir', dir, '--force']);
     assert.equal(forced.code, 0, forced.stderr);
     assert.notEqual(readFileSync(pathOf('node-1.crt'), 'utf8'), before);
     assert.equal(statSync(pathOf('node-1.key')).mode & 0o777, 0o600);
@@ -68,7 +68,8 @@ describe('zkraft admin certs', () => {
   });
 
   it('zkraft admin certs warns of a host that the CA for clients does not permit', async () => {
-    const certs = (line: string) => zkraft(['admin', 'certs', ...line.split(' '), '--dir', join(directory, 'limited')]);
+    const certs = (line: string) =>
+      callCli(['admin', 'certs', ...line.split(' '), '--dir', join(directory, 'limited')]);
     await certs('init --hosts zk.example');
     const { stdout, stderr } = await certs('issue a --role coordinator --hosts a.zk.example,bank.example');
     assert.match(stdout, /with the role coordinator.*internal-ca\.crt to that node/s);
@@ -86,7 +87,7 @@ describe('zkraft admin certs', () => {
       [[], /a subcommand is required|Not enough/],
     ];
     for (const [args, pattern] of cases) {
-      const { code, stderr } = await zkraft(['admin', 'certs', ...args]);
+      const { code, stderr } = await callCli(['admin', 'certs', ...args]);
       assert.equal(code, 2, stderr);
       assert.match(stderr, pattern);
     }

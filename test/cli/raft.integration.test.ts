@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { raftAdmin } from '../../src/common/rpc/index.ts';
 import { createRaftAdminService } from '../../src/raft/index.ts';
 import { type ClusterNode, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { startEgressProxy } from '../support/egress-proxy.ts';
 
 type Row = Readonly<Record<string, unknown>>;
@@ -39,7 +39,7 @@ describe('zkraft admin raft', () => {
   }
 
   const raft = (nodeName: string, ...args: string[]) =>
-    zkraft(['admin', 'raft', ...args, '--address', addresses.get(nodeName) ?? '', '--json']);
+    callCli(['admin', 'raft', ...args, '--address', addresses.get(nodeName) ?? '', '--json']);
   const peers = async (nodeName: string): Promise<string[]> => {
     const { peers: rows } = (await raft(nodeName, 'list-peers')).json() as { peers: Row[] };
     return rows.map(({ node, role, leader }) => `${node} ${role}${leader ? ' leads' : ''}`).sort();
@@ -60,7 +60,7 @@ describe('zkraft admin raft', () => {
     const proxy = await startEgressProxy();
     t.after(() => proxy.close());
     const address = addresses.get('a')?.replace('127.0.0.1', 'a.invalid') ?? '';
-    const status = (https_proxy: string) => zkraft(['admin', 'raft', 'status', '--address', address], { https_proxy });
+    const status = (https_proxy: string) => callCli(['admin', 'raft', 'status', '--address', address], { https_proxy });
     assert.match((await status(proxy.url)).stdout, /Leader/);
     assert.match((await status(proxy.address)).stderr, /the proxy [\d.:]+ \(https_proxy\), which requires valid/);
   });
@@ -84,7 +84,7 @@ describe('zkraft admin raft', () => {
     const status = (await raft('a', 'status')).json();
     assert.deepEqual([status.node, status.state, status.leader, status.peers], ['a', 'Leader', 'a', 3]);
     assert.equal(status.generation, 1);
-    const textOutput = await zkraft(['admin', 'raft', 'list-peers', '--address', addresses.get('a') ?? '']);
+    const textOutput = await callCli(['admin', 'raft', 'list-peers', '--address', addresses.get('a') ?? '']);
     assert.match(textOutput.stdout, /^NODE +ROLE +LEADER +RAFT/);
     assert.deepEqual((await raft('a', 'snapshot-info')).json().snapshots, []);
   });
@@ -118,19 +118,19 @@ describe('zkraft admin raft', () => {
   it("zkraft admin raft lists the peers in a stopped node's directory, and recovers that directory only with --force-new-cluster", async () => {
     for (const name of [...fixture.nodes.keys()]) await fixture.stop(name);
     const dir = join(fixture.root, 'a');
-    const listed = await zkraft(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
+    const listed = await callCli(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
     assert.ok(
       (listed.json().peers as Row[]).some(({ node }) => node === 'a'),
       listed.stdout,
     );
-    const unconfirmed = await zkraft(['admin', 'raft', 'recover', '--raft-dir', dir, '--json']);
+    const unconfirmed = await callCli(['admin', 'raft', 'recover', '--raft-dir', dir, '--json']);
     assert.equal(unconfirmed.code, 2);
     assert.match(String((unconfirmed.json().error as Row).message), /--force-new-cluster/);
-    const recovered = await zkraft(['admin', 'raft', 'recover', '--raft-dir', dir, '--force-new-cluster', '--json']);
+    const recovered = await callCli(['admin', 'raft', 'recover', '--raft-dir', dir, '--force-new-cluster', '--json']);
     assert.equal(recovered.code, 0, recovered.stdout);
     assert.notEqual(recovered.json().cluster_id, recovered.json().old_cluster_id);
     assert.equal(recovered.json().generation, 2);
-    const after = await zkraft(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
+    const after = await callCli(['admin', 'raft', 'list-peers', '--raft-dir', dir, '--json']);
     assert.deepEqual(
       (after.json().peers as Row[]).map(({ node, role }) => [node, role]),
       [['a', 'voter']],

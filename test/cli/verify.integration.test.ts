@@ -1,11 +1,9 @@
-/** Tests `zkraft verify` with files from other tools, with insecure keys and under an address-space limit. */
+/** Tests `zkraft verify` with files from other tools and with insecure keys. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 import { forge } from '../support/forged-proofs.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { simulatedKey } from '../support/simulated-proofs.ts';
@@ -36,7 +34,7 @@ function verifyDirectory(name: string, files: Record<string, unknown>, path = ''
     mkdirSync(dirname(join(dir, name, file)), { recursive: true });
     writeFileSync(join(dir, name, file), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
   }
-  return zkraft(['verify', join(dir, name, path), ...flags]);
+  return callCli(['verify', join(dir, name, path), ...flags]);
 }
 
 describe('zkraft verify DIRECTORY', () => {
@@ -82,12 +80,12 @@ describe('zkraft verify DIRECTORY', () => {
 describe('zkraft verify', () => {
   it("zkraft verify accepts rapidsnark's files, which omit the curve field, end in NUL bytes and use null for an empty list of public signals", async () => {
     const padded = `${JSON.stringify({ ...proof, curve: undefined })}\0\0`;
-    const run = await zkraft(verifyArgs({ proof: padded, public: 'null\0' }));
+    const run = await callCli(verifyArgs({ proof: padded, public: 'null\0' }));
     assert.equal(run.code, 0, run.stderr);
   });
 
   it('zkraft verify rejects a file that is not JSON without quoting the contents', async () => {
-    const run = await zkraft(verifyArgs({ public: '[hunter2]' }));
+    const run = await callCli(verifyArgs({ public: '[hunter2]' }));
     assert.match(run.stderr, /is not JSON/);
     assert.doesNotMatch(run.stderr, /hunter2/);
   });
@@ -95,24 +93,17 @@ describe('zkraft verify', () => {
   it('zkraft verify rejects a key that has no phase 2 contribution, and --allow-insecure-key turns the error into a warning', async () => {
     const vkey = { ...key, vk_delta_2: key.vk_gamma_2 };
     const args = verifyArgs({ vkey, proof: forge(vkey, [], 1) });
-    assert.match((await zkraft(args)).stderr, /--allow-insecure-key.*\[key_refused\]/);
-    const allowed = await zkraft([...args, '--allow-insecure-key', '--json']);
+    assert.match((await callCli(args)).stderr, /--allow-insecure-key.*\[key_refused\]/);
+    const allowed = await callCli([...args, '--allow-insecure-key', '--json']);
     assert.deepEqual(allowed.json(), { success: true, valid: true });
     assert.match(allowed.stderr, /^Warning: .*forge/);
   });
+});
 
-  const skip = process.platform !== 'linux' || process.arch !== 'x64';
-  it('zkraft verify names the Node option that lets the command run under an address-space limit', { skip }, (t) => {
-    const command = [process.execPath, join(PACKAGE_ROOT, 'dist/src/cli/main.js'), ...verifyArgs()];
-    const runLimited = (options: string) =>
-      spawnSync('sh', ['-c', 'ulimit -v 8000000 && exec "$@"', 'sh', ...command], {
-        encoding: 'utf8',
-        env: { ...process.env, NODE_OPTIONS: options },
-      });
-    const { stderr, status } = runLimited('');
-    if (status === 0) return t.skip('this release of Node adapts to the limit without an option');
-    assert.match(stderr, /NODE_OPTIONS=--disable-wasm-trap-handler.*\[out_of_memory\]/);
-    const remedied = runLimited('--disable-wasm-trap-handler');
-    assert.equal(remedied.status, 0, remedied.stderr);
-  });
+it('a command that runs through main leaves the signals and the exit to the calling process', async (t) => {
+  const on = t.mock.method(process, 'on');
+  const { exitCode } = process;
+  assert.equal((await callCli(verifyArgs({ proof: { ...proof, pi_a: proof.pi_c } }))).code, 3);
+  const signals = on.mock.calls.map((call) => String(call.arguments[0])).filter((event) => event.startsWith('SIG'));
+  assert.deepEqual([signals, process.exitCode], [[], exitCode]);
 });

@@ -1,23 +1,23 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { zkraft } from '../support/cli.ts';
+import { callCli } from '../support/cli.ts';
 
 const UNKNOWN_ADAPTER = ['--zkp-gpu-adapter', 'missing-gpu'];
 
 describe('zkraft info', () => {
   it('zkraft info --gpu-test reports backend_unavailable and exits with code 4 if the requested GPU does not exist', async () => {
-    const text = await zkraft(['info', '--gpu-test', ...UNKNOWN_ADAPTER]);
+    const text = await callCli(['info', '--gpu-test', ...UNKNOWN_ADAPTER]);
     assert.equal(text.code, 4, text.stderr);
     assert.equal(text.stdout, '');
     // A machine without any GPU reports "no GPU was found" instead of saying that no GPU has the requested name.
     assert.match(text.stderr, /no GPU (was found: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
-    const { code, json } = await zkraft(['info', '--gpu-test', '--json', ...UNKNOWN_ADAPTER]);
+    const { code, json } = await callCli(['info', '--gpu-test', '--json', ...UNKNOWN_ADAPTER]);
     assert.equal(code, 4);
     assert.equal((json().error as { code: string }).code, 'backend_unavailable');
   });
 
   it('zkraft info succeeds and reports webgpu as unavailable if the GPU does not exist', async () => {
-    const { code, json } = await zkraft(['info', '--json', ...UNKNOWN_ADAPTER]);
+    const { code, json } = await callCli(['info', '--json', ...UNKNOWN_ADAPTER]);
     assert.equal(code, 0);
     const backends = json().backends as { name: string; available: boolean; detail: string }[];
     const webgpu = backends.find(({ name }) => name === 'webgpu');

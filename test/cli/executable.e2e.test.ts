@@ -1,0 +1,85 @@
+/** Tests the executable with commands that need no network: its output, its signals and its bundled libraries. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
+import { describe, it, test } from 'node:test';
+import { MAIN, succeeded, zkraft } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const dir = temporaryDirectory('executable');
+
+test('a service writes only JSON to a pipe, including its failure, unless the format is console', async (t) => {
+  const occupant = createServer().listen(0, '127.0.0.1');
+  t.after(() => occupant.close());
+  await once(occupant, 'listening');
+  const { port } = occupant.address() as AddressInfo;
+  const args = ['worker', '--data-dir', dir, '--worker-concurrency', '1', '--metrics-port', String(port)];
+  const piped = await zkraft(args);
+  const lines = (piped.stdout + piped.stderr).trimEnd().split('\n');
+  const fatal = lines.map((line) => JSON.parse(line)).find(({ level }) => level === 'fatal');
+  const readable = await zkraft([...args, '--logging-format', 'console']);
+  assert.ok(readable.stderr.endsWith(`zkraft: ${fatal.msg} [${fatal.code}]\n`), readable.stderr);
+  assert.notEqual(piped.code, 0);
+  assert.equal(piped.code, readable.code);
+});
+
+test('setup --circom finds included files in each directory of -l', async () => {
+  const sources = {
+    'a/square.circom': 'template Square() { signal input x; signal output y <== x * x; }',
+    'b/empty.circom': '',
+    'main.circom': 'include "square.circom"; include "empty.circom"; component main = Square();',
+  };
+  for (const library of ['a', 'b']) mkdirSync(join(dir, library));
+  for (const [name, text] of Object.entries(sources)) writeFileSync(join(dir, name), `pragma circom 2.1.0;\n${text}\n`);
+  const libraries = ['-l', join(dir, 'a'), '-l', join(dir, 'b')];
+  const { code, stderr } = await zkraft(['setup', '--circom', join(dir, 'main.circom'), ...libraries, '--out', dir]);
+  assert.equal(code, 0, stderr);
+});
+
+test('the executable creates a CA', async () => {
+  succeeded(await zkraft(['admin', 'certs', 'init', '--dir', 'certs'], {}, dir));
+  assert.ok(new X509Certificate(readFileSync(join(dir, 'certs/ca.crt'))).ca);
+});
+
+test('the executable writes the timing page', async () => {
+  succeeded(await zkraft(['bench', 'page', '--out', 'page'], {}, dir));
+  assert.ok(existsSync(join(dir, 'page/index.html')));
+});
+
+test('the executable exits with code 2 after a usage error', async () => {
+  const { code, stderr } = await zkraft(['nothing']);
+  assert.deepEqual([code, stderr], [2, 'zkraft: unknown command nothing; see zkraft --help [usage]\n']);
+});
+
+test('in bash, the completion script offers commands, flags and choices, and runs no command', () => {
+  const lines = ['t', 'admin keys r', 'trees import x --ki', 'trees create --kind s', 'submit --leaves ', 'info '];
+  const script = `zkraft() { "$NODE" "$MAIN" "$@" 2>&1; }
+    eval "$(zkraft --completion)"
+    for line; do
+      read -ra COMP_WORDS <<< "zkraft $line"
+      [[ $line == *' ' ]] && COMP_WORDS+=('')
+      COMP_CWORD=$((\${#COMP_WORDS[@]} - 1))
+      _zkraft_yargs_completions
+      echo "\${COMPREPLY[*]}"
+    done`;
+  const env = { PATH: process.env.PATH, SHELL: 'bash', NODE: process.execPath, MAIN };
+  const output = execFileSync('bash', ['--norc', '-c', script, 'bash', ...lines], { env, encoding: 'utf8' });
+  // After an empty reply, bash completes file names.
+  assert.deepEqual(output.split('\n').slice(0, -1), ['tasks trees', 'revoke', '--kind', 'sparse', '', '']);
+});
+
+describe('zkraft trees with a file of leaves', () => {
+  it('zkraft trees exits with code 130 on SIGINT', { skip: process.platform === 'win32' }, async () => {
+    const many = join(dir, 'long.txt');
+    writeFileSync(many, Array.from({ length: 2 ** 19 }, (_, i) => i + 1).join('\n'));
+    const args = [MAIN, 'trees', 'root', '--leaves', many, '--threads', '1'];
+    // The process sends itself SIGINT when it starts its hashing thread.
+    const interrupt = "data:text/javascript,process.once('worker', () => process.kill(process.pid, 'SIGINT'))";
+    const [code] = await once(spawn(process.execPath, ['--import', interrupt, ...args], { stdio: 'ignore' }), 'close');
+    assert.equal(code, 130);
+  });
+});
