@@ -10,6 +10,8 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = realpathSync(temporaryDirectory('runner'));
 
+const runner = [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded'];
+
 function write(path: string, text: string): void {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, text);
@@ -46,7 +48,6 @@ describe('test runner', () => {
   const records = Object.entries(durations).map(([name, seconds]) => [`test/${name}.release.test.ts`, seconds]);
   const durationsFile = join(root, 'test/runner/durations.json');
   beforeEach(() => write(durationsFile, JSON.stringify(Object.fromEntries(records))));
-  const runner = [join(PACKAGE_ROOT, 'dist/test/runner/main.js'), '--database=embedded'];
   const from = (path: string) => ({ cwd: root, env: { ...process.env, INIT_CWD: join(root, path) } });
   const runFrom = (path: string, ...args: string[]) =>
     spawnSync(process.execPath, [...runner, ...args], { ...from(path), encoding: 'utf8' });
@@ -178,5 +179,40 @@ describe('test runner', () => {
       tests.map(({ status }) => status),
       ['failed'],
     );
+  });
+});
+
+describe('fast files that share a process', () => {
+  /** Runs a directory with the given modules, and returns the runner's output. */
+  function run(modules: Record<string, string>): string {
+    const root = temporaryDirectory('shared');
+    write(join(root, 'package.json'), '{"type":"module"}');
+    for (const [name, body] of Object.entries(modules)) {
+      const source = `import { after, beforeEach, it } from 'node:test';\n${body}`;
+      write(join(root, `test/area/${name}.ts`), source);
+      write(join(root, `dist/test/area/${name}.js`), source.replaceAll('.ts', '.js'));
+    }
+    return spawnSync(process.execPath, runner, { cwd: root, encoding: 'utf8' }).stdout;
+  }
+
+  it('a failure names its file, and affects no later file', () => {
+    const stdout = run({
+      'a.test': 'not JavaScript',
+      'b.test': "beforeEach(() => { throw new Error('hook'); }); it('b', () => {});",
+      'c.test': "after(() => { throw new Error('hook'); }); it('c', () => {});",
+      'd.test': "await new Promise(setImmediate); it('d', () => {});",
+    });
+    assert.match(stdout, /1\/1 FAIL .* test\/area\/\n.*\n2 passed, 3 failed/s);
+    assert.deepEqual(stdout.match(/(?<=^ {4}test\/area\/)\w(?=\.test\.ts: )/gm), ['a', 'b', 'c']);
+  });
+
+  it('a file that ends the process is a failure, because the later files have not run', () => {
+    assert.match(run({ 'a.test': "it('a', () => process.exit(0));", 'b.test': "it('b', () => {});" }), / 1 failed/);
+  });
+
+  it("a helper's hooks apply to every file that imports it", () => {
+    const test = "import './helper.ts';\nit('a', () => {});";
+    const helper = "beforeEach(() => { throw new Error('hook'); });";
+    assert.match(run({ helper, 'a.test': test, 'b.test': test }), /\n0 passed, 2 failed/);
   });
 });

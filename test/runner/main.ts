@@ -11,7 +11,7 @@ import { estimateMinutes, readDurations, recordDuration, slowestFirst } from './
 import { NO_REASON, type TestResult } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
 import { withSourcePositions } from './source-maps.ts';
-import { CI_TIERS, CPU_BUDGET_SECONDS, isIncluded, runsAlone, TIERS, type Tier, tierOf } from './tiers.ts';
+import { CI_TIERS, CPU_BUDGET_SECONDS, isIncluded, processesOf, runsAlone, TIERS, type Tier, tierOf } from './tiers.ts';
 import { watchTests } from './watch.ts';
 
 const FILE_TIMEOUT_MS = 10 * 60_000;
@@ -98,6 +98,8 @@ const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s
 const indent = (text: string): string => withSourcePositions(text).trimEnd().replaceAll(/^/gm, '    ');
 
 const files = selectFiles();
+// The suites of a shared process are named after their files, which --grep would also match.
+const processes = options.grep ? new Map(files.map((path) => [path, [path]])) : processesOf(files);
 if (options.inspect && files.length > 1) usageError(`--inspect requires one file. Choose from:\n${files.join('\n')}`);
 /** Whether each test is printed as it ends, so that an interrupted file has still shown its results. */
 const isLive = (options.verbose || options.inspect) && Math.min(jobs, files.length) === 1;
@@ -229,15 +231,20 @@ async function runAll(): Promise<FileResult[]> {
       const next = job % 2 === 0 ? 0 : queue.findIndex((path) => tierOf(path) !== 'e2e');
       const [path] = queue.splice(Math.max(next, 0), 1) as [string];
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
-      const env = mayDownload(path) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
-      const outcome = await runFile(path, { ...run, env, onTest: isLive ? reportTest : undefined });
+      const env = processes.get(path)?.some(mayDownload) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
+      const outcome = await runFile(path, {
+        ...run,
+        env,
+        files: processes.get(path),
+        onTest: isLive ? reportTest : undefined,
+      });
       const result = maySkip ? outcome : failSkipped(outcome);
       if (options.record && isRepresentative(result)) recordDuration(size, path, result.durationMs);
       results.push(result);
       report(result, results.length);
     }
   };
-  const concurrent = slowestFirst(size, files).filter((path) => !runsAlone(path));
+  const concurrent = slowestFirst(size, [...processes.keys()]).filter((path) => !runsAlone(path));
   try {
     await Promise.all(Array.from({ length: jobs }, (_, job) => runQueue(concurrent, job)));
     await runQueue(files.filter(runsAlone), 0);
@@ -255,7 +262,7 @@ function reportTest(test: TestResult): void {
 
 function report({ path, durationMs, cpuMs, tests, output }: FileResult, finished: number): void {
   const hasFailed = tests.some(({ status }) => status === 'failed');
-  const progress = `${finished}/${files.length}`.padStart(7);
+  const progress = `${finished}/${processes.size}`.padStart(7);
   const cpu = cpuMs === undefined ? '' : ` ${seconds(cpuMs)} CPU`;
   console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}${cpu}  ${path}`);
   for (const test of tests) {
@@ -277,7 +284,7 @@ function summarize(results: readonly FileResult[]): void {
   const section = (heading: string, lines: readonly string[]): void => {
     if (lines.length > 0) console.log(`\n${heading}:\n${indent([...new Set(lines)].join('\n'))}`);
   };
-  const tests = results.flatMap(({ path, tests }) => tests.map((test) => ({ ...test, path })));
+  const tests = results.flatMap(({ path, tests }) => tests.map((test) => ({ path, ...test })));
   const withStatus = (status: string) => tests.filter((test) => test.status === status);
   const [passed, failed, skipped] = [withStatus('passed'), withStatus('failed'), withStatus('skipped')];
   if (results.length > SLOWEST_FILES_SHOWN) {

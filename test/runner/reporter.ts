@@ -10,6 +10,8 @@ export const NO_REASON = 'not for this platform or tier';
 
 export interface TestResult {
   readonly title: string;
+  /** The test's file, if several share the process. */
+  readonly path?: string;
   readonly status: 'passed' | 'failed' | 'skipped';
   readonly durationMs: number;
   /** The error of a failed test, or the reason for skipping. */
@@ -20,11 +22,13 @@ export interface TestResult {
 
 export default async function* reporter(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
   const line = (result: TestResult): string => `${RESULT_PREFIX}${JSON.stringify(result)}\n`;
+  let path: string | undefined;
   for await (const { type, data } of events) {
+    if (type === 'test:start' && /^test\/\S+\.test\.ts$/.test(data.name)) path = data.name;
     // Print diagnostics, except those of the form "pass 12", which are node:test's own summary.
     if (type === 'test:diagnostic' && !/^\w+ [\d.]+$/.test(data.message)) yield `${data.message}\n`;
     if (type !== 'test:pass' && type !== 'test:fail') continue;
-    const test = { title: data.name, durationMs: data.details.duration_ms };
+    const test = { title: data.name, path, durationMs: data.details.duration_ms };
     if (type === 'test:fail') {
       const { cause, message, failureType } = data.details.error as Error & { failureType?: string };
       if (failureType === 'subtestsFailed') continue;

@@ -6,9 +6,11 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import { RESULT_PREFIX, type TestResult } from './reporter.ts';
 
 const REPORTER = new URL('./reporter.js', import.meta.url).href;
+const SHARED_PROCESS = fileURLToPath(new URL('./shared-process.js', import.meta.url));
 const OUTPUT_CHARS_MAX = 20_000;
 const OUTPUT_DRAIN_MS = 5_000;
 const TICK_MS = 10;
@@ -17,6 +19,8 @@ export interface RunOptions {
   /** Root directory of the checkout that contains the test file. The checkout must already be built. */
   readonly root: string;
   readonly timeoutMs: number;
+  /** If the path is a directory, those of its files that the process runs. */
+  readonly files?: readonly string[];
   /** The `[HOST:]PORT` on which the process waits for a debugger. It then has no timeout, and shares standard error. */
   readonly inspect?: string;
   /** A regular expression. Tests whose title does not match are not run or reported. */
@@ -43,8 +47,6 @@ process.on('exit', () => {
 });
 
 let takenCpuMs = 0;
-// The runner's process may have built the project.
-takeChildCpuMs();
 
 /** Returns the CPU time of the children that have exited since the last call: `cutime` and `cstime` in proc(5). */
 function takeChildCpuMs(): number | undefined {
@@ -72,12 +74,14 @@ export function listTestFiles(root: string): string[] {
 }
 
 export async function runFile(path: string, options: RunOptions): Promise<FileResult> {
-  const { root, timeoutMs, inspect, titlePattern, env, onTest } = options;
+  const { root, timeoutMs, files = [], inspect, titlePattern, env, onTest } = options;
+  // Do not count the build or the start of the database.
+  if (running.size === 0) takeChildCpuMs();
   const startedMs = performance.now();
   const filter = titlePattern === undefined ? [] : [`--test-name-pattern=${titlePattern}`];
   const debug = inspect === undefined ? [] : [`--inspect-brk=${inspect}`, '--enable-source-maps'];
-  const compiled = join(root, 'dist', path.replace(/\.ts$/, '.js'));
-  const child = spawn(process.execPath, [...debug, `--test-reporter=${REPORTER}`, ...filter, compiled], {
+  const program = files.length > 1 ? [SHARED_PROCESS, ...files] : [join(root, 'dist', path.replace(/\.ts$/, '.js'))];
+  const child = spawn(process.execPath, [...debug, `--test-reporter=${REPORTER}`, ...filter, ...program], {
     cwd: root,
     detached: true,
     env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env },

@@ -23,7 +23,7 @@ export function tierOf(path: string): Tier {
 
 /** Returns whether a run of `tier` includes a file. A nightly run also repeats every file that has a full size. */
 export function isIncluded(path: string, tier: Tier): boolean {
-  return tierOf(path) === tier || (tier === 'nightly' && hasFullSize(path));
+  return tierOf(path) === tier || (tier === 'nightly' && helpersOf(path).includes('test/support/scale.ts'));
 }
 
 /** Returns whether a file needs the machine to itself. A nightly file can use every core or most of the memory. */
@@ -32,14 +32,36 @@ export function runsAlone(path: string): boolean {
   return tier === 'nightly' || (tier === 'release' && INJECTS_FAULTS.test(path));
 }
 
-/** Returns whether a file imports support/scale.ts, directly or through other modules of `test/`. */
-function hasFullSize(path: string): boolean {
+/**
+ * Returns the files that each process runs, by the name under which it is reported. Loading would be a third of the fast
+ * tier's time, so the fast files of a subsystem share a process, which is named after their directory.
+ */
+export function processesOf(paths: readonly string[]): Map<string, string[]> {
+  const sharing = paths.filter(canShareProcess);
+  const directoryOf = (path: string): string => `${path.split('/', 2).join('/')}/`;
+  const processes = new Map<string, string[]>();
+  for (const path of paths) {
+    const neighbours = sharing.filter((other) => directoryOf(other) === directoryOf(path));
+    if (neighbours.includes(path) && neighbours.length > 1) processes.set(directoryOf(path), neighbours);
+    else processes.set(path, [path]);
+  }
+  return processes;
+}
+
+/** A helper is loaded once in a process, so its top-level hooks would apply only to the first file that imports it. */
+function canShareProcess(path: string): boolean {
+  const hasHooks = (helper: string): boolean => /^(before|after)(Each)?\(/m.test(readFileSync(helper, 'utf8'));
+  return tierOf(path) === 'fast' && !helpersOf(path).some(hasHooks);
+}
+
+/** Returns the modules of `test/` that a file imports, directly or through one another. */
+function helpersOf(path: string): string[] {
   const modules = new Set([path]);
   for (const module of modules) {
-    for (const [, specifier = ''] of readFileSync(module, 'utf8').matchAll(/ from '(\.[^']+\.ts)';$/gm)) {
+    for (const [, specifier = ''] of readFileSync(module, 'utf8').matchAll(/(?: from|^import) '(\.[^']+\.ts)';$/gm)) {
       const imported = join(dirname(module), specifier);
       if (imported.startsWith('test/') && existsSync(imported)) modules.add(imported);
     }
   }
-  return modules.has('test/support/scale.ts');
+  return [...modules].slice(1);
 }
