@@ -3,13 +3,12 @@
  * docs/design/build.md.
  */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
 const INSTALLED_BUNDLES = {
   'client-node': 'src/client/node.js',
-  commands: 'src/cli/bundled-commands.js',
   prover: 'src/prover/index.js',
   'prover-standalone': 'src/prover/standalone.js',
   'proving-thread': 'src/prover/proving-thread.js',
@@ -25,6 +24,15 @@ const PORTABLE_BUNDLES = {
   client: 'src/client/index.js',
   'verifier-embedded': 'src/prover/verifier/embedded.js',
 };
+
+/** The modules whose file in `dist/src` includes the packages that they import. Each must import nothing else. */
+const INLINING_MODULES = [
+  // These packages are slow to load.
+  'src/api/typebox.ts',
+  'src/common/x509/libraries.ts',
+  // Browsers load `zkraft/verifier` from `dist/src`.
+  'src/prover/circuits/transition/keccak.ts',
+];
 
 /** The files that the gateway serves unchanged at `/assets`, by name. Paths are relative to the repository root. */
 const WEB_COPIES = {
@@ -45,6 +53,9 @@ const IF_BUNDLED = {
   return;`,
   others: "throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });",
 };
+
+/** The function that `preserveModuleUrls` needs in a bundle. */
+const URL_OF = "const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__filename)).href;";
 
 /** Returns the first statements of an installed bundle. They run before the bundle loads any package. */
 const prologue = (name) => `'use strict';
@@ -67,7 +78,7 @@ const { setImmediate, setTimeout, clearTimeout } = require('node:timers');
 const { TextDecoder, TextEncoder } = require('node:util');
 const crypto = require('node:crypto');
 const { URL } = require('node:url');
-const __urlOf = (path) => new URL(path, require('node:url').pathToFileURL(__filename)).href;`;
+${URL_OF}`;
 
 /**
  * Returns a plugin that gives each bundled module the `import.meta.url` of its compiled file in `dist/src`, so that
@@ -85,6 +96,12 @@ function preserveModuleUrls(outdir) {
   return { name: 'preserve-module-urls', setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, load) };
 }
 
+/** Returns the options that include lru-cache. For `require`, it exports an ES module, which Vitest's VM pools reject. */
+const withLruCache = () => ({
+  alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
+  footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
+});
+
 /** Returns the licence notices of the packages to which the files in `paths` belong. */
 export function licenceNotices(root, paths) {
   const directories = new Set(paths.flatMap((path) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? []));
@@ -94,7 +111,7 @@ export function licenceNotices(root, paths) {
     const files = readdirSync(join(root, directory)).filter((file) => /^(licen[cs]e|notice)/i.test(file));
     return [`${name} ${version} (${license})`, ...files.map(read)].join('\n\n');
   });
-  return ['The files in this directory include the following packages.', ...notices].join(`\n\n${'-'.repeat(80)}\n`);
+  return ['This code includes the following packages.', ...notices].join(`\n\n${'-'.repeat(80)}\n`);
 }
 
 /** Runs esbuild, and returns the files on which its output depends and those that it has written, relative to `root`. */
@@ -112,6 +129,47 @@ async function build(root, options) {
     }
   }
   return { inputs: [...inputs], outputs: Object.keys(metafile.outputs) };
+}
+
+/**
+ * Writes the CLI with all its commands and services. Each dynamic import starts a chunk, so that a command parses only
+ * the code that it needs. esbuild can split only ES modules, so a second pass converts the chunks to CommonJS, which Node
+ * loads faster.
+ */
+async function bundleCli(root) {
+  const { transform } = await import('esbuild');
+  const outdir = join(root, 'dist/bundles/cli');
+  const forNode = { platform: 'node', target: 'node20.19' };
+  const { inputs, outputs: chunks } = await build(root, {
+    ...forNode,
+    entryPoints: ['dist/src/cli/program.js'],
+    outdir,
+    outExtension: { '.js': '.cjs' },
+    format: 'esm',
+    splitting: true,
+    packages: 'external',
+    ...withLruCache(),
+    sourcemap: 'inline',
+    plugins: [preserveModuleUrls(outdir)],
+  });
+  async function convert(path) {
+    // Imports of packages and of users' files remain, because those can be ES modules. The columns do not change.
+    const source = readFileSync(path, 'utf8').replaceAll(/\bimport(?=\("\.\/[\w-]+\.cjs"\))/g, '__load');
+    const { code, map } = await transform(source, {
+      ...forNode,
+      format: 'cjs',
+      // With this extension, a default import has the same meaning as in Node.
+      sourcefile: 'chunk.mjs',
+      sourcemap: true,
+      sourcesContent: false,
+      logOverride: { 'empty-import-meta': 'error' },
+      banner: `'use strict';\n${URL_OF}\nconst __load = async (path) => require(path);`,
+    });
+    writeFileSync(path, `${code}//# sourceMappingURL=${basename(path)}.map\n`);
+    writeFileSync(`${path}.map`, map);
+  }
+  await Promise.all(chunks.map((chunk) => convert(join(root, chunk))));
+  return { inputs, outputs: chunks.flatMap((chunk) => [chunk, `${chunk}.map`]) };
 }
 
 /** Writes the files that the gateway serves at `/assets`. */
@@ -163,16 +221,18 @@ async function bundleTiming(root) {
   return { inputs: [...inputs, `${directory}/tsconfig.json`], outputs };
 }
 
-/** Inlines @noble/hashes into the module that imports it, because browsers load `zkraft/verifier` from `dist/src`. */
-function inlineKeccak(root) {
-  return build(root, {
-    entryPoints: ['src/prover/circuits/transition/keccak.ts'],
-    outfile: 'dist/src/prover/circuits/transition/keccak.js',
-    format: 'esm',
-    banner: {
-      js: `/*! Includes @noble/hashes.\n\n${readFileSync(join(root, 'node_modules/@noble/hashes/LICENSE'))}\n*/`,
-    },
-  });
+/** Replaces a compiled module with one that includes its packages and their licence notices. */
+async function inlinePackages(root, module) {
+  const outfile = `dist/${module.replace(/\.ts$/, '.js')}`;
+  const result = await build(root, { entryPoints: [module], outfile, format: 'esm' });
+  // A bundle that includes the module keeps a comment of this form.
+  const notices = `/*! ${licenceNotices(root, result.inputs).replaceAll('*/', '* /')}\n*/\n`;
+  const code = readFileSync(join(root, outfile), 'utf8');
+  writeFileSync(
+    join(root, outfile),
+    code.replace(/^\/\/# sourceMappingURL=/m, (comment) => notices + comment),
+  );
+  return result;
 }
 
 /** Writes the verifier for edge runtimes, and the kernel module that it imports. */
@@ -244,7 +304,7 @@ async function bundleBrowserProver(root) {
  * unchanged, and its `outputs` exist. The build deletes the files that no step lists as outputs.
  */
 export async function bundle(root, step) {
-  await step('keccak', () => inlineKeccak(root));
+  for (const module of INLINING_MODULES) await step(module, () => inlinePackages(root, module));
   await step('timing', () => bundleTiming(root));
   const outdir = join(root, 'dist/bundles');
   // TypeScript takes the module format of a declaration file from the nearest package.json. `prologue` needs it too.
@@ -269,9 +329,7 @@ export async function bundle(root, step) {
   for (const [name, entry] of Object.entries(INSTALLED_BUNDLES)) {
     await forNode(name, entry, {
       banner: { js: prologue(name) },
-      // For `require`, lru-cache exports an ES module, which the VM pools of Vitest cannot load.
-      alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
-      footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
+      ...withLruCache(),
       plugins: [preserveModuleUrls(outdir)],
     });
   }
@@ -279,6 +337,7 @@ export async function bundle(root, step) {
     // The embedded verifier never evaluates the default kernel URLs, which are the only use of import.meta.url.
     await forNode(name, entry, { loader: { '.wasm': 'binary' }, define: { 'import.meta.url': 'undefined' } });
   }
+  await step('cli', () => bundleCli(root));
   await step('verifier-edge', () => bundleEdge(root));
   await step('browser-prover', () => bundleBrowserProver(root));
   await step('web', () => bundleWeb(root));

@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/circuits and /api/v1/registrations. */
-import Type, { type Static } from 'typebox';
+
 import { DECLARATIONS_MAX } from '../common/index.ts';
 import { CIRCUIT_ID, PUBLIC_SIGNALS_MAX } from '../prover/internal.ts';
 import { CIRCUIT_STATUSES, REGISTRATION_STATUSES } from '../store/index.ts';
@@ -19,6 +19,7 @@ import {
   VERSION_PREFIX,
   variants,
 } from './common.ts';
+import { type Static, Type } from './typebox.ts';
 
 const digest = (description: string) => Type.String({ pattern: DIGEST, description });
 const version = (more = '') =>

@@ -8,8 +8,9 @@
  * `npm run gen:api` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
-import Type, { type TObject, type TObjectOptions, type TProperties, type TSchema } from 'typebox';
+
 import { ERROR_TABLE, type ErrorCode, explainCode } from '../common/index.ts';
+import { type TObject, type TObjectOptions, type TProperties, type TSchema, Type } from './typebox.ts';
 
 /**
  * Pattern of a field element: a decimal or 0x hexadecimal integer. The range check against the BN254 scalar field is in

@@ -1,7 +1,8 @@
 /** Request and response schemas of GET /api/v1/events. */
-import Type from 'typebox';
+
 import { EVENT_TYPES, POSITION_PATTERN } from '../store/index.ts';
 import { closed, submittedMetadata, time } from './common.ts';
+import { Type } from './typebox.ts';
 
 const TYPE = `(${EVENT_TYPES.join('|').replaceAll('.', '\\.')})`;
 const position = (description: string) => Type.Optional(Type.String({ pattern: POSITION_PATTERN, description }));

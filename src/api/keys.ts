@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/keys. */
-import Type from 'typebox';
+
 import { SCOPES } from '../store/index.ts';
 import {
   closed,
@@ -13,6 +13,7 @@ import {
   time,
   UUID,
 } from './common.ts';
+import { Type } from './typebox.ts';
 
 export const scope = Type.Enum([...SCOPES], { title: 'Scope', description: `one of ${SCOPES.join(', ')}` });
 

@@ -1,8 +1,9 @@
 /** Request and response schemas for monitoring: identity, statistics, submissions, task histories and the cluster. */
-import Type from 'typebox';
+
 import { closed, count, flag, nullable, successResponse, text, time } from './common.ts';
 import { scope } from './keys.ts';
 import { listQuery, taskSummary, tasksResponse } from './tasks.ts';
+import { Type } from './typebox.ts';
 import { worker } from './workers.ts';
 
 export const statisticsQuery = Type.Object(

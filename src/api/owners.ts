@@ -1,6 +1,7 @@
 /** Request and response schemas of /api/v1/usage and /api/v1/owners. */
-import Type from 'typebox';
+
 import { closed, nextCursor, pageCursor, pageLimit, successResponse } from './common.ts';
+import { Type } from './typebox.ts';
 
 export const OWNER = '^[A-Za-z0-9._-]{1,64}$';
 const PROOFS_MAX = 1_000_000_000;

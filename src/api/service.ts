@@ -1,6 +1,7 @@
 /** Response schemas of the routes that need no authentication: /, /livez, /health and /ready. */
-import Type from 'typebox';
+
 import { errorRemedy, flag, requestId, text } from './common.ts';
+import { Type } from './typebox.ts';
 
 export const problem = Type.Object(
   {

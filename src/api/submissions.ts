@@ -1,10 +1,11 @@
 /** Request bodies of the three submission routes: POST /api/v1/tasks/merkle, /prove and /transition. */
-import Type, { type Static } from 'typebox';
+
 import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, ELEMENT, metadata, VERSION_PREFIX } from './common.ts';
 import { key, leaf, params as treeParams } from './trees.ts';
+import { type Static, Type } from './typebox.ts';
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {

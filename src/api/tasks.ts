@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/tasks. submissions.ts has the bodies of submissions. */
-import Type, { type Static } from 'typebox';
+
 import { type ErrorCode, explainCode } from '../common/index.ts';
 import type { TransitionLink } from '../prover/internal.ts';
 import { TASK_STATUSES } from '../store/index.ts';
@@ -24,6 +24,7 @@ import {
   UUID,
   variants,
 } from './common.ts';
+import { type Static, Type } from './typebox.ts';
 
 export const submitHeaders = idempotencyHeaders(
   'returns the original task, and a different request with that key gets HTTP 409',

@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
-import Type from 'typebox';
+
 import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
 import {
   closed,
@@ -14,6 +14,7 @@ import {
   VERSION_PREFIX,
   variants,
 } from './common.ts';
+import { Type } from './typebox.ts';
 
 /**
  * Maximum number of leaves in a JSON append. A body with this many leaves is within the default body size limit and the

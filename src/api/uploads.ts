@@ -1,7 +1,8 @@
 /** Request and response schemas of the routes under /api/v1/uploads. */
-import Type from 'typebox';
+
 import { BLOB_BYTES_MAX } from '../common/index.ts';
 import { closed, DIGEST, successResponse, UUID } from './common.ts';
+import { Type } from './typebox.ts';
 
 const id = Type.String({ pattern: UUID, description: 'the upload_id (a UUID) returned by POST /api/v1/uploads' });
 

@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/webhooks. */
-import Type, { type Static } from 'typebox';
+
 import { DELIVERY_STATUSES, EVENT_TYPES } from '../store/index.ts';
 import {
   closed,
@@ -11,6 +11,7 @@ import {
   time,
   UUID,
 } from './common.ts';
+import { type Static, Type } from './typebox.ts';
 
 export const HEADERS_BYTES_MAX = 8_192;
 

@@ -1,5 +1,5 @@
 /** Request and response schemas of the routes under /api/v1/cluster/workers and /api/v1/cluster/invitations. */
-import Type from 'typebox';
+
 import {
   closed,
   count,
@@ -14,6 +14,7 @@ import {
   time,
 } from './common.ts';
 import { OWNER } from './owners.ts';
+import { Type } from './typebox.ts';
 
 const WORKER_ID = '^[A-Za-z0-9._-]{1,128}$';
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 /** Entry point of the `zkraft` executable. */
+import { runExecutable } from './bundle.ts';
 
 // On Node 20, the AWS SDK would otherwise print a plain-text notice among the JSON log lines.
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';
@@ -15,5 +16,4 @@ if (/^zkraft( [^&]*)?$/.test(process.env.npm_lifecycle_script?.replaceAll(/['"]/
   }, 250).unref();
 }
 
-const { runExecutable } = await import('./program.ts');
 await runExecutable(process.argv.slice(2));

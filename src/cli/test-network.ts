@@ -4,9 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import { settingVariables } from '../config/index.ts';
-import { dev } from './commands/dev.ts';
-import { parse } from './parser.ts';
-import { runAsProcess } from './run.ts';
+import { runExecutable } from './bundle.ts';
 
 const [temporaryDir, ...flags] = process.argv.slice(2);
 const databaseUrl = process.env.ZKRAFT_TESTING_DATABASE_URL;
@@ -20,5 +18,5 @@ for (const name of Object.keys(process.env)) {
 
 if (temporaryDir) process.on('exit', () => rmSync(temporaryDir, { recursive: true, force: true, maxRetries: 3 }));
 process.stdin.on('close', () => process.emit('SIGTERM', 'SIGTERM')).resume();
-await runAsProcess(parse({ Start: [dev] }, ['dev', '--json', ...flags]));
+await runExecutable(['dev', '--json', ...flags]);
 process.exit();

@@ -2,8 +2,9 @@
  * The diagnosis that `/health` returns, and that `zkraft status` and the console display: a pure function from what the
  * services have written to the database to problems and their remedies. See "Diagnosis" in docs/design/gateway.md.
  */
-import type { Static } from 'typebox';
+
 import type { problem } from '../api/service.ts';
+import type { Static } from '../api/typebox.ts';
 import { ERROR_TABLE, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type {

@@ -6,11 +6,11 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import swagger from '@fastify/swagger';
-import Type from 'typebox';
 import { errorFields, serviceErrorResponses, text } from '../api/common.ts';
 import { taskEvent } from '../api/events.ts';
 import { expandVariants, type Schema } from '../api/json-schema.ts';
 import { status as taskStatus } from '../api/tasks.ts';
+import { Type } from '../api/typebox.ts';
 import type { HttpServer } from '../common/http/index.ts';
 import { VERSION } from '../common/index.ts';
 import { documentMetadataFilter } from './tasks/metadata.ts';

@@ -2,9 +2,9 @@
 
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import Type from 'typebox';
 import { errorResponses, serviceErrorResponses } from '../api/common.ts';
 import * as schemas from '../api/service.ts';
+import { Type } from '../api/typebox.ts';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
 import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
 import type { HealthFacts } from '../store/index.ts';

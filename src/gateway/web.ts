@@ -9,7 +9,7 @@ import { extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { FastifyReply } from 'fastify';
-import Type from 'typebox';
+import { Type } from '../api/typebox.ts';
 import type { HttpServer } from '../common/http/index.ts';
 import { PACKAGE_ROOT, sha256Hex, ZkraftError } from '../common/index.ts';
 

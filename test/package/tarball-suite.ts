@@ -193,9 +193,10 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
 
   it('zkraft prove loads one bundle and only two of the direct dependencies', async () => {
     const dependencies = await app.node('-p', "Object.keys(require('zkraft/package.json').dependencies).join()");
+    const outsideBundle = commandModules.filter((name) => !name.startsWith('dist/bundles/cli/'));
     assert.deepEqual(
-      commandModules.filter((name) => name.startsWith('dist/') || dependencies.split(',').includes(name)),
-      ['dist/bundles/commands.cjs', 'dist/src/cli/main.js', 'piscina', 'yargs'],
+      outsideBundle.filter((name) => name.startsWith('dist/') || dependencies.split(',').includes(name)),
+      ['dist/src/cli/bundle.js', 'dist/src/cli/main.js', 'piscina', 'yargs'],
     );
   });
 

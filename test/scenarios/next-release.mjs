@@ -5,6 +5,7 @@
  * The compiled modules are patched as they load, so production code needs no test hook. A pattern that no longer
  * matches is an error, so the scenario cannot silently run two identical releases.
  */
+import '../support/unbundled.js';
 import { register } from 'node:module';
 
 const HOOKS = `

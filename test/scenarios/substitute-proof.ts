@@ -5,6 +5,7 @@
  * completes a task deletes the file and reports the proof and signals from that file. The substitution happens after
  * all of the worker's checks.
  */
+import '../support/unbundled.ts';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { toBytesBE } from '../../src/common/index.ts';
 import { ReportCompletionRequest } from '../../src/common/rpc/index.ts';

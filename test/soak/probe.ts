@@ -2,6 +2,7 @@
  * A module preloaded into the soak test's services. In a coordinator, it measures what cannot be observed from outside,
  * and writes a `Reading` as JSON to each connection on the Unix socket `CONFIG_FILE.sock`.
  */
+import '../support/unbundled.ts';
 import { createServer } from 'node:net';
 import { Replica } from '../../src/coordinator/replica.ts';
 import { encodeState } from '../../src/coordinator/state/index.ts';

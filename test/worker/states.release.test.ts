@@ -96,6 +96,7 @@ for (const [state, method] of [
 
 test('an incompatible worker says so, and is never ready', async (t) => {
   const patch = `import { RegisterWorkerRequest as type } from '${new URL('../../src/common/rpc/index.js', import.meta.url)}';
+    import '${new URL('../support/unbundled.js', import.meta.url)}';
     const { encode } = type;
     type.encode = (request) => encode({ ...request, protocol: 2 });`;
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(patch)}` };

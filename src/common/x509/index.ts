@@ -61,7 +61,7 @@ export async function createCa(name: string, validity: Validity): Promise<Certif
   if (name.length === 0 || name.length > NAME_CHARS_MAX || /\p{Cc}/u.test(name)) {
     throw usage('name', `the CA name must have 1 to ${NAME_CHARS_MAX} printable characters`);
   }
-  const x509 = await loadX509();
+  const { x509 } = await import('./libraries.ts');
   const keys = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     name: new x509.Name([{ CN: [{ utf8String: name }] }]),
@@ -83,7 +83,7 @@ export async function createCa(name: string, validity: Validity): Promise<Certif
  */
 export async function constrainCa(ca: CertificatePair, hosts: readonly string[], now: Date): Promise<string> {
   const signingKey = await importCaKey(ca, now);
-  const x509 = await loadX509();
+  const { x509 } = await import('./libraries.ts');
   const { subjectName, notBefore, notAfter, publicKey, extensions } = new x509.X509Certificate(ca.cert);
   const { id, value } = await constraintsOf(hosts);
   const certificate = await x509.X509CertificateGenerator.create({
@@ -213,7 +213,7 @@ async function signCertificate(
   { name, publicKey, altNames, role }: Subject,
   { notBefore, notAfter }: { readonly notBefore: Date; readonly notAfter: Date },
 ): Promise<ArrayBuffer> {
-  const x509 = await loadX509();
+  const { x509 } = await import('./libraries.ts');
   const issuer = new x509.X509Certificate(new X509Certificate(ca.cert).raw);
   // Tools derive key identifiers in different ways, and a certificate must refer to its issuer by the issuer's own
   // identifier. Derive an identifier only if the CA certificate has none.
@@ -252,15 +252,6 @@ export function checkNodeName(name: string): string {
     `invalid node name "${name}"`,
     `use up to ${NAME_CHARS_MAX} letters, digits, dots, hyphens and underscores, starting with a letter or digit and not ending with a dot`,
   );
-}
-
-/**
- * Loads @peculiar/x509 on first use, because the package is large and requires a polyfill that modifies the global
- * `Reflect`.
- */
-async function loadX509() {
-  await import('reflect-metadata');
-  return await import('@peculiar/x509');
 }
 
 /**

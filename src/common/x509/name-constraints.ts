@@ -3,15 +3,15 @@
  * kind of name that the constraints do not mention is unrestricted. index.ts loads this module on first use.
  */
 import { isIP } from 'node:net';
-import { AsnConvert } from '@peculiar/asn1-schema';
 import {
+  AsnConvert,
   Certificate,
   GeneralName,
   GeneralSubtree,
   GeneralSubtrees,
   id_ce_nameConstraints,
   NameConstraints,
-} from '@peculiar/asn1-x509';
+} from './libraries.ts';
 
 /** Returns the base of the smallest subtree that contains a host. */
 const baseOf = (host: string): string =>

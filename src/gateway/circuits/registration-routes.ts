@@ -1,9 +1,9 @@
 /** Routes that register a circuit or a replacement key, that check such a request in advance, and that report and cancel the resulting validation. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Static } from 'typebox';
 import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
+import type { Static } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { BLOB_BYTES_MAX, type ErrorCode, formatBytes, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';

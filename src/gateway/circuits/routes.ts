@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import type { FastifyRequest } from 'fastify';
-import Type from 'typebox';
 import * as schemas from '../../api/circuits.ts';
 import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/common.ts';
+import { Type } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import { domainSizeOf, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';

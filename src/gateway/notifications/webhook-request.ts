@@ -8,7 +8,6 @@ import { once } from 'node:events';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import type { LookupFunction } from 'node:net';
-import { RequestFilteringHttpAgent, RequestFilteringHttpsAgent } from 'request-filtering-agent';
 import { Webhook } from 'standardwebhooks';
 import { formatDurationMs, systemCodeOf, VERSION } from '../../common/index.ts';
 
@@ -75,6 +74,8 @@ export async function sendWebhook(request: WebhookRequest): Promise<WebhookOutco
 }
 
 async function post({ url, headers: own, id, body, secrets, isAllowed }: WebhookRequest, signal: AbortSignal) {
+  // The bundle would turn a static import into `require`, which cannot load this ES module on Node 22.11.
+  const { RequestFilteringHttpAgent, RequestFilteringHttpsAgent } = await import('request-filtering-agent');
   const { href, hostname, protocol } = new URL(url);
   const resolved = await lookup(hostname.replace(/^\[|\]$/g, ''), { all: true, hints: ADDRCONFIG });
   const addresses = resolved.map(({ address }) => address);

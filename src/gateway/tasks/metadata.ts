@@ -1,7 +1,7 @@
 /** Task metadata in requests: the `metadata` field of a submission, and the `metadata.KEY` parameters of a list. */
 import type { FastifyRequest, FastifySchema } from 'fastify';
-import type { TObject } from 'typebox';
 import { METADATA_VALUE_BYTES_MAX } from '../../api/common.ts';
+import type { TObject } from '../../api/typebox.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Metadata } from '../../store/index.ts';
 

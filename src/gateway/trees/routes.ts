@@ -1,7 +1,6 @@
 /** Routes under /api/v1/trees: create, change and delete stored trees, and read their versions, contents and paths. */
 import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Static } from 'typebox';
 import {
   apiErrorResponses,
   BODY_ERRORS,
@@ -11,6 +10,7 @@ import {
   successBody,
 } from '../../api/common.ts';
 import * as schemas from '../../api/trees.ts';
+import type { Static } from '../../api/typebox.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { checkTreeKind, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
 import {
