@@ -204,7 +204,9 @@ async function runAll(): Promise<FileResult[]> {
     ? undefined
     : await ensurePostgres()
         .then(async () =>
-          files.length > 1 ? (await import('../support/postgres.ts')).startDedicatedPostgres() : undefined,
+          files.length > 1
+            ? (await import('../support/postgres.ts')).startSharedPostgres({ hasSlowTests: isSlow })
+            : undefined,
         )
         .catch((error: Error) => void console.error(error.message));
   const server = isEmbedded ? undefined : await describePostgresBinaries();

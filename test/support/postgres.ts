@@ -117,6 +117,19 @@ export async function startDedicatedPostgres({ durable = false } = {}): Promise<
   };
 }
 
+/**
+ * Starts the server that the files of a run share. Autovacuum visits every database in each interval, including the
+ * hundreds that finished tests have left, so a run of short tests makes the interval longer than the run.
+ */
+export async function startSharedPostgres({ hasSlowTests = false }): Promise<DedicatedPostgres> {
+  const postgres = await startDedicatedPostgres();
+  if (!hasSlowTests) {
+    await execute(postgres.connectionString(), "ALTER SYSTEM SET autovacuum_naptime = '1d'");
+    await execute(postgres.connectionString(), 'SELECT pg_reload_conf()');
+  }
+  return postgres;
+}
+
 /** Sends SIGKILL to a supervised private server, and waits until its successor accepts queries. */
 export async function killPostgres(connectionString: string): Promise<void> {
   const serverPid = async (): Promise<number> => {
