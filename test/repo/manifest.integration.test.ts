@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VERSION } from '../../src/common/index.ts';
-import { filesUnder, read } from './source-tree.ts';
+import { filesUnder, packageOf, read } from './source-tree.ts';
 
 /**
  * The packages whose private interfaces or files zkraft uses, and where. An application does not get our lock file, so
@@ -42,4 +42,16 @@ test("the names of tarballs and images in the documentation and in docker/ have 
     found.filter(({ version }) => version !== VERSION),
     [],
   );
+});
+
+test("the CLI's bundle requires only declared dependencies, among them Fastify, gRPC and pg", () => {
+  const code = filesUnder('dist/bundles/cli', '.cjs').map(read).join('');
+  const required = code.match(/(?<=\brequire\(")(?!\.|node:)[^"]+/g)?.map(packageOf) ?? [];
+  const { dependencies } = JSON.parse(read('package.json'));
+  assert.deepEqual(
+    required.filter((name) => !(name in dependencies)),
+    [],
+  );
+  for (const name of ['fastify', '@grpc/grpc-js', 'pg']) assert.ok(required.includes(name), name);
+  for (const name of ['typebox', '@peculiar/x509']) assert.ok(code.includes(`\n${name} `), `the notice of ${name}`);
 });
