@@ -11,7 +11,6 @@ import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { startService } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { CIRCUIT_FLAGS, directory, paths, SECRET, writeCircuit } from './browser-circuit.ts';
 import { assertAbove, benchReport, rowsOf, valuesOf } from './reports.ts';
 
@@ -119,8 +118,6 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
       assert.deepEqual([found, await page.evaluate('document.documentElement.scrollWidth')], [[], width]);
     }
   });
-
-  if (!FULL_SIZE) return;
 
   it("the page shows each prover's error, and never the input", async () => {
     const page = await openPage();

@@ -16,7 +16,7 @@ import { type TestGateway, testGateway } from '../gateway/support.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { until } from '../support/polling.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import { type StaticHost, startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -97,7 +97,7 @@ describe('paths from exported blocks', () => {
         await exported(tree, name);
         const edges = scaled([0, 4095, size - 1], [0, 63, 64, 4031, 4095, 4096, 8191, 8192, size - 1]);
         await assertPaths(name, tree, await ReferenceTree.create(shape, range(size)), edges);
-        if (size < 300 || FULL_SIZE)
+        if (size < scaled(300, Number.POSITIVE_INFINITY))
           await find(name, tree, FIRST, { checkAll: true, tree: { ...shape, size } as never });
       }
     });

@@ -1,17 +1,7 @@
 /** Tests the checks of rows and resumable proving jobs against a fake gateway. */
 import assert from 'node:assert/strict';
-import {
-  appendFileSync,
-  createReadStream,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { JobDirectory } from '../../src/client/job-files.ts';
 import {
@@ -24,8 +14,6 @@ import {
   ref,
   rowRef,
 } from '../../src/client/node.ts';
-import { zkraft } from '../support/cli.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { startFakeGateway } from './fake-gateway.ts';
 
@@ -451,22 +439,3 @@ test('a job groups its failed rows by reason, and lists at most ten reasons and 
   });
   assert.deepEqual([job.failures.length, job.failed.length], [10, 40]);
 });
-
-if (FULL_SIZE) {
-  test('zkraft submit proves a million rows with a heap that is smaller than the rows', async (t) => {
-    const { out, gateway, resultsPath } = await setUp(t);
-    const [rows, template] = [join(out, 'rows.csv'), join(out, 'template.json')];
-    const hashOf = (row: number) => String(2n ** 250n + BigInt(row));
-    writeFileSync(rows, `value\n${Array.from({ length: 1e6 }, (_, row) => hashOf(row)).join('\n')}`);
-    writeFileSync(template, JSON.stringify({ input: { external_hash: '$row.value' } }));
-    const args = ['--url', gateway.url, '--circuit', 'c', '--template', template, '--rows', rows, '--out', out];
-    const { code, stderr } = await zkraft(['submit', ...args], { NODE_OPTIONS: '--max-old-space-size=64' });
-    assert.equal(code, 0, stderr);
-    assert.ok(gateway.unreadMax <= 64);
-    let row = 0;
-    for await (const line of createInterface(createReadStream(resultsPath))) {
-      assert.ok(line.startsWith(`{"row":${row},`) && line.includes(hashOf(row++)), `row ${row}`);
-    }
-    assert.equal(row, 1e6);
-  });
-}

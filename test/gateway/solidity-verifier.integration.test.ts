@@ -10,7 +10,7 @@ import { renderVerifier, solidityVerifier, withVersionHeader } from '../../src/g
 import { publicPtauFor } from '../../src/prover/internal.ts';
 import { Anvil } from '../support/anvil.ts';
 import { zkraft } from '../support/cli.ts';
-import { FULL_SIZE } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { get, memoryArtifacts, testGateway } from './support.ts';
 
@@ -42,10 +42,10 @@ const optimizer = { enabled: true };
 const LIMITS: [title: string, settings: object, signalsMax: number][] = [
   ['without the optimizer', {}, 243],
   ['with the optimizer', { optimizer }, 245],
+  ['with the optimizer and viaIR', { optimizer, viaIR: true }, 142],
 ];
-if (FULL_SIZE) LIMITS.push(['with the optimizer and viaIR', { optimizer, viaIR: true }, 142]);
 
-for (const [title, settings, signalsMax] of LIMITS) {
+for (const [title, settings, signalsMax] of scaled(LIMITS.slice(0, 2), LIMITS)) {
   test(`${title}, a verifier can be deployed if it has 1 to ${signalsMax} public signals`, async () => {
     assert.match(await outcomeOf(0, settings), /Array with zero length/);
     for (const count of [1, signalsMax]) assert.equal(await outcomeOf(count, settings), 'deployed');

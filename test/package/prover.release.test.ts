@@ -1,4 +1,4 @@
-/** Tests the tarball of `@zkraft/prover` as an application's only dependency. The long tier installs it with npm. */
+/** Tests the tarball of `@zkraft/prover` as an application's only dependency. */
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,6 @@ import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-
 import { semaphoreKeys } from '../support/foreign-packages.ts';
 import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
 import { AVX2_SKIP } from '../support/kernels.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { Application } from './application.ts';
@@ -25,7 +24,7 @@ const app = new Application({ [NAME]: NAME });
 const installed = (path: string): string => readFileSync(app.path(`node_modules/${NAME}/${path}`), 'utf8');
 
 before(async () => {
-  await (FULL_SIZE ? app.install([]) : app.link([]));
+  await app.install([]);
   const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
   const { zkey } = await cachedSetup(r1cs);
   await putBuiltInKeys(await putMerkleKeys(app.path('.zkraft/artifacts'), [4]), 'merkle-append-1-1');
@@ -162,21 +161,19 @@ it('the browser entry has its files beside it, starts nothing in Node, and has d
   assert.equal(await app.node(tsc, ...flags, app.write('page.ts', typed)), '');
 });
 
-if (FULL_SIZE) {
-  it("it proves with Semaphore's published key, and snarkjs verifies the proof", async () => {
-    const files = await semaphoreKeys();
-    const path = semaphorePathSignals({ index: 5, siblings: Array(20).fill('7') });
-    const input = { secret: 1, message: 2, scope: 3, ...path };
-    const output = await run(`const circuit = await circuitFromFiles(${JSON.stringify(files)});
-      console.log(JSON.stringify(await (await createProver()).prove(circuit, ${JSON.stringify(input)})));`);
-    const { proof, publicSignals } = JSON.parse(output);
-    assert.deepEqual(publicSignals.slice(1), [`${poseidon2([3, 1])}`, '2', '3']);
-    const key = await (await loadSnarkjs()).zKey.exportVerificationKey(inMemory(readFileSync(files.zkey)));
-    assert.equal(await snarkjsVerify(key, publicSignals, proof), true);
-  });
+it("it proves with Semaphore's published key, and snarkjs verifies the proof", async () => {
+  const files = await semaphoreKeys();
+  const path = semaphorePathSignals({ index: 5, siblings: Array(20).fill('7') });
+  const input = { secret: 1, message: 2, scope: 3, ...path };
+  const output = await run(`const circuit = await circuitFromFiles(${JSON.stringify(files)});
+    console.log(JSON.stringify(await (await createProver()).prove(circuit, ${JSON.stringify(input)})));`);
+  const { proof, publicSignals } = JSON.parse(output);
+  assert.deepEqual(publicSignals.slice(1), [`${poseidon2([3, 1])}`, '2', '3']);
+  const key = await (await loadSnarkjs()).zKey.exportVerificationKey(inMemory(readFileSync(files.zkey)));
+  assert.equal(await snarkjsVerify(key, publicSignals, proof), true);
+});
 
-  onEachGpuAdapter('the webgpu backend proves once webgpu is installed', async (_run, { env }) => {
-    using _ = withPackage('webgpu');
-    assert.equal(await run(`Object.assign(process.env, ${JSON.stringify(env)});\n${proveWith('webgpu')}`), 'webgpu 36');
-  });
-}
+onEachGpuAdapter('the webgpu backend proves once webgpu is installed', async (_run, { env }) => {
+  using _ = withPackage('webgpu');
+  assert.equal(await run(`Object.assign(process.env, ${JSON.stringify(env)});\n${proveWith('webgpu')}`), 'webgpu 36');
+});

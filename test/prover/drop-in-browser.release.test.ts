@@ -12,7 +12,6 @@ import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { circom1Circuit } from '../support/circom1.ts';
 import { ONLY_ZKRAFT, openPage, STRICT_POLICY, serveFiles } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import {
   BLS12_381_R,
   closeSnarkjs,
@@ -106,7 +105,7 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
     assert.deepEqual(await usage(), ONLY_ZKRAFT);
   });
 
-  for (const policy of FULL_SIZE ? [STRICT_POLICY, "worker-src 'none'", ''] : [STRICT_POLICY]) {
+  for (const policy of [STRICT_POLICY, "worker-src 'none'", '']) {
     it(`warns once and uses the original if its prover cannot start, under the policy "${policy}"`, async (t) => {
       // The element whose ID is ZKRAFT_ASSETS_URL must not count as the setting.
       const { run, usage, warnings } = await open(t, { policy, hasAssets: policy.includes('none') });
@@ -119,8 +118,6 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
       assert.deepEqual([originalCode, originalWorkers], [true, policy === '']);
     });
   }
-
-  if (!FULL_SIZE) return;
 
   for (const policy of [STRICT_POLICY, '']) {
     it(`forwards circom 1, BLS12-381 and other functions, under the policy "${policy}"`, async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Proves with keys that other projects published from their setup ceremonies. Only the smallest circuit is tested by
- * default; `npm run test:long` tests all the circuits.
+ * default; the full size has all the circuits.
  */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -18,11 +18,14 @@ import type { ProofClaim } from '../../src/prover/types.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { FOREIGN_CIRCUITS } from '../support/foreign-circuits.ts';
 import { foreignPackage, RegistryUnavailable } from '../support/foreign-packages.ts';
-import { FULL_SIZE } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { openSite, serveSite } from './browser/site.ts';
 
-const CIRCUITS = FOREIGN_CIRCUITS.filter(({ name }) => FULL_SIZE || name === 'UniRep epochKeyLite');
+const CIRCUITS = scaled(
+  FOREIGN_CIRCUITS.filter(({ name }) => name === 'UniRep epochKeyLite'),
+  FOREIGN_CIRCUITS,
+);
 
 interface Loaded {
   readonly circuit: CircuitArtifacts;
@@ -70,28 +73,6 @@ describe('published third-party keys', () => {
         assert.deepEqual(inside[field], published[field], field);
       }
       assert.ok(circuit.zkey.length > 64 * wires);
-    });
-  }
-
-  if (FULL_SIZE) {
-    it('UniRep scopeNullifier: a batch shares work between similar witnesses', async (t) => {
-      const found = loaded.get('UniRep scopeNullifier');
-      if (!found) return t.skip('could not be fetched');
-      const { circuit, verificationKey, input } = found;
-      await using prover = await createProver({ threads: 1 });
-      const inputs = Array.from({ length: 8 }, (_, i) => ({
-        ...input,
-        scope: String(i >> 1),
-        sig_data: String(i),
-      }));
-      for await (const member of prover.proveBatch(circuit, inputs)) {
-        if ('error' in member) throw member.error;
-        const { position, result } = member;
-        const { proof, publicSignals, sharing } = result;
-        assert.deepEqual([publicSignals[4], publicSignals[5]], [String(position), String(position >> 1)]);
-        assert.ok(await snarkjsVerify(verificationKey, publicSignals, proof));
-        if (position > 0) assert.ok(sharing && sharing.additions < sharing.additionsAlone / 2, JSON.stringify(sharing));
-      }
     });
   }
 

@@ -23,12 +23,12 @@ import {
   naiveLevels,
   oraclePoseidon,
 } from '../support/merkle-circuits.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { SmallMerkleTree } from '../support/small-tree.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 
-const random = new SeededRandom(11);
+const random = new SeededRandom(SEED);
 const someLeaves = (count: number): bigint[] => Array.from({ length: count }, () => random.bigintBelow(R - 1n) + 1n);
 
 const DEEP_DEPTH = scaled(4, 10);
@@ -73,13 +73,14 @@ describe('proveMerkle', () => {
     for (const [count, leafIndex] of [
       [1, 0],
       [2, 1],
-      ...(FULL_SIZE
-        ? ([
-            [63, 62],
-            [64, 0],
-            [65, 64],
-          ] as const)
-        : []),
+      ...scaled<[number, number][]>(
+        [],
+        [
+          [63, 62],
+          [64, 0],
+          [65, 64],
+        ],
+      ),
       [2 ** (DEEP_DEPTH - 1) + 1, 2 ** (DEEP_DEPTH - 1)],
       [DEEP_LEAVES_MAX, 0],
       [DEEP_LEAVES_MAX, DEEP_LEAVES_MAX - 1],

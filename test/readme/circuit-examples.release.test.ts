@@ -12,7 +12,6 @@ import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -43,40 +42,38 @@ describe('the examples that need a network', () => {
     return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
   }
 
-  if (FULL_SIZE) {
-    it('the commands of the range example compile the circom source and produce a valid proof', async (t) => {
-      const commands = codeBlock('range', 'sh');
-      assert.match(await shell(commands), /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n$/);
-      const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
-      assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
+  it('the commands of the range example compile the circom source and produce a valid proof', async (t) => {
+    const commands = codeBlock('range', 'sh');
+    assert.match(await shell(commands), /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n$/);
+    const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
+    assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
 
-      await t.test('the range circuit includes its bounds and rejects other values and wrapped numbers', async () => {
-        const inputOf = (min: bigint, value: bigint, max: bigint, committed = value) => ({
-          min,
-          value,
-          max,
-          salt: 7n,
-          commitment: poseidon2([committed, 7n]),
-        });
-        const valid = [inputOf(18n, 18n, 18n), inputOf(0n, 2n ** 32n - 1n, 2n ** 32n - 1n)];
-        const invalid = [
-          inputOf(18n, 17n, 120n),
-          inputOf(18n, 121n, 120n),
-          inputOf(18n, 42n, 120n, 17n),
-          inputOf(R - 1n, 42n, 120n),
-          inputOf(18n, 42n, 2n ** 32n),
-        ];
-        const client = createClient({ url: network.gatewayUrl });
-        const { task_id: taskId } = await client.submitProof({ circuit_id: 'range', inputs: [...valid, ...invalid] });
-        const statuses: string[] = [];
-        for await (const { status, error = '' } of client.batchResults(taskId)) {
-          statuses.push(status);
-          if (status === 'failed') assert.match(error, /(Range|Num2Bits).*line:? \d+/);
-        }
-        assert.deepEqual(statuses, [...valid.map(() => 'completed'), ...invalid.map(() => 'failed')]);
+    await t.test('the range circuit includes its bounds and rejects other values and wrapped numbers', async () => {
+      const inputOf = (min: bigint, value: bigint, max: bigint, committed = value) => ({
+        min,
+        value,
+        max,
+        salt: 7n,
+        commitment: poseidon2([committed, 7n]),
       });
+      const valid = [inputOf(18n, 18n, 18n), inputOf(0n, 2n ** 32n - 1n, 2n ** 32n - 1n)];
+      const invalid = [
+        inputOf(18n, 17n, 120n),
+        inputOf(18n, 121n, 120n),
+        inputOf(18n, 42n, 120n, 17n),
+        inputOf(R - 1n, 42n, 120n),
+        inputOf(18n, 42n, 2n ** 32n),
+      ];
+      const client = createClient({ url: network.gatewayUrl });
+      const { task_id: taskId } = await client.submitProof({ circuit_id: 'range', inputs: [...valid, ...invalid] });
+      const statuses: string[] = [];
+      for await (const { status, error = '' } of client.batchResults(taskId)) {
+        statuses.push(status);
+        if (status === 'failed') assert.match(error, /(Range|Num2Bits).*line:? \d+/);
+      }
+      assert.deepEqual(statuses, [...valid.map(() => 'completed'), ...invalid.map(() => 'failed')]);
     });
-  }
+  });
 
   it('the transitions example runs from the tarball and keeps a contract in step, with keys that zkraft dev publishes on first use', async (t) => {
     // Put cached keys in the data directory, so that `zkraft dev` only has to publish them.

@@ -8,7 +8,6 @@ import { describe, it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import type { Hash2 } from '../../src/prover/bn254/index.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { SmallMerkleTree } from '../support/small-tree.ts';
 
 const exampleLeaves = (): bigint[] =>
@@ -38,8 +37,6 @@ describe('the examples', () => {
     const programs = readdirSync(join(PACKAGE_ROOT, 'examples')).filter(isProgram);
     assert.deepEqual(programs, Object.keys(EXPECTED));
     for (const name of programs) {
-      // batch.ts compiles a circuit and generates keys, which is slow.
-      if (name === 'batch.ts' && !FULL_SIZE) continue;
       const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', 'tsx', join('examples', name)], {
         cwd: PACKAGE_ROOT,
         encoding: 'utf8',

@@ -1,4 +1,4 @@
-/** Loads the files in examples/mappings, and maps events with them. The long tier runs them against contracts. */
+/** Loads the files in examples/mappings, and maps events with them. The release tier runs them against contracts. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

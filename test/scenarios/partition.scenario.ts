@@ -1,12 +1,12 @@
 /**
  * Partitions the leader from its peers. Only the majority may commit. Proposals to the isolated leader must not be
- * acknowledged, and are discarded when the partition heals. The long tier then partitions a follower, which must
+ * acknowledged, and are discarded when the partition heals. The scenario then partitions a follower, which must
  * rejoin without causing an election.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ZkraftError } from '../../src/common/index.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import type { Harness, Scenario } from './harness.ts';
 
 const ROUNDS = scaled(1, 6);
@@ -22,7 +22,6 @@ async function run(harness: Harness): Promise<void> {
   for (let round = 0; round < ROUNDS; round += 1) {
     await partitionLeader(harness, round);
     await harness.waitUntilHealthy();
-    if (!FULL_SIZE) return;
     await partitionFollower(harness);
     await harness.waitUntilHealthy();
   }

@@ -17,7 +17,7 @@ import { type BatchResult, type Client, createClient, type Tree } from '../../sr
 import { R } from '../../src/common/index.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
 import { type Network, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { auditDatabase } from './audit.ts';
@@ -28,10 +28,11 @@ const TREE = 'members';
 const DEPTH = scaled(8, 20);
 const SIZE = scaled(160, 1_000_000);
 const ITEM_COUNT = scaled(16, 1_000);
+const PROVED_BEFORE_KILLS = scaled(0, 500);
 const TIMEOUT_MS = scaled(2, 30) * 60_000;
 const CHANGE_INTERVAL_MS = scaled(200, 500);
 
-const random = new SeededRandom(Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1));
+const random = new SeededRandom(SEED);
 const randomElement = (): bigint => 1n + random.bigintBelow(R - 1n);
 const LEAVES = Array.from({ length: SIZE }, randomElement);
 /** The batch items have even leaf indices. The test removes only odd indices, so every item is always provable. */
@@ -200,11 +201,11 @@ async function proveThroughKills(network: Network, client: Client) {
   await untilLeader(network);
   await untilTreeChanges();
   // Pause the workers, because a small batch could otherwise finish before the processes are killed.
-  if (!FULL_SIZE) pauseWorkers(network);
+  if (PROVED_BEFORE_KILLS === 0) pauseWorkers(network);
   const { task_id: taskId, version: pinnedVersion } = await client.submitMerkleBatch({ tree_id: TREE, items: ITEMS });
-  if (FULL_SIZE) {
-    const isHalfDone = async () => (await network.unfinishedTasks()) <= ITEM_COUNT / 2;
-    await until('half of the batch is completed', isHalfDone, TIMEOUT_MS, 500);
+  if (PROVED_BEFORE_KILLS > 0) {
+    const isUnderWay = async () => (await network.unfinishedTasks()) <= ITEM_COUNT - PROVED_BEFORE_KILLS;
+    await until('the batch is under way', isUnderWay, TIMEOUT_MS, 500);
     await holdProofs(network);
   }
   await untilTreeChanges();

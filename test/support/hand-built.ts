@@ -7,9 +7,9 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { PACKAGE_ROOT, R } from '../../src/common/index.ts';
-import { wireNamesOf } from '../../src/prover/circuits/wire-names.ts';
 import { parseR1cs, visitTerms, type Witness, witnessValue } from '../../src/prover/formats/index.ts';
 import { builtInSource, requireBuiltInCircuit } from '../../src/prover/internal.ts';
+import type { CompiledCircuit } from '../../src/prover/setup/index.ts';
 import { cachedCompile } from './compiled-circuits.ts';
 
 /** Values by signal name, without `main.`. */
@@ -147,8 +147,8 @@ function sourcesOf(circuitId: string): Map<string, string> {
 /** A text that occurs once in a circuit's source, and the text that replaces it in the circuit without that constraint. */
 export type Guard = readonly [find: string, replacement: string];
 
-/** Compiles a built-in circuit without one constraint. Each compilation takes seconds, so only the long tier does this. */
-export async function without(circuitId: string, [find, replacement]: Guard): Promise<Constraints> {
+/** Compiles a built-in circuit without one constraint. Each compilation takes seconds. */
+export async function without(circuitId: string, [find, replacement]: Guard): Promise<CompiledCircuit> {
   const { text = '', includePaths: _, ...options } = builtInSource(circuitId);
   const sources = sourcesOf(circuitId);
   const inline = (source: string): string =>
@@ -157,8 +157,7 @@ export async function without(circuitId: string, [find, replacement]: Guard): Pr
       .replace(/include "(.+)";/g, (line, name) => (sources.has(name) ? inline(sources.get(name) ?? '') : line));
   const parts = inline(text).split(find);
   assert.equal(parts.length, 2, `the source must contain "${find}" once`);
-  const { r1cs, symbols } = await cachedCompile({ ...options, text: `pragma circom 2.1.6;${parts.join(replacement)}` });
-  return new Constraints(r1cs, wireNamesOf(symbols, parseR1cs(r1cs).wires));
+  return await cachedCompile({ ...options, text: `pragma circom 2.1.6;${parts.join(replacement)}` });
 }
 
 /** Asserts that each assertion and each product in the directory of a built-in circuit contains one of `guards`. */

@@ -1,6 +1,6 @@
 /**
  * Contracts for the tests of examples/mappings. Semaphore v3 is the published contract. The others emit a protocol's
- * events, and keep their tree with a published library. The packages are downloaded, because only long tests need them.
+ * events, and keep their tree with a published library. The packages are downloaded, because only release tests need them.
  */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';

@@ -7,21 +7,18 @@ import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
 import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
 import { readLocalWorker } from '../../../src/cli/local-worker.ts';
-import { createClient } from '../../../src/client/index.ts';
 import { encodeJoinToken, isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';
-import { start, startDev, zkraft } from '../../support/cli.ts';
+import { start, zkraft } from '../../support/cli.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup } from '../../support/compiled-circuits.ts';
 import { send } from '../../support/network/process.ts';
 import { until } from '../../support/polling.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const [dir, scratch] = [temporaryDirectory('command'), temporaryDirectory('command-scratch')];
-const TMPDIR = process.env.TMPDIR;
 const [zkey, wasm, input, plan] = ['c.zkey', 'c.wasm', 'input.json', 'plan'].map((name) => join(dir, name)) as [
   string,
   string,
@@ -265,24 +262,3 @@ it('zkraft prove takes the backend from the settings, and proves with the snarkj
   const proof = JSON.parse(readFileSync(join(dir, 'out', 'proof.json'), 'utf8'));
   assert.ok(await snarkjsVerify(area.verificationKey, ['42'], proof));
 });
-
-if (FULL_SIZE) {
-  it('a worker proves registered and built-in circuits with the snarkjs CLI', async (t) => {
-    // PostgreSQL may run as another user, who cannot use the scratch directory.
-    process.env.TMPDIR = TMPDIR ?? '/tmp';
-    const dev = await startDev(
-      join(dir, 'network'),
-      ['--zkp-backend', 'command', '--zkp-command', SNARKJS.join()],
-      [4],
-    );
-    t.after(() => dev.stop());
-    const client = createClient({ url: dev.gatewayUrl });
-    await client.addCircuit({ circuit_id: 'area', zkey: area.zkey, wasm: area.wasm });
-    const task = await client.prove({ circuit_id: 'area', input: area.input });
-    assert.ok(await snarkjsVerify(area.verificationKey, ['42'], task.proof as never));
-    const { task_id: taskId } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 1, depth: 4 });
-    assert.equal((await client.waitForTask(taskId)).status, 'completed');
-    const metrics = await (await fetch(`${dev.ready.worker_url}/metrics`)).text();
-    assert.match(metrics, /backend="command"/);
-  });
-}

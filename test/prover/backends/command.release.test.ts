@@ -1,10 +1,11 @@
-/** Runs workers with stand-ins for a resident prover, which keeps keys by path and reads commands. */
+/** Runs workers with the snarkjs CLI, and with stand-ins for a resident prover, which keeps keys by path and reads commands. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, join } from 'node:path';
 import { after, test } from 'node:test';
+import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
 import { createClient } from '../../../src/client/index.ts';
 import { PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
 import { silentLogger } from '../../../src/common/logging/index.ts';
@@ -12,12 +13,12 @@ import { loadConfig } from '../../../src/config/index.ts';
 import { createWorkerProver } from '../../../src/launch/worker.ts';
 import { openZkey } from '../../../src/prover/formats/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';
-import { start, zkraft } from '../../support/cli.ts';
+import { start, startDev, zkraft } from '../../support/cli.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { ClusterUnderTest } from '../../support/network/cluster-up.ts';
 import { until } from '../../support/polling.ts';
-import { closeSnarkjs, snarkjsProve } from '../../support/snarkjs-oracle.ts';
+import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('resident');
@@ -92,6 +93,21 @@ test('a resident prover that rejects unknown sections and caches keys by path se
   }
   for (const [path, key] of keys) assert.ok(basename(path).startsWith(sha256Hex(key)), path);
   t.diagnostic(`${proofs} proofs, ${keys.size} key loads`);
+});
+
+test('a worker proves registered and built-in circuits with the snarkjs CLI', async (t) => {
+  const area = await areaCircuit();
+  const command = [process.execPath, snarkjsCli(), 'groth16', 'prove', ...PATHS];
+  const dev = await startDev(join(dir, 'network'), ['--zkp-backend', 'command', '--zkp-command', command.join()], [4]);
+  t.after(() => dev.stop());
+  const client = createClient({ url: dev.gatewayUrl });
+  await client.addCircuit({ circuit_id: 'area', zkey: area.zkey, wasm: area.wasm });
+  const task = await client.prove({ circuit_id: 'area', input: area.input });
+  assert.ok(await snarkjsVerify(area.verificationKey, ['42'], task.proof as never));
+  const { task_id: taskId } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 1, depth: 4 });
+  assert.equal((await client.waitForTask(taskId)).status, 'completed');
+  const metrics = await (await fetch(`${dev.ready.worker_url}/metrics`)).text();
+  assert.match(metrics, /backend="command"/);
 });
 
 const testProof = (command: readonly string[]) =>

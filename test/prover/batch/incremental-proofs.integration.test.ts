@@ -11,12 +11,12 @@ import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { TIER_NAMES } from '../../support/kernels.ts';
 import { type LeafCircuit, leafBatches, leafCircuit } from '../../support/leaf-batches.ts';
 import { type Blinding, proveGroth16Reference } from '../../support/reference-prover.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { ProofHarness } from '../../support/wasm-proofs.ts';
 import { writeWtns } from '../../support/wtns.ts';
 
-const random = new SeededRandom(4711);
+const random = new SeededRandom(SEED);
 const blinding = (): Blinding => ({ r: random.bigintBelow(R), s: random.bigintBelow(R) });
 const json = (proof: unknown): string => JSON.stringify(proof);
 
@@ -56,7 +56,8 @@ describe('incremental proofs of a custom circuit', () => {
 
 for (const name of TIER_NAMES) {
   it(`incrementally computed Merkle proofs equal proofs computed from scratch (${name} kernels)`, async () => {
-    for (const { name: label, circuit } of FULL_SIZE || name === TIER_NAMES[0] ? circuits : circuits.slice(0, 1)) {
+    const sampled = name === TIER_NAMES[0] ? circuits : circuits.slice(0, 1);
+    for (const { name: label, circuit } of scaled(sampled, circuits)) {
       const fixture = await ProofHarness.create(name, circuit.zkey, circuit.witness(0));
       const leaves = label === 'a single leaf' ? 1 : 4;
       // Cache the proofs that are computed from scratch. These proofs depend only on the witness and the blinding

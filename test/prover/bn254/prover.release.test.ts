@@ -88,8 +88,6 @@ describe('reference Groth16 prover', () => {
   let cases: readonly ProofCase[];
   before(async () => {
     cases = [
-      // The ceremony and Merkle keys are slow to generate, so only `npm run test:long` uses them here. Every CI run
-      // still covers them in wasm/proof-bytes.integration.test.ts.
       await ceremonyCase(),
       await merkleCase(),
       await chainCase(20, 7n),

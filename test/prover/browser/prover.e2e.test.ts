@@ -27,7 +27,7 @@ import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compil
 import { withoutFolded } from '../../support/folded-points.ts';
 import { BENIGN_INPUT, hostileCircuit, TRIGGER_INPUT } from '../../support/hostile-calculators.ts';
 import { until } from '../../support/polling.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
+import { scaled } from '../../support/scale.ts';
 import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import type { Resource } from '../../support/static-host.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
@@ -323,9 +323,9 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     ];
     const { site, page } = await open(t);
     await using inNode = await createProver({ threads: 0 });
-    for (const [i, zkey] of keys.entries()) {
-      // Each case restarts the workers. These are B1, the subgroup, the folded rows and the policy.
-      if (!FULL_SIZE && ![1, 5, 7, 10].includes(i)) continue;
+    // Each case restarts the workers. The sample has B1, the subgroup, the folded rows and the policy.
+    for (const i of scaled([1, 5, 7, 10], [...keys.keys()])) {
+      const zkey = keys[i] ?? assert.fail();
       const expected = await circuitFromFiles({ zkey, wasm: files.wasm })
         .then((circuit) => inNode.prove(circuit, INPUT))
         .then(

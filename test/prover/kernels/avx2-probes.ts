@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildAddon } from '../../../scripts/kernels/avx2/build.ts';
-import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { type Addon, loadAddon, withAddon } from '../../../src/prover/node/avx2.ts';
+import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
+import { type Addon, addonPath, loadAddon, withAddon } from '../../../src/prover/node/avx2.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { type FuzzReport, fuzzKernels } from './harness.ts';
 
@@ -44,4 +44,26 @@ export function fuzzAddon(addon: Addon, wasm: Kernels, cases: number, seed: numb
   const { fr_mul_n } = withAddon(wasm, addon).exports;
   const exports = { ...Object.fromEntries(probes), fr_mul: (z: number, x: number, y: number) => fr_mul_n(z, x, y, 1) };
   return fuzzKernels({ ...wasm, exports }, cases, seed, (name) => name in exports);
+}
+
+/** Calls every function of `addon` on nonzero values, and returns the names of those that leave some on the stack. */
+export function leavingValues(addon: Addon, wasm: Kernels): string[] {
+  const { buffer } = wasm.memory;
+  const [bytes, words] = [new Uint8Array(buffer), new Uint32Array(buffer)];
+  const at = (i: number): number => RESERVED_BYTES + 8192 * i;
+  const [count, list, x, y, w] = [at(0), at(1), at(2), at(4), at(6)];
+  for (let i = 0; i < 64; i++) words[list / 4 + i] = x / 16 + 10 * i;
+  return Object.keys(loadAddon(addonPath())).filter((name) => {
+    const limbs = new Float64Array(buffer, x, 8192);
+    for (let i = 0; i < limbs.length; i++) limbs[i] = 2 ** 46 + i ** 3;
+    const args = name.startsWith('g')
+      ? [list, list + 128, 32, w]
+      : /_sum_|_cross|_stage_/.test(name)
+        ? [x, y, 3, 3]
+        : [x, y, w, 3];
+    addon.scan?.(bytes, count);
+    addon[name]?.(bytes, ...args);
+    addon.scan?.(bytes, count);
+    return words[count / 4] !== 0;
+  });
 }

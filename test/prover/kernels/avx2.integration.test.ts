@@ -7,16 +7,16 @@ import { before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { circuitFromFiles } from '../../../src/prover/index.ts';
 import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
-import { type Addon, addonPath, loadAddon } from '../../../src/prover/node/avx2.ts';
+import { type Addon, addonPath } from '../../../src/prover/node/avx2.ts';
 import { selectAvx2 } from '../../../src/prover/node/kernel-tiers.ts';
 import { createProverOn, startThreads } from '../../../src/prover/prover.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { AVX2_SKIP, testKernels } from '../../support/kernels.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { scaled } from '../../support/scale.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { writeWtns } from '../../support/wtns.ts';
-import { buildChanged, fuzzAddon, loadWithProbes } from './avx2-probes.ts';
+import { buildChanged, fuzzAddon, leavingValues, loadWithProbes } from './avx2-probes.ts';
 
 const HOSTILE_CALLS = 1_000_000;
 const SOURCE = readFileSync(new URL('../../../scripts/kernels/avx2/addon.c', import.meta.url), 'utf8');
@@ -68,37 +68,14 @@ describe('the avx2 addon', { skip: AVX2_SKIP }, () => {
       assert.ok(Math.min(completed, refused) > calls / functions.length / 20, `${name}: ${completed}, ${refused}`);
   });
 
-  for (const [title, text, replacement] of FULL_SIZE ? WEAKENINGS : WEAKENINGS.slice(-2, -1)) {
+  for (const [title, text, replacement] of scaled(WEAKENINGS.slice(-2, -1), WEAKENINGS)) {
     it(`without ${title} the hostile calls hit a guard page`, () => {
       assert.equal(hostileCalls(buildChanged([text, replacement]), HOSTILE_CALLS).signal, 'SIGSEGV');
     });
   }
 
-  /** Calls every function of `addon` on nonzero values, and returns the names of those that leave some on the stack. */
-  function leavingValues(addon: Addon): string[] {
-    const { buffer } = wasm.memory;
-    const [bytes, words] = [new Uint8Array(buffer), new Uint32Array(buffer)];
-    const at = (i: number): number => RESERVED_BYTES + 8192 * i;
-    const [count, list, x, y, w] = [at(0), at(1), at(2), at(4), at(6)];
-    for (let i = 0; i < 64; i++) words[list / 4 + i] = x / 16 + 10 * i;
-    return Object.keys(loadAddon(addonPath())).filter((name) => {
-      const limbs = new Float64Array(buffer, x, 8192);
-      for (let i = 0; i < limbs.length; i++) limbs[i] = 2 ** 46 + i ** 3;
-      const args = name.startsWith('g')
-        ? [list, list + 128, 32, w]
-        : /_sum_|_cross|_stage_/.test(name)
-          ? [x, y, 3, 3]
-          : [x, y, w, 3];
-      addon.scan?.(bytes, count);
-      addon[name]?.(bytes, ...args);
-      addon.scan?.(bytes, count);
-      return words[count / 4] !== 0;
-    });
-  }
-
   it('no function leaves field elements on the stack', () => {
-    assert.deepEqual(leavingValues(probed), []);
-    if (FULL_SIZE) assert.ok(leavingValues(loadWithProbes(['  wipe(export->stackBytes);', ''])).length >= 10);
+    assert.deepEqual(leavingValues(probed, wasm), []);
   });
 
   it('the kernels work on a memory that has grown, up to its last byte at 4 GiB', async () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type ErrorCode, PACKAGE_ROOT } from '../../../src/common/index.ts';
+import type { ErrorCode } from '../../../src/common/index.ts';
 import { parseZkey } from '../../../src/prover/formats/index.ts';
 import {
   applyBeacon,
@@ -14,72 +14,25 @@ import {
   type KeyOutput,
   verifyCeremony,
 } from '../../../src/prover/setup/index.ts';
-import {
-  assertSameBytes,
-  BEACON,
-  type CeremonyInputs,
-  ours,
-  snarkjs,
-  withPtau,
-  written,
-  zkraftWith,
-} from '../../support/ceremonies.ts';
+import { assertSameBytes, BEACON, ours, snarkjs, withPtau, written, zkraftWith } from '../../support/ceremonies.ts';
 import { chainCircuit } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
-import { cachedCompile, cachedSetup, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
-import { closeSnarkjs, inMemory, smallPtau } from '../../support/snarkjs-oracle.ts';
+import { cachedSetup } from '../../support/compiled-circuits.ts';
+import { scaled } from '../../support/scale.ts';
+import { closeSnarkjs, inMemory } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { sectionOf, withSection } from './forged-keys.ts';
 import { ALL_CIRCUITS, FEW_CIRCUITS, randomCircuit } from './odd-circuits.ts';
+import { testSameKeys } from './same-keys.ts';
 
 after(closeSnarkjs);
 
-/** A prepared file of 2^15 powers that snarkjs ships for its own tests. */
-const FOREIGN_PTAU = 'node_modules/circom_tester/node_modules/snarkjs/test/plonk_circuit/powersOfTau15_final.ptau';
-
-const onThreads = zkraftWith({ threads: 2 });
 const inputs = await withPtau(chainCircuit(9).r1cs);
 const initial = await ours.init(inputs);
 
 describe('the same bytes as snarkjs', () => {
-  function compare(
-    name: string,
-    inputsOf: () => Promise<CeremonyInputs>,
-    tools = scaled([ours], [ours, onThreads]),
-  ): void {
-    it(`init and beacon write the same keys as snarkjs, and the last verifies: ${name}`, async () => {
-      const files = await inputsOf();
-      const first = await snarkjs.init(files);
-      const last = await snarkjs.beacon(first);
-      for (const tool of tools) {
-        assertSameBytes(await tool.init(files), first);
-        assertSameBytes(await tool.beacon(first), last);
-        assert.equal((await tool.verify(last, files)).length, 2);
-      }
-    });
-  }
-
-  for (const [name, r1cs] of Object.entries(scaled(FEW_CIRCUITS, ALL_CIRCUITS))) compare(name, () => withPtau(r1cs()));
-
-  if (FULL_SIZE) {
-    const foreignPtau = () => new Uint8Array(readFileSync(join(PACKAGE_ROOT, FOREIGN_PTAU)));
-    compare("circom's square, with a ptau file of snarkjs", async () => ({
-      r1cs: (await cachedCompile(SQUARE_CIRCUIT)).r1cs,
-      ptau: await smallPtau(3),
-    }));
-    compare('merkle-4, with a foreign ptau file', async () => ({
-      r1cs: (await cachedCompile(merkleSource(4))).r1cs,
-      ptau: foreignPtau(),
-    }));
-    compare('a domain of 2^14', () => withPtau(randomCircuit(2 ** 13, 500)), [onThreads]);
-    // Above 2^14, snarkjs hashes one more H point. If the domain fills the file, it reads that beyond the powers of tau.
-    const large = () => randomCircuit(2 ** 14 + 100, 500);
-    compare('a domain of 2^15 that fills a foreign ptau file', async () => ({ r1cs: large(), ptau: foreignPtau() }), [
-      onThreads,
-    ]);
-    compare('a domain of 2^15 and a larger ptau file', () => withPtau(large(), { capacity: 2 ** 16 }), [ours]);
-  }
+  for (const [name, r1cs] of Object.entries(scaled(FEW_CIRCUITS, ALL_CIRCUITS)))
+    testSameKeys(name, () => withPtau(r1cs()));
 
   it('beacons of every length and with any name give the same keys as snarkjs', async () => {
     for (const beacon of [
@@ -235,7 +188,7 @@ describe('cancellation', () => {
     fold: (out, options) => foldKey({ zkey: initial, r1cs: inputs.r1cs, out }, options),
   };
   for (const [name, operation] of Object.entries(OPERATIONS)) {
-    for (const threads of FULL_SIZE ? [0, 2] : [0]) {
+    for (const threads of scaled([0], [0, 2])) {
       it(`${name} with ${threads} threads reports progress, and keeps the previous output unless it is told to replace it and is not cancelled`, async () => {
         const directory = temporaryDirectory('ceremony');
         const out = join(directory, 'key');
@@ -262,7 +215,6 @@ describe('cancellation', () => {
     }
   }
 
-  if (!FULL_SIZE) return;
   it('a beacon can be cancelled while it is hashed', async () => {
     const tool = zkraftWith({ threads: 0, signal: AbortSignal.timeout(200) });
     await assert.rejects(tool.beacon(initial, { ...BEACON, iterationsExp: 63 }), isCodedError('cancelled'));

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { chmod, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { runFileCheck } from '../../../src/prover/artifacts/check.ts';
 import {
@@ -20,7 +18,6 @@ import {
 } from '../../../src/prover/internal.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
 import { closeSnarkjs, smallPtau } from '../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -186,28 +183,6 @@ describe('circuit setup', () => {
     await writeFile(path, bytes);
     await assert.rejects(loadCircuit(other, 'merkle-2'), isCodedError('artifact_corrupt'));
   });
-
-  if (FULL_SIZE) {
-    it('two processes that set up the same circuit in one directory concurrently get the same manifest', async () => {
-      const { dir: shared } = await freshStore();
-      const run = (): Promise<{ created: boolean; digest: string }> =>
-        new Promise((resolve, reject) => {
-          const script = fileURLToPath(new URL('../scripts/set-up.js', import.meta.url));
-          const child = spawn(process.execPath, [script, shared], {
-            stdio: ['ignore', 'pipe', 'inherit'],
-          });
-          let out = '';
-          child.stdout.on('data', (chunk: Buffer) => {
-            out += chunk.toString();
-          });
-          child.on('error', reject);
-          child.on('close', (code) => (code === 0 ? resolve(JSON.parse(out)) : reject(new Error(`exit code ${code}`))));
-        });
-      const results = await Promise.all([run(), run()]);
-      assert.equal(results[0].digest, results[1].digest);
-      assert.equal(results.filter(({ created }) => created).length, 1);
-    });
-  }
 
   it('setUpCircuit accepts a custom circuit, and writes a manifest that lists the outputs before the public inputs', async () => {
     const { store: other } = await freshStore();

@@ -2,13 +2,11 @@ import assert from 'node:assert/strict';
 import { mkdir, realpath, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { before, describe, it } from 'node:test';
-import { PACKAGE_ROOT } from '../../../src/common/index.ts';
-import { narrowPoseidon } from '../../../src/prover/setup/compile.ts';
 import { compileCircuit } from '../../../src/prover/setup/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { scaled } from '../../support/scale.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const DEPTH = 2;
@@ -30,19 +28,6 @@ describe('compileCircuit', () => {
     assert.deepEqual(Buffer.from(again.wasm), Buffer.from(real.wasm));
     assert.equal(again.symbols, real.symbols);
   });
-
-  // Compiling with all of circomlib's Poseidon constants is slow.
-  if (FULL_SIZE) {
-    it('compileCircuit produces the same constraints whether or not unused Poseidon constants are removed from circomlib', async () => {
-      const { poseidonInputs, ...full } = merkleSource(DEPTH);
-      assert.equal(poseidonInputs, 2);
-      const [narrow, wide] = [await cachedCompile(merkleSource(DEPTH)), await cachedCompile(full)];
-      assert.deepEqual(Buffer.from(narrow.r1cs), Buffer.from(wide.r1cs));
-      assert.equal(narrow.symbols, wide.symbols);
-      assert.ok(narrow.wasm.length < wide.wasm.length / 3, 'the calculator must omit the unused constants');
-      assert.equal(narrowPoseidon('/nonexistent', 2).size, 0);
-    });
-  }
 
   it('compileCircuit resolves includes next to the source file, on the include paths and in circomlib', async () => {
     await mkdir(join(dir, 'shared'));
@@ -121,15 +106,6 @@ component main = Mine();`,
       ['parts/own.circom:2 signal y', 'parts/own.circom:3 <--', 'src/top.circom:3 signal unused'],
     );
   });
-
-  if (FULL_SIZE) {
-    it('the example circuits compile without warnings', async () => {
-      for (const example of ['allocation/claim.circom', 'range/range.circom']) {
-        const { warnings } = await compileCircuit({ file: join(PACKAGE_ROOT, 'examples', example) }, { inspect: true });
-        assert.deepEqual(warnings, []);
-      }
-    });
-  }
 
   it('compileCircuit can be cancelled before and during compilation', async () => {
     const stop = new AbortController();

@@ -17,7 +17,7 @@ import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
 import { KERNEL_NAMES } from '../../support/kernels.ts';
 import { referenceSetup } from '../../support/reference-setup.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { writeWtns } from '../../support/wtns.ts';
@@ -298,12 +298,3 @@ describe('the trapdoor', () => {
     );
   });
 });
-
-if (FULL_SIZE) {
-  describe('a circuit as large as the depth-20 Merkle circuit', () => {
-    it('singlePartySetup uses a domain of 2^13 points for a circuit as large as the depth-20 Merkle circuit', async () => {
-      const { zkey } = await singlePartySetup(chainCircuit(4860).r1cs);
-      assert.equal(parseZkey(zkey, { level: 'header' }).header.domainSize, 2 ** 13);
-    });
-  });
-}

@@ -12,7 +12,7 @@ import { BEACON, type CeremonyInputs, ours, snarkjs, withPtau } from '../../supp
 import { chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { withFolded } from '../../support/folded-points.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { scaled } from '../../support/scale.ts';
 import { closeSnarkjs } from '../../support/snarkjs-oracle.ts';
 import { twistPointOutsideG2 } from '../../support/twist-point.ts';
 import {
@@ -48,10 +48,16 @@ interface Expectation {
   readonly snarkjsAccepts?: boolean;
 }
 
+/** snarkjs is slow, so at the small size it judges only a sample of the forged keys. */
+const SNARKJS_INTERVAL = scaled(20, 1);
+let refusals = 0;
+
 async function assertRefused(zkey: Uint8Array, message: RegExp, expectation: Expectation = {}): Promise<void> {
   const { files = inputs, code = 'key_refused', snarkjsAccepts = false } = expectation;
   await assert.rejects(ours.verify(zkey, files), isCodedError(code, message));
-  if (FULL_SIZE) assert.equal(await snarkjs.verify(zkey, files).then(Boolean, () => false), snarkjsAccepts);
+  refusals += 1;
+  if (refusals % SNARKJS_INTERVAL !== 0) return;
+  assert.equal(await snarkjs.verify(zkey, files).then(Boolean, () => false), snarkjsAccepts);
 }
 
 const withContribution = (forgery: Forgery, zkey = initial) => altered(zkey, (draft) => contribute(draft, forgery));
@@ -73,7 +79,7 @@ const withHShifted = (point: G1Point) =>
 it('the keys from which the forgeries start verify, with any value of the monomial of H that no proof uses', async () => {
   for (const zkey of [folded, withContribution(beacon, key), withHShifted(G1.generator)]) {
     const hashes = await ours.verify(zkey, inputs);
-    if (FULL_SIZE) assert.deepEqual(await snarkjs.verify(zkey, inputs), hashes);
+    assert.deepEqual(await snarkjs.verify(zkey, inputs), hashes);
   }
 });
 

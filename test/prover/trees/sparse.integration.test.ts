@@ -13,7 +13,7 @@ import {
   treeShape,
 } from '../../../src/prover/internal.ts';
 import { fc } from '../../support/fast-check.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { SparseOracle } from '../../support/sparse-oracles.ts';
 
@@ -122,12 +122,12 @@ describe('sparse trees', () => {
         ];
         for (const [version, oracle] of versions) await compare(version, oracle, keys);
       }),
-      { numRuns: FULL_SIZE ? 300 : 15 },
+      { numRuns: scaled(15, 300) },
     );
   });
 
   it('agrees with both libraries while a tree of several pages grows and shrinks to nothing', async () => {
-    const keys = randomKeys(FULL_SIZE ? 3_000 : 200);
+    const keys = randomKeys(scaled(200, 3_000), SEED);
     const part = (i: number) => keys.filter((_, at) => at % 4 === i);
     let [version, oracle]: [Version, SparseOracle] = [await empty(64), await SparseOracle.empty(64)];
     const history = [
@@ -145,7 +145,7 @@ describe('sparse trees', () => {
   });
 
   it('reaches the same root by many small changes as by one, and loses no page', async () => {
-    const random = new SeededRandom(2);
+    const random = new SeededRandom(SEED + 1);
     // Groups of keys share a long prefix, so that pages hang from implied nodes.
     const pool = randomKeys(3_000).map((key, i) => (i % 3 ? key : ((key >> 60n) << 40n) + BigInt(i % 7) * 2n ** 20n));
     const values = new Map<bigint, bigint>();

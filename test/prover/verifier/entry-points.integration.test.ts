@@ -11,12 +11,12 @@ import type { ProofVerifier } from '../../../src/prover/verifier/types.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { IS_FUSED } from '../../support/kernels.ts';
 import { type Claim, MUTATIONS } from '../../support/mutated-proofs.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 import { type StaticHost, startHost } from '../../support/static-host.ts';
 
-const random = new SeededRandom(83);
+const random = new SeededRandom(SEED);
 const { key, prove } = simulatedKey(random, 2);
 const good: readonly Claim[] = Array.from({ length: 70 }, () =>
   prove(random, [random.bigintBelow(Fr.modulus), random.bigintBelow(Fr.modulus)]),
@@ -76,9 +76,8 @@ describe('zkraft/verifier', () => {
     for (const [i, [mutation, claim]] of [['none', first] as const, ...mutated].entries()) {
       const expected = await verdict(prover, key, claim);
       if (expected !== true) rejected += 1;
-      // `npm run test:long` checks each claim with every verifier. Other runs save time by using one verifier per
-      // claim.
-      for (const [name, verifier] of verifiers.filter((_, at) => FULL_SIZE || at === i % verifiers.length)) {
+      const sampled = verifiers.filter((_, at) => at === i % verifiers.length);
+      for (const [name, verifier] of scaled(sampled, verifiers)) {
         assert.deepEqual(await verdict(verifier, key, claim), expected, `${mutation}, ${name}`);
       }
     }

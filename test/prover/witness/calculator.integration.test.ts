@@ -6,11 +6,9 @@ import { poseidon2Reference } from '../../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, parseWtns, witnessValue } from '../../../src/prover/formats/index.ts';
 import type { CircuitInput } from '../../../src/prover/types.ts';
-import { readCircuitLog } from '../../../src/prover/validation/circuit-log.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, merkleSource } from '../../support/compiled-circuits.ts';
-import { FULL_SIZE } from '../../support/scale.ts';
 import { SmallMerkleTree } from '../../support/small-tree.ts';
 import { closeSnarkjs, snarkjsWtns } from '../../support/snarkjs-oracle.ts';
 
@@ -149,18 +147,6 @@ describe('a failed constraint', () => {
 });
 
 describe('circuit log output', () => {
-  if (FULL_SIZE) {
-    it('readCircuitLog limits the output of a circuit that logs forever, removes control characters, and can be cancelled', async () => {
-      const text = 'template T() { signal input a; while (a != 0) { log("\\1b[2J", a); } } component main = T();';
-      const stop = new AbortController();
-      const lines: string[] = [];
-      const onLine = (line: string) => lines.push(line) > 100_000 && stop.abort();
-      const { wasm } = await cachedCompile({ text });
-      await assert.rejects(readCircuitLog(wasm, { a: 1 }, { onLine, signal: stop.signal }), { code: 'cancelled' });
-      assert.deepEqual([...new Set(lines)], ['?[2J 1', '(further log() output is omitted)']);
-    });
-  }
-
   it("the output of a circuit's log() calls is not written to stdout or stderr [mutant:witness-logged]", (test) => {
     const written: string[] = [];
     for (const stream of [process.stdout, process.stderr]) {

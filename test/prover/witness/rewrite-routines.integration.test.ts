@@ -6,20 +6,20 @@
  * representation of its operands, so the fuzzer compares values.
  */
 import assert from 'node:assert/strict';
-import { randomInt } from 'node:crypto';
 import { before, describe, it } from 'node:test';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { R } from '../../../src/common/index.ts';
 import { sha256Hex } from '../../../src/common/node/index.ts';
 import { writeSections } from '../../../src/prover/witness/module.ts';
 import { rewriteCalculator } from '../../../src/prover/witness/rewrite.ts';
-import { FULL_SIZE, scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { COMPILERS, compile } from './compilers.ts';
 import { BOUNDARIES, mod, OPERATORS, power, randomElement, signed } from './field-semantics.ts';
 import { functionIndexes, instantiateWith } from './modules.ts';
 
-const SEED = scaled(1, randomInt(2 ** 31));
+/** The operands that are tried in every representation. The others get a random one. */
+const IN_EVERY_FORM = scaled([], BOUNDARIES);
 const MONTGOMERY = mod(2n ** 256n);
 const MONTGOMERY_INVERSE = power(MONTGOMERY, R - 2n);
 
@@ -187,7 +187,7 @@ for (const [release, compiler] of Object.entries(COMPILERS)) {
         const aliases: Alias[] = routine.isQuery ? ['a=b'] : ['a=b', 'r=a', 'r=b', 'r=a=b'];
         const oneIn = (SLOW.includes(name) ? 10 : 1) * (routine.apply.length === 1 ? 4 : 1);
         const someForms = (value: bigint): Form[] =>
-          FULL_SIZE && BOUNDARIES.includes(value) ? formsOf(value) : [pick(formsOf(value))];
+          IN_EVERY_FORM.includes(value) ? formsOf(value) : [pick(formsOf(value))];
         for (const [x, y] of operandPairs(random, scaled(4, 1) * oneIn)) {
           for (const a of someForms(x).map((form) => ({ value: x, form }))) {
             for (const b of someForms(y).map((form) => ({ value: y, form }))) {

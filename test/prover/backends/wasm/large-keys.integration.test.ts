@@ -19,7 +19,7 @@ import { circuitFromFiles, createProver } from '../../../../src/prover/index.ts'
 import { openFile } from '../../../../src/prover/node/index.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
 import { proveGroth16Reference } from '../../../support/reference-prover.ts';
-import { FULL_SIZE } from '../../../support/scale.ts';
+import { scaled } from '../../../support/scale.ts';
 import { temporaryDirectory } from '../../../support/temporary-directory.ts';
 import { type Tiling, writeTiledKey } from '../../../support/tiled-key.ts';
 import { twistPointOutsideG2 } from '../../../support/twist-point.ts';
@@ -91,30 +91,28 @@ describe('large keys', () => {
     }
   });
 
-  if (FULL_SIZE) {
-    it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
-      const { mock } = t.mock.method(fs, 'readSync');
+  it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
+    const { mock } = t.mock.method(fs, 'readSync');
+    syncBuiltinESMExports();
+    t.after(() => {
+      mock.restore();
       syncBuiltinESMExports();
-      t.after(() => {
-        mock.restore();
-        syncBuiltinESMExports();
-      });
-      const measure = async (tiles: number): Promise<{ passes: number; callsPerTile: number }> => {
-        const file = openFile((await tiled(`tiles-${tiles}`, { tiles, wirePairs: 0 })).path, 'zkey');
-        const { load, calls } = await hostFixture({ cacheDir });
-        mock.resetCalls();
-        await load('key', file);
-        const bytes = mock.calls.reduce((sum, { result = 0 }) => sum + result, 0);
-        return { passes: bytes / file.length, callsPerTile: calls.length / tiles };
-      };
-      const [smaller, larger] = [await measure(256), await measure(8192)];
-      assert.ok(
-        larger.passes >= 0.99 && larger.passes < 1.1 * smaller.passes,
-        `${smaller.passes} and ${larger.passes} passes`,
-      );
-      assert.ok(larger.callsPerTile <= smaller.callsPerTile);
     });
-  }
+    const measure = async (tiles: number): Promise<{ passes: number; callsPerTile: number }> => {
+      const file = openFile((await tiled(`tiles-${tiles}`, { tiles, wirePairs: 0 })).path, 'zkey');
+      const { load, calls } = await hostFixture({ cacheDir });
+      mock.resetCalls();
+      await load('key', file);
+      const bytes = mock.calls.reduce((sum, { result = 0 }) => sum + result, 0);
+      return { passes: bytes / file.length, callsPerTile: calls.length / tiles };
+    };
+    const [smaller, larger] = [await measure(256), await measure(scaled(1024, 8192))];
+    assert.ok(
+      larger.passes >= 0.99 && larger.passes < 1.1 * smaller.passes,
+      `${smaller.passes} and ${larger.passes} passes`,
+    );
+    assert.ok(larger.callsPerTile <= smaller.callsPerTile);
+  });
 
   it('precomputeIfDue does not start building the H table after a single proof, and never publishes a partly built table', async () => {
     const { path, wtns } = await tiled('gradual', { tiles: 128, wirePairs: 0 });

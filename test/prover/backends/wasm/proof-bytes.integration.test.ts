@@ -17,13 +17,13 @@ import {
   type ProofCase,
 } from '../../../support/proof-cases.ts';
 import { type Blinding, proveGroth16Reference } from '../../../support/reference-prover.ts';
-import { FULL_SIZE } from '../../../support/scale.ts';
+import { SEED, scaled } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { snarkjsProveWith } from '../../../support/snarkjs-blinding.ts';
 import { closeSnarkjs } from '../../../support/snarkjs-oracle.ts';
 import { ProofHarness } from '../../../support/wasm-proofs.ts';
 
-const random = new SeededRandom(1618);
+const random = new SeededRandom(SEED);
 const scalar = (): bigint => random.bigintBelow(R);
 
 const BLINDINGS: readonly Blinding[] = [
@@ -61,14 +61,14 @@ before(async () => {
     withStandardPoints(await chainCase(9, 7n)),
     await chainCase(20, 7n),
     await chainCase(4, R - 1n),
-    ...(FULL_SIZE ? [await merkleCase(2)] : []),
+    ...(await Promise.all(scaled([], [2]).map((depth) => merkleCase(depth)))),
     await ceremonyCase(),
     await noPublicSignalsCase(),
   ];
   cases = all.map((proofCase, i) => {
     const [zkey, witness] = [parseZkey(proofCase.zkey), parseWtns(proofCase.wtns)];
     // The reference prover is slow, so by default only the first key uses every pair of blinding factors.
-    const blindings = i === 0 || (FULL_SIZE && witness.wires < 100) ? BLINDINGS : BLINDINGS.slice(-1);
+    const blindings = i < scaled(1, all.length) && witness.wires < 100 ? BLINDINGS : BLINDINGS.slice(-1);
     return {
       proofCase,
       blindings,
@@ -111,7 +111,10 @@ for (const [m, name] of TIER_NAMES.entries()) {
       let subjects: readonly (Expected & { readonly harness: ProofHarness })[];
       before(async () => {
         // By default, each kernel module is tested with only one kind of table per key. The kind varies by module.
-        const selected = cases.filter((_, c) => FULL_SIZE || (c + m) % TABLE_KINDS.length === k);
+        const selected = scaled<readonly Expected[]>(
+          cases.filter((_, c) => (c + m) % TABLE_KINDS.length === k),
+          cases,
+        );
         subjects = await Promise.all(
           selected.map(async (expected) => {
             const harness = await ProofHarness.create(name, expected.proofCase.zkey, expected.proofCase.wtns, tables);
@@ -141,7 +144,7 @@ for (const [m, name] of TIER_NAMES.entries()) {
 
       it('a proof whose MSMs are partitioned among threads is byte-identical to the reference proof', () => {
         const counts = [16, 3, 2, 1];
-        for (const threads of counts.filter((_, i) => FULL_SIZE || i === m % counts.length))
+        for (const threads of scaled([counts[m % counts.length] as number], counts))
           compare((harness, blinding) => harness.proveInParts(blinding, threads));
       });
 

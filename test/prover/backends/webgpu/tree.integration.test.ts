@@ -5,7 +5,7 @@ import { integersOf, wordsOf } from '../../../../src/prover/backends/webgpu/devi
 import { poseidon2Reference } from '../../../../src/prover/bn254/index.ts';
 import { MerkleTree } from '../../../../src/prover/index.ts';
 import { onEachGpuAdapter } from '../../../support/gpu-adapters.ts';
-import { FULL_SIZE, scaled } from '../../../support/scale.ts';
+import { SEED, scaled } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { createFakeGpuHost } from './fake-gpu-host.ts';
 import type { TreeResult } from './tree-body.ts';
@@ -13,14 +13,14 @@ import type { TreesRequest } from './tree-hasher-body.ts';
 
 const HASHER = new URL('./tree-hasher-body.js', import.meta.url);
 const TREE = new URL('./tree-body.js', import.meta.url);
-const random = new SeededRandom(9);
+const random = new SeededRandom(SEED);
 const someLeaves = (count: number): bigint[] => Array.from({ length: count }, () => random.bigintBelow(R - 1n) + 1n);
 const EDGES = [0n, 1n, 2n, R - 1n, R - 2n, R >> 1n, 1n << 253n, (1n << 247n) - 1n, (1n << 13n) - 1n, 1n << 128n];
 const PAIRS = [...EDGES.flatMap((a) => EDGES.flatMap((b) => [a, b])), ...someLeaves(56)];
 const ADAPTER_OPTIONS = { tooSlow: scaled(['swiftshader'], []) };
 
 // With small inputs, lavapipe spends most of its time compiling shaders. Disable its LLVM optimizations.
-if (!FULL_SIZE) process.env.GALLIVM_PERF = 'nopt';
+Object.assign(process.env, scaled({ GALLIVM_PERF: 'nopt' }, {}));
 
 describe('GPU Merkle trees', () => {
   onEachGpuAdapter(
