@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { openRowFile, type RowOptions, readRows } from '../../src/common/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
+import { fc } from '../support/fast-check.ts';
 import { memoryFile } from '../support/memory-file.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

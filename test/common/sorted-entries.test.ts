@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { type EntryOptions, type EntrySource, openEntries, R, SortedEntries } from '../../src/common/index.ts';
+import { fc } from '../support/fast-check.ts';
 import { memoryFile } from '../support/memory-file.ts';
 
 async function read(source: EntrySource, depth = 254): Promise<bigint[][]> {

@@ -1,4 +1,6 @@
 /** Simulates fleets of 2 to 1,000 workers with proofs of 0.1 s to 10 minutes. `--verbose` prints the figures. */
+
+import { SEED, scaled } from '../support/scale.ts';
 import { MINUTE, SECOND } from './simulation/network.ts';
 import { testWorkload, type Workload } from './simulation/workload.ts';
 
@@ -47,6 +49,6 @@ const WITHOUT_SPARE_SLOTS: readonly Row[] = [
   [[SHORT, LONG], 'mixed', 12, 4, 2, 100],
 ];
 
-for (const seed of [1, 2, 3]) testRows(SMALL, seed);
-testRows(WITHOUT_SPARE_SLOTS, 1, true);
-testRows(LARGE, 1);
+for (let i = 0; i < scaled(1, 3); i++) testRows(SMALL, SEED + i);
+testRows(scaled(WITHOUT_SPARE_SLOTS.slice(0, 1), WITHOUT_SPARE_SLOTS), SEED, true);
+testRows(scaled(LARGE.slice(0, 2), LARGE), SEED);

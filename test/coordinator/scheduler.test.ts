@@ -21,6 +21,7 @@ import { MARK_LAG_MS, ReadyMarks } from '../../src/coordinator/scheduler/ready-s
 import type { LeaseRef } from '../../src/coordinator/state/index.ts';
 import { type LeasedTask, type ReadyKey, type ReadyTask, readyFromStart } from '../../src/store/index.ts';
 import { fc } from '../support/fast-check.ts';
+import { SEED } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';
 
@@ -257,7 +258,7 @@ describe('scheduling simulation', () => {
   });
 
   test("a random workload completes without exceeding any worker's slots", async () => {
-    const random = new SeededRandom(7);
+    const random = new SeededRandom(SEED);
     const workers = [worker('a', { slots: 3, freeSlots: 3 }), worker('b', { slots: 1, freeSlots: 1 })];
     const { store, waits } = await simulate({
       workers,

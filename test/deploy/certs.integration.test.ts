@@ -90,7 +90,7 @@ describe('issued certificate', () => {
         assert.equal(read.validTo, new X509Certificate(long.cert).validTo);
         assert.equal(Date.parse(read.validTo), Math.floor(NOW.getTime() / 1_000) * 1_000 + years * 365 * DAY_MS);
       }),
-      { numRuns: 20, seed: 1 },
+      { numRuns: 20 },
     );
   });
 

@@ -8,9 +8,10 @@ import { blocksOf } from '../readme/blocks.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { findProcesses } from '../support/open-ports.ts';
 import { until } from '../support/polling.ts';
+import { scaled } from '../support/scale.ts';
 import { Application } from './application.ts';
 
-const ROUNDS = 10;
+const ROUNDS = scaled(2, 10);
 const FILES = ['a', 'b', 'c', 'd'].map((name) => `${name}.test.mjs`);
 const NOBODY = 65_534;
 

@@ -25,7 +25,7 @@ import { circuitFromFiles, createProver } from '../../src/prover/index.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedSetup } from '../support/compiled-circuits.ts';
 import { AVX2_SKIP } from '../support/kernels.ts';
-import { scaled } from '../support/scale.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -148,7 +148,7 @@ function corrupt(
 for (const [id, range] of locateSections(foldedKey, ZKEY_FORMAT)) {
   const name = ZKEY_FORMAT.sections[id] as string;
   it(`if the "${name}" section of a key is corrupt, the prover throws a ZkraftError or returns a proof that snarkjs accepts`, async () => {
-    const random = new SeededRandom(id);
+    const random = new SeededRandom(SEED + id);
     // The prover ignores the C and H sections of a key that has a `FoldedPoints` section.
     const key = name === 'folded points' ? foldedKey : standardKey;
     const itemBytes = { coefficients: COEFFICIENT_BYTES, 'B2 points': G2_BYTES }[name] ?? G1_BYTES;

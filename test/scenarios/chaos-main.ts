@@ -29,7 +29,7 @@ const values = yargs(process.argv.slice(2))
     tasks: { type: 'string', describe: 'Maximum number of tasks with inline leaves' },
     seed: {
       type: 'string',
-      default: process.env.ZKRAFT_CHAOS_SEED ?? String(randomInt(SEED_BELOW)),
+      default: String(randomInt(SEED_BELOW)),
       defaultDescription: 'random',
       describe: 'Seed that determines the tasks and faults',
     },

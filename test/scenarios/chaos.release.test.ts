@@ -5,12 +5,12 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { after, describe, it } from 'node:test';
+import { SEED } from '../support/scale.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type ChaosResult, runChaos } from './chaos.ts';
 import { coverageGaps, reportLines } from './chaos-report.ts';
 import { FAULT_CYCLE_LENGTH } from './fault-plan.ts';
 
-const SEED = Number(process.env.ZKRAFT_CHAOS_SEED ?? 20);
 const FAULTS = FAULT_CYCLE_LENGTH;
 const TASKS = 3 * FAULTS;
 const TIMEOUT_MS = 15 * 60_000;

@@ -16,7 +16,7 @@ import { Anvil } from '../support/anvil.ts';
 import { RegistryUnavailable, semaphoreKeys } from '../support/foreign-packages.ts';
 import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
 import type { TestProcess } from '../support/network/process.ts';
-import { scaled } from '../support/scale.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { deploySemaphore } from '../support/semaphore-contract.ts';
 import { until } from './probes.ts';
@@ -40,7 +40,7 @@ it(`followers mirror a Semaphore group of ${MEMBERS} through ${ROUNDS} reorganiz
     if (!(error instanceof RegistryUnavailable)) throw error;
   });
   if (keys === undefined) return t.skip('the npm registry is unavailable');
-  const random = new SeededRandom(Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1));
+  const random = new SeededRandom(SEED);
   const stranger = (): bigint => 1n + random.bigintBelow(R - 1n);
   const provers = Array.from({ length: PROOFS }, (_, i) => new Identity(`member ${i}`));
   const commitments = Array.from({ length: MEMBERS }, stranger);

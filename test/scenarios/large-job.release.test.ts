@@ -14,9 +14,10 @@ import { parentOf, usageOf, usageWithChildren } from '../../bench/cluster/usage.
 import { MAIN } from '../support/cli.ts';
 import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import { type Network, withNetwork } from '../support/network/network.ts';
+import { scaled } from '../support/scale.ts';
 
-const ROWS = Number(process.env.ZKRAFT_JOB_ROWS ?? 40_000);
-const KILLS = Number(process.env.ZKRAFT_JOB_KILLS ?? 10);
+const ROWS = Number(process.env.ZKRAFT_JOB_ROWS ?? scaled(15_000, 40_000));
+const KILLS = Number(process.env.ZKRAFT_JOB_KILLS ?? scaled(5, 10));
 /** One host has a process of its own, which is killed. */
 const KILLED_HOST = 'host-1';
 const OTHER_HOSTS = Array.from({ length: 7 }, (_, i) => `host-${i + 2}`);

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { scaled } from '../support/scale.ts';
 import { formatDurations, type Harness, type Scenario } from './harness.ts';
 
-const KILLS = scaled(1, 15);
+const KILLS = scaled(3, 15);
 const BEFORE_MS = 800;
 
 async function run(harness: Harness): Promise<void> {

@@ -1,6 +1,7 @@
 /** Runs the fault scenarios in order on one shared network. See README.md. */
 import { after, before, describe, it } from 'node:test';
 import { COORDINATORS } from '../support/network/components.ts';
+import { SEED } from '../support/scale.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { Harness } from './harness.ts';
 import { leaderFailure } from './leader-failure.scenario.ts';
@@ -37,7 +38,6 @@ const SCENARIOS = [
   rollingUpgrade,
 ];
 
-const SEED = Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1);
 const TIMEOUT_MS = 20 * 60_000;
 
 describe(`fault scenarios (seed ${SEED})`, () => {

@@ -21,7 +21,7 @@ import { Anvil } from '../support/anvil.ts';
 import { benchCircuit } from '../support/bench-circuits.ts';
 import { oraclePoseidon } from '../support/merkle-circuits.ts';
 import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
-import { scaled } from '../support/scale.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { auditDatabase } from './audit.ts';
@@ -43,7 +43,7 @@ after(closeSnarkjs);
 it(`the network generates ${PROOF_COUNT} proofs for a Semaphore group of ${GROUP_SIZE} members although a worker and the leader are killed`, async (t) => {
   const { zkey, wasm } = await benchCircuit('semaphore-20');
   const hash = await oraclePoseidon();
-  const random = new SeededRandom(Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1));
+  const random = new SeededRandom(SEED);
   // The last member is the last leaf, whose path is shorter than the depth of the tree.
   const members = Array.from({ length: PROOF_COUNT }, (_, i) => {
     const { commitment, secretScalar: secret } = new Identity(`member ${i}`);

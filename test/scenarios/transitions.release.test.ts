@@ -6,17 +6,20 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
 import { RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
+import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { auditDatabase } from './audit.ts';
 import { holdProofs, killLeaderAndWorker, until, untilLeader } from './probes.ts';
 import { auditTransitions, TransitionLoad } from './transition-load.ts';
 
-/** The smallest depth that holds the leaves. */
+/** The smallest depth that holds the leaves of the full size. */
 const DEPTH = 14;
 const CIRCUITS = ['merkle-append-14-64', 'merkle-append-14-8', 'merkle-update-14-2'];
+/** The kills follow the last append of the first half, which must be a large one. */
+const ROUNDS = scaled(6, 14);
 /** Each round is one append and one update, of these sizes. */
-const APPENDS = [1, 7, 1_500, 63, 2, 640, 3_001, 129, 5, 977, 64, 2_222, 3, 1_386];
-const UPDATES = [1, 2, 9, 4, 1, 16, 7, 12, 3, 10, 6, 15, 2, 12];
+const APPENDS = [1, 7, 1_500, 63, 2, 640, 3_001, 129, 5, 977, 64, 2_222, 3, 1_386].slice(0, ROUNDS);
+const UPDATES = [1, 2, 9, 4, 1, 16, 7, 12, 3, 10, 6, 15, 2, 12].slice(0, ROUNDS);
 const TIMEOUT_MS = 30 * 60_000;
 
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0);
@@ -33,7 +36,7 @@ it(`the contract accepts the proofs of ${sum(APPENDS)} appends and ${sum(UPDATES
   } as const;
   const { record, retried, states, loggedErrors } = await withNetwork(options, async (network) => {
     const client = createClient({ url: network.gatewayUrl, retry: { retriesMax: 20, capMs: 1_000 } });
-    const random = new SeededRandom(Number(process.env.ZKRAFT_SCENARIOS_SEED ?? 1));
+    const random = new SeededRandom(SEED);
     const load = await TransitionLoad.create(client, random, DEPTH);
     await untilLeader(network);
     for (const [round, count] of APPENDS.entries()) {

@@ -8,10 +8,14 @@ import { R } from '../../../src/common/index.ts';
 import { parseWtns, parseZkey } from '../../../src/prover/formats/index.ts';
 import { type LeafBatch, type LeafCircuit, leafBatches, leafCircuit } from '../../support/leaf-batches.ts';
 import { proveGroth16Reference } from '../../support/reference-prover.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { ProofHarness } from '../../support/wasm-proofs.ts';
 
-const random = new SeededRandom(2718);
+const DEPTH = scaled(4, 8);
+const COUNT = 2 ** DEPTH;
+
+const random = new SeededRandom(SEED);
 
 /** Proves the entire batch incrementally and compares every `interval`-th proof with a proof computed from scratch. */
 async function assertEqual(
@@ -36,21 +40,21 @@ async function assertEqual(
 }
 
 describe('long series of proofs', () => {
-  it('sampled incremental proofs equal proofs computed from scratch for a full tree of 256 leaves', async () => {
-    const leaves = Array.from({ length: 256 }, (_, i) => BigInt(i + 1) ** 30n);
-    const circuit = await leafCircuit(leaves, 8);
+  it(`sampled incremental proofs equal proofs computed from scratch for a full tree of ${COUNT} leaves`, async () => {
+    const leaves = Array.from({ length: COUNT }, (_, i) => BigInt(i + 1) ** 30n);
+    const circuit = await leafCircuit(leaves, DEPTH);
     const fixture = await ProofHarness.create('fma2', circuit.zkey, circuit.witness(0));
-    const [inOrder, anyOrder] = leafBatches(random, 256, 256) as [LeafBatch, LeafBatch];
+    const [inOrder, anyOrder] = leafBatches(random, COUNT, COUNT) as [LeafBatch, LeafBatch];
     await assertEqual(fixture, circuit, { ...inOrder, leafIndices: inOrder.leafIndices.slice(1) }, 3);
     await assertEqual(fixture, circuit, anyOrder, 4);
   });
 
-  const longest = 4_096;
+  const longest = scaled(400, 4_096);
 
-  it(`sampled incremental proofs equal proofs computed from scratch in batches of 256 and ${longest} items with repeated leaves`, async () => {
+  it(`sampled incremental proofs equal proofs computed from scratch in batches of ${COUNT} and ${longest} items with repeated leaves`, async () => {
     const circuit = await leafCircuit([5n, R - 1n, 7n, 8n], 2);
     const fixture = await ProofHarness.create('fma2', circuit.zkey, circuit.witness(0));
-    for (const batch of leafBatches(random, 4, 256)) await assertEqual(fixture, circuit, batch, 4);
+    for (const batch of leafBatches(random, 4, COUNT)) await assertEqual(fixture, circuit, batch, 4);
     await assertEqual(fixture, circuit, leafBatches(random, 4, longest)[1] as LeafBatch, 16);
   });
 });

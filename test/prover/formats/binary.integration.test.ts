@@ -21,7 +21,7 @@ import { chainCircuit, writeR1cs } from '../../support/chain-circuit.ts';
 import { isCodedError, thrownCode } from '../../support/coded-errors.ts';
 import { cachedSetup } from '../../support/compiled-circuits.ts';
 import { verificationKeyFromZkey } from '../../support/key-request.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { writeWtns } from '../../support/wtns.ts';
 
@@ -122,7 +122,7 @@ describe('the iden3 file parsers', () => {
   }
 
   it('each parser either accepts a randomly mutated file or throws the error code for its file format', () => {
-    const random = new SeededRandom(7);
+    const random = new SeededRandom(SEED);
     const mutations = scaled(25, 100);
     const rejectionCounts = new Map<string, number>();
     for (const [name, bytes, parse, code] of kinds()) {

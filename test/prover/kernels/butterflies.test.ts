@@ -11,7 +11,7 @@ import { it } from 'node:test';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { type KernelExports, type Kernels, RESERVED_BYTES, TWIDDLE_BYTES } from '../../../src/prover/kernels/index.ts';
 import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 const HALF = 2n ** 50n;
@@ -22,7 +22,7 @@ const BOUNDS = {
 } as const;
 type Size = keyof typeof BOUNDS;
 
-const random = new SeededRandom(23);
+const random = new SeededRandom(SEED);
 
 /** Returns five random limbs. Most have a magnitude at or near their limit in `BOUNDS[size]`. */
 function limbs(size: Size): bigint[] {

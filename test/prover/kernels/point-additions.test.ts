@@ -9,7 +9,7 @@ import { Fq } from '../../../src/prover/bn254/index.ts';
 import { Fq2 } from '../../../src/prover/bn254/tower.ts';
 import { type Kernels, POINT_SCRATCH_PACKS, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { adversarialLimbs, floatOf, inverseOfR, isWithinBounds } from './field-cases.ts';
 import { mulberry32 } from './harness.ts';
 
@@ -17,7 +17,7 @@ const at = (page: number): number => RESERVED_BYTES + 4096 * page;
 const [TARGETS, OPERANDS, POINTS, WORK] = [at(0), at(1), at(2), at(16)];
 const GARBAGE = 0xa5;
 
-const random = mulberry32(5);
+const random = mulberry32(SEED);
 
 /** A batch of `n` additions. Point 2 * i is the target of addition i, and the next point is its operand. */
 function batchOf(kernels: Kernels, group: 'g1' | 'g2', n: number) {

@@ -23,7 +23,7 @@ import {
 import { loadKernelModule } from '../../../src/prover/node/index.ts';
 import { allKernels, KERNEL_NAMES, TestMemory } from '../../support/kernels.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 
 const EDGES = [0n, 1n, 2n, R - 1n, R - 2n, (R - 1n) / 2n, 1n << 253n, (1n << 51n) - 1n, (1n << 50n) + 1n];
@@ -43,7 +43,7 @@ describe('LaneHasher', () => {
   for (const arity of [2, 3]) {
     it(`LaneHasher matches circomlibjs for ${arity} inputs on all combinations of edge cases in every lane, and on random inputs`, async () => {
       const circomlib = await (await import('circomlibjs')).buildPoseidon();
-      const random = new SeededRandom(3);
+      const random = new SeededRandom(SEED);
       let groups: bigint[][] = [[]];
       for (let i = 0; i < arity; i++) groups = groups.flatMap((group) => EDGES.map((edge) => [...group, edge]));
       const edges = groups.length;
@@ -97,7 +97,7 @@ describe('LaneHasher', () => {
   }
 
   it('one LaneHasher matches poseidon-lite for 1 to 16 inputs in turn', async () => {
-    const random = new SeededRandom(4);
+    const random = new SeededRandom(SEED);
     const makers = [() => 0n, () => R - 1n, () => (R - 1n) / 2n, ...new Array(4).fill(() => random.bigintBelow(R))];
     const cases = Array.from({ length: 16 }, (_, i) =>
       makers.map((make) => Array.from<0, bigint>({ length: i + 1 }, make)),
@@ -185,7 +185,7 @@ function sboxInputs(left: bigint, right: bigint): bigint[][] {
 
 describe('the tracing Poseidon kernel', () => {
   it('every kernel module records the expected S-box powers and matrix inputs while it computes a Poseidon hash', async () => {
-    const random = new SeededRandom(3);
+    const random = new SeededRandom(SEED);
     const randomPairs = Array.from({ length: 12 }, () => [random.bigintBelow(R), random.bigintBelow(R)] as const);
     const pairs = [...EDGES.flatMap((left) => EDGES.map((right) => [left, right] as const)), ...randomPairs];
     const { matrix } = poseidonParameters();
@@ -232,7 +232,7 @@ describe('the tracing Poseidon kernel', () => {
 
   it('the tracing Poseidon kernel of every module returns the same hashes as circomlibjs on edge cases and random pairs', async () => {
     const oracle = await oraclePoseidon();
-    const random = new SeededRandom(2);
+    const random = new SeededRandom(SEED);
     const pairs = EDGES.flatMap((left) => EDGES.map((right) => [left, right] as const));
     for (let i = 0; i < 500; i++) pairs.push([random.bigintBelow(R), random.bigintBelow(R)]);
     const expected = pairs.map(([left, right]) => oracle(left, right));

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
 import { packElements, R } from '../../../src/common/index.ts';
 import {
   appendLeaves,
@@ -15,6 +14,7 @@ import {
 } from '../../../src/prover/internal.ts';
 import { LaneHasher } from '../../../src/prover/kernels/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { fc } from '../../support/fast-check.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { scaled } from '../../support/scale.ts';
 import { checkHistory, readerOf } from './tree-history.ts';

@@ -1,11 +1,9 @@
-/**
- * Differential fuzzing of the verifier against snarkjs and the BigInt reference. Runs are deterministic. Set FUZZ_SEED
- * to change the inputs, and FUZZ_CASES (at least 240) to change the number of mutated proofs.
- */
+/** Differential fuzzing of the verifier against snarkjs and the BigInt reference. */
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { Fr } from '../../../src/prover/bn254/index.ts';
 import { type Claim, MUTATIONS, referenceOutcome, rerandomised } from '../../support/mutated-proofs.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 import { snarkjsDifferences } from '../../support/snarkjs-differences.ts';
@@ -13,11 +11,10 @@ import { closeSnarkjs, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { verificationBench } from '../../support/verification-bench.ts';
 import { fuzzVerification } from './differential-fuzzer.ts';
 
-const SEED = Number(process.env.FUZZ_SEED ?? 2026);
-const CASES = Number(process.env.FUZZ_CASES ?? 5_000);
+const CASES = scaled(500, 5_000);
 after(closeSnarkjs);
 
-describe(`verifier fuzzing (FUZZ_SEED=${SEED})`, () => {
+describe(`verifier fuzzing (seed ${SEED})`, () => {
   it('the kernel verifier agrees with the reference on rerandomized and mutated proofs', async () => {
     const random = new SeededRandom(SEED);
     const signals = () => Array.from({ length: 3 }, () => random.bigintBelow(Fr.modulus));

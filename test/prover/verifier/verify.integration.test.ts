@@ -15,14 +15,14 @@ import {
   referenceOutcome,
   rerandomised,
 } from '../../support/mutated-proofs.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { simulatedKey } from '../../support/simulated-proofs.ts';
 import { closeSnarkjs, snarkjsProve, snarkjsVerify } from '../../support/snarkjs-oracle.ts';
 import { type VerificationBench, verificationBench } from '../../support/verification-bench.ts';
 import { writeWtns } from '../../support/wtns.ts';
 
-const random = new SeededRandom(42);
+const random = new SeededRandom(SEED);
 const signals = (count: number) => Array.from({ length: count }, () => random.bigintBelow(Fr.modulus));
 after(closeSnarkjs);
 

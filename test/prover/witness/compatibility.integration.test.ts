@@ -127,7 +127,7 @@ async function assertAgreement(wasm: Uint8Array, inputs: fc.Arbitrary<unknown>, 
       const sent = structuredClone(cloneableInput(input as CircuitInput));
       assert.deepEqual(Buffer.from(encodeWtns(calculator.run(sent))), Buffer.from(expected));
     });
-    await fc.assert(property, { numRuns: scaled(30, 120), seed: 2026 });
+    await fc.assert(property, { numRuns: scaled(30, 120) });
   }
 }
 

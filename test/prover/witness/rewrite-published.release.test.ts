@@ -8,6 +8,7 @@ import type { CircuitInput } from '../../../src/prover/types.ts';
 import { benchCircuit } from '../../support/bench-circuits.ts';
 import { FOREIGN_CIRCUITS } from '../../support/foreign-circuits.ts';
 import { foreignPackage, UNIREP } from '../../support/foreign-packages.ts';
+import { SEED } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { randomElement } from './field-semantics.ts';
 import { bothWays } from './outcomes.ts';
@@ -81,7 +82,7 @@ async function compare(path: string, input: CircuitInput, variants: number): Pro
   const { isRewritten, outcome } = bothWays(await readFile(path));
   assert.ok(isRewritten);
   assert.match(outcome(input), /^witness /);
-  const random = new SeededRandom(1);
+  const random = new SeededRandom(SEED);
   const signals = Object.entries(input);
   for (let i = 0; i < variants; i++) {
     const [name, given] = signals[i % signals.length] ?? assert.fail();

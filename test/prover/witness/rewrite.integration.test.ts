@@ -1,6 +1,6 @@
 /** Compares whole witnesses and failures with and without the rewrite, for generated and for altered calculators. */
 import assert from 'node:assert/strict';
-import { Hash, randomInt } from 'node:crypto';
+import { Hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { proverConfig } from '../../../src/cli/local-prover.ts';
 import type { Terminal } from '../../../src/cli/terminal.ts';
@@ -10,7 +10,7 @@ import { createProver } from '../../../src/prover/index.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
 import { rewriteCalculator } from '../../../src/prover/witness/rewrite.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
-import { scaled } from '../../support/scale.ts';
+import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { COMPILERS, compile } from './compilers.ts';
 import {
@@ -28,11 +28,10 @@ import { randomCircuit, randomInput } from './random-circuits.ts';
 const LIMITS = { memoryBytes: 2 ** 23, timeoutMs: 600_000 };
 
 Object.entries(COMPILERS).forEach(([release, compiler], position) => {
-  it(`generated circuits compiled by circom ${release} give the same witnesses and failures with the rewrite`, async (t) => {
+  it(`generated circuits compiled by circom ${release} give the same witnesses and failures with the rewrite`, async () => {
     const outcomes = new Set<string>();
-    for (let circuits = scaled(1, 12); circuits > 0; circuits--) {
-      const seed = scaled(position, randomInt(2 ** 31));
-      t.diagnostic(`seed ${seed}`);
+    for (let i = 0; i < scaled(1, 12); i++) {
+      const seed = SEED - 1 + position + i * Object.keys(COMPILERS).length;
       const random = new SeededRandom(seed);
       const { wasm } = await compile(compiler, randomCircuit(random), '--O0');
       const { isRewritten, outcome } = bothWays(wasm, seed % 2 === 0 ? undefined : LIMITS);
@@ -90,7 +89,7 @@ component main = T();`;
   }
 
   it('is not recognized if one bit differs in any routine or constant of the library [mutant:rewrite-ignores-digest]', () => {
-    const random = new SeededRandom(1);
+    const random = new SeededRandom(SEED);
     const copy = Buffer.from(wasm);
     const bodies = functionBodies(copy);
     const routines = [...indexes].flatMap(([name, index]) => (name.startsWith('Fr_') ? [bodies.get(index)] : []));

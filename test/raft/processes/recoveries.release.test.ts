@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { WITHOUT_OPENSSL } from '../../support/certificates.ts';
+import { scaled } from '../../support/scale.ts';
 import { encodeKvCommand, KvClient } from '../kv/index.ts';
 import { Clients, describeViolation } from './clients.ts';
 import { type ChildNode, eventually, ProcessCluster, retried } from './cluster.ts';
 
 const TIMEOUT_MS = 1_000;
-const KILLS = 200;
+const KILLS = scaled(40, 200);
 
 describe('a cluster of three processes with mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
   let fixture: ProcessCluster;

@@ -132,7 +132,7 @@ describe('durable log crash recovery', () => {
           }
         }
       }),
-      { numRuns: 300, seed: 20_261_128 },
+      { numRuns: 300 },
     );
     // Check that the generated histories included enough crashes, log overwrites, unacknowledged writes that survived a
     // crash, and compactions.

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { checkTables, crc32c } from '../../../src/raft/storage/level-preflight.ts';
+import { SEED } from '../../support/scale.ts';
 import { freshDir, hasCode } from './log-fixtures.ts';
 import { boot, change, createRaftDirectory, filesOf, type RaftDirectory } from './raft-directory.ts';
 
@@ -47,7 +48,7 @@ async function outcomeOf(directory: RaftDirectory, dir: string, description: str
 
 for (const closed of [true, false]) {
   test(`${closed ? 'after a clean close' : 'after a kill'}, flipping a random bit in any Raft file either causes log_corrupt or loses no acknowledged write`, async () => {
-    const random = seeded(closed ? 71 : 72);
+    const random = seeded(closed ? SEED : SEED + 1);
     const directory = await createRaftDirectory(closed);
     assert.deepEqual((await boot(await copyOf(directory))).entries, directory.acknowledged.entries, 'undamaged');
     const seen = { detected: 0, intact: 0 };
@@ -68,7 +69,7 @@ for (const closed of [true, false]) {
   });
 
   test(`${closed ? 'after a clean close' : 'after a kill'}, truncating any Raft file either causes log_corrupt or loses no acknowledged write`, async () => {
-    const random = seeded(closed ? 73 : 74);
+    const random = seeded(closed ? SEED + 2 : SEED + 3);
     const directory = await createRaftDirectory(closed);
     const seen = { detected: 0, intact: 0 };
     for (const { name, bytes } of await filesOf(directory.dir)) {

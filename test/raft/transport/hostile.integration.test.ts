@@ -88,7 +88,7 @@ describe('hostile clients on the Raft port', () => {
         // decoder ignores unknown fields.
         assert.ok(['invalid_request', 'peer_refused', 'internal', 'ended'].includes(ended.code), ended.code);
       }),
-      { numRuns: scaled(50, 150), seed: 1 },
+      { numRuns: scaled(50, 150) },
     );
     await assertStillServing(t, b);
   });
@@ -108,7 +108,7 @@ describe('hostile clients on the Raft port', () => {
           if (code !== 'ended') assert.notEqual(message, '');
         }
       }),
-      { numRuns: 80, seed: 1 },
+      { numRuns: 80 },
     );
     assert.ok(codes.has('invalid_request') && codes.has('peer_refused'), [...codes].join());
     for (const { from, to } of b.received) assert.deepEqual([from, to], [1, 2]);

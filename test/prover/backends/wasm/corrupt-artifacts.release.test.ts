@@ -22,6 +22,7 @@ import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
 import { cachedCompile, cachedSetup } from '../../../support/compiled-circuits.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
 import { AVX2_SKIP } from '../../../support/kernels.ts';
+import { SEED } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { uncheckedProver } from '../../../support/unchecked-prover.ts';
 
@@ -47,7 +48,7 @@ type Corruption = (bytes: Uint8Array) => Uint8Array;
 /** The acceptable outcomes of proving with a corrupt file. */
 type Outcome = 'rejected' | 'proved';
 
-const random = new SeededRandom(2026);
+const random = new SeededRandom(SEED);
 
 const copyOf = (bytes: Uint8Array): Uint8Array => Uint8Array.from(bytes);
 
@@ -230,6 +231,7 @@ describe('corrupt circuit artifacts', () => {
           assert.equal(verified, satisfied, label);
           counts[verified ? 'verified' : 'not verified']++;
         };
+        await tryOne(wtns, 'untouched');
         for (let i = 0; i < ATTEMPTS; i++) {
           const [name, mutate] = CORRUPTIONS[i % CORRUPTIONS.length] as (typeof CORRUPTIONS)[number];
           await tryOne(mutate(wtns), `witness ${i}, ${name}`);

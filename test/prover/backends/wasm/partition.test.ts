@@ -72,7 +72,6 @@ describe('partitionMsms', () => {
           assert.ok(parts.length <= MSM_NAMES.length + 2 * (others + 1));
         },
       ),
-      { seed: 1 },
     );
   });
 

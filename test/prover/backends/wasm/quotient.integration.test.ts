@@ -24,7 +24,7 @@ import { isCodedError } from '../../../support/coded-errors.ts';
 import { allKernels, TestMemory, TIER_NAMES } from '../../../support/kernels.ts';
 import { lagrangeAt } from '../../../support/lagrange.ts';
 import { merkleCase } from '../../../support/proof-cases.ts';
-import { scaled } from '../../../support/scale.ts';
+import { SEED, scaled } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 
 let modules: readonly Kernels[];
@@ -172,7 +172,7 @@ function check(testCase: Case, rowMax?: number): void {
   }
 }
 
-const random = new SeededRandom(11);
+const random = new SeededRandom(SEED);
 const randomWitness = (wires: number): bigint[] =>
   Array.from({ length: wires }, (_, wire) => (wire === 0 ? 1n : random.bigintBelow(R)));
 

@@ -1,4 +1,4 @@
-/** Compares the built-in witness generator with circom's calculator at every depth and with every kernel module. */
+/** Compares the built-in witness generator with circom's calculator with every kernel module, at full size at every depth. */
 import { before, describe, it } from 'node:test';
 import type { Hash2 } from '../../../../src/prover/bn254/index.ts';
 import { MERKLE_DEPTH_MAX } from '../../../../src/prover/circuits/merkle/index.ts';
@@ -10,9 +10,10 @@ import {
   type NamedGenerator,
   treeStatements,
 } from '../../../support/merkle-witnesses.ts';
+import { SEED, scaled } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 
-const DEPTHS = Array.from({ length: MERKLE_DEPTH_MAX }, (_, i) => i + 1);
+const ALL_DEPTHS = Array.from({ length: MERKLE_DEPTH_MAX }, (_, i) => i + 1);
 
 let hash: Hash2;
 let generators: readonly NamedGenerator[];
@@ -23,10 +24,10 @@ before(async () => {
 });
 
 describe('MerkleWitnessGenerator', () => {
-  for (const depth of DEPTHS) {
+  for (const depth of scaled([3, 20, MERKLE_DEPTH_MAX], ALL_DEPTHS)) {
     it(`MerkleWitnessGenerator matches the circom witness calculator at depth ${depth}`, async () => {
       const compiled = await compileDepth(depth);
-      for (const statement of treeStatements(hash, depth, new SeededRandom(depth))) {
+      for (const statement of treeStatements(hash, depth, new SeededRandom(SEED + depth))) {
         for (const generator of generators) assertMatchesCalculator(compiled, generator, statement);
       }
     });
