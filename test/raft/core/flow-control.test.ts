@@ -67,6 +67,24 @@ describe('flow control in the probe state', () => {
     assert.deepEqual([progressOf(node, 2).match, progressOf(node, 2).state], [3, 'replicate']);
     assert.deepEqual(reject(3, 0), []);
   });
+
+  it('the leader probes at the index of a hint without a term, instead of searching its log', () => {
+    const node = new SingleNode({ log: [1, 1, 1, 1] });
+    node.elect(3);
+    // A follower does not know the term of an entry that it has compacted.
+    const rejected = { term: 0, index: 2 };
+    const sent = node.receive({ type: 'append-response', from: 2, to: 1, term: 2, index: 4, rejected });
+    assert.deepEqual(formatAppends(sent), ['2: [3 4 5] commit 0']);
+  });
+
+  it('a delayed rejection does not make the leader resend an acknowledged entry', () => {
+    const node = createLeader();
+    propose(node);
+    node.raw.reportUnreachable(2);
+    const rejected = { term: 0, index: 0 };
+    const sent = node.receive({ type: 'append-response', from: 2, to: 1, term: 1, index: 1, rejected });
+    assert.deepEqual(formatAppends(sent), ['2: [2] commit 1']);
+  });
 });
 
 describe('flow control in the replicate state', () => {
@@ -152,6 +170,14 @@ describe('flow control in the replicate state', () => {
       rejected: { term: 1, index: 1 },
     });
     assert.deepEqual([progressOf(other, 2).state, ofType(again, 'append')[0]?.previous.index], ['probe', 1]);
+  });
+
+  it('a rejection of a pipelined append moves next to the first unacknowledged entry, whatever its hint', () => {
+    const node = createLeader();
+    for (let i = 0; i < 3; i++) propose(node);
+    const progress = progressOf(node, 2);
+    assert.equal(progress.reject(3, 2), true);
+    assert.deepEqual([progress.match, progress.next], [1, 2]);
   });
 
   it('the leader sends an empty append to announce a new commit index', () => {
@@ -343,6 +369,12 @@ describe('maxMessageEntries', () => {
       proposeMany(node, 8).filter((message) => message.startsWith('2')),
       ['2: [2 3 4] commit 1', '2: [5 6 7] commit 1', '2: [8 9] commit 1'],
     );
+  });
+
+  it('a batch of exactly maxMessageEntries entries gets one append, and what exceeds maxMessageBytes follows its acknowledgement', () => {
+    const node = leaderInSync({ maxMessageEntries: 2, maxMessageBytes: 1, holdCommits: true });
+    assert.deepEqual(proposeMany(node, 2), ['2: [2] commit 1', '3: [2] commit 1']);
+    assert.deepEqual(formatAppends(node.acknowledge(2, 2)), ['2: [3] commit 2']);
   });
 
   it('maxMessageEntries also limits appends to a follower that is catching up', () => {
