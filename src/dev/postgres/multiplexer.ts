@@ -175,21 +175,24 @@ export class Multiplexer {
       onRawData: (chunk) => chunks.push(Buffer.from(chunk)),
     });
     const replies: Buffer[] = [];
+    const notifications: Buffer[] = [];
     for (let output = Buffer.concat(chunks); output.length > 0; ) {
       const reply = output.subarray(0, 1 + output.readInt32BE(1));
       output = output.subarray(reply.length);
-      if (typeOf(reply) === 'A') this.#notify(reply);
+      if (typeOf(reply) === 'A') notifications.push(reply);
       else replies.push(reply);
     }
+    this.#notify(notifications);
     return replies;
   }
 
-  #notify(notification: Buffer): void {
-    const channel = stringAt(notification, 9);
+  /** Gives each listener its notifications in one write, as a server does, so that the listener can coalesce them. */
+  #notify(notifications: readonly Buffer[]): void {
     for (const [socket, { channels }] of this.#sessions) {
-      if (!channels.has(channel)) continue;
+      const subscribed = notifications.filter((notification) => channels.has(stringAt(notification, 9)));
+      if (subscribed.length === 0) continue;
       if (socket.writableLength > BUFFER_BYTES_MAX) socket.destroy();
-      else socket.write(notification);
+      else socket.write(Buffer.concat(subscribed));
     }
   }
 }
