@@ -208,6 +208,19 @@ export const errorFields = (code: TSchema) => ({
   request_id: requestId,
 });
 
+/** Most routes have the same codes for a status, so they share one schema. */
+const errorSchemas = new Map<string, TObject>();
+
+function errorSchema(codes: ErrorCode[]): TObject {
+  const schema =
+    errorSchemas.get(codes.join()) ??
+    Type.Object(errorFields(Type.Enum(codes, { description: 'machine-readable error code' })), {
+      description: codes.map((code) => `${code}: ${explainCode(code)}`).join(' '),
+    });
+  errorSchemas.set(codes.join(), schema);
+  return schema;
+}
+
 /** Builds the response schemas for a list of error codes, grouped by HTTP status. */
 export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObject> {
   const byStatus: Record<number, ErrorCode[]> = {};
@@ -215,14 +228,7 @@ export function errorResponses(codes: readonly ErrorCode[]): Record<number, TObj
     const { http } = ERROR_TABLE[code];
     byStatus[http] = [...(byStatus[http] ?? []), code];
   }
-  return Object.fromEntries(
-    Object.entries(byStatus).map(([http, list]) => [
-      http,
-      Type.Object(errorFields(Type.Enum(list, { description: 'machine-readable error code' })), {
-        description: list.map((code) => `${code}: ${explainCode(code)}`).join(' '),
-      }),
-    ]),
-  );
+  return Object.fromEntries(Object.entries(byStatus).map(([http, list]) => [http, errorSchema(list)]));
 }
 
 export const serviceErrorResponses = errorResponses(COMMON_ERRORS);

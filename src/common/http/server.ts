@@ -23,6 +23,7 @@ import fastify, {
   type FastifyReply,
   type FastifyRequest,
   type FastifySchema,
+  type FastifyServerOptions,
   LogController,
   type RawServerDefault,
   type RouteShorthandOptions,
@@ -208,8 +209,11 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             allErrors: false,
             allowUnionTypes: true,
             verbose: true,
+            // The schemas are constants, which a test checks. The meta-schema takes longer to compile than any of them.
+            validateSchema: false,
             keywords: ['x-error-code', 'x-sdk-type'],
           },
+          onCreate: compileOnFirstUse,
         },
         schemaController: { compilersFactory: { buildSerializer } },
         clientErrorHandler: (error, socket) => handleSocketError(error, socket, logger),
@@ -247,6 +251,20 @@ const buildSerializer: ReturnType<typeof SerializerSelector> = (...options) => {
       return serialize(body);
     };
   };
+};
+
+/** Makes Ajv compile each validator on first use, like the serializers. Fastify reads only its result and its `errors`. */
+const compileOnFirstUse: NonNullable<FastifyServerOptions['ajv']>['onCreate'] = (ajv) => {
+  const compile = ajv.compile.bind(ajv);
+  const defer = (schema: object) => {
+    let compiled: ReturnType<typeof compile> | undefined;
+    const validate = (data: unknown) => {
+      compiled ??= compile(schema);
+      return compiled(data);
+    };
+    return Object.defineProperty(validate, 'errors', { get: () => compiled?.errors });
+  };
+  Object.assign(ajv, { compile: defer });
 };
 
 function requestIdOf(raw: IncomingMessage): string {
