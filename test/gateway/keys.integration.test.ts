@@ -168,6 +168,26 @@ describe('database API keys', () => {
     await until(async () => (await circuits(headers)).status === 200);
   });
 
+  test('task requests get 503 during a database outage, and an earlier task can be read again afterwards', async () => {
+    const headers = bearer('file-key');
+    const { json } = await submit(gateway.url, body(), headers);
+    const read = () => get(gateway.url, `/api/v1/tasks/${json.task_id}`, headers);
+    await postgres.kill();
+    try {
+      for (const response of [await submit(gateway.url, body(), headers), await read()]) {
+        assert.deepEqual([response.status, response.json.code], [503, 'database_unavailable']);
+        assert.ok(response.headers.get('retry-after'));
+      }
+      assert.equal((await get(gateway.url, '/ready')).status, 503);
+      assert.equal((await get(gateway.url, '/livez')).status, 200);
+    } finally {
+      await postgres.restart();
+    }
+    await until(async () => (await get(gateway.url, '/ready')).status === 200);
+    assert.equal((await read()).json.task_id, json.task_id);
+    assert.equal((await submit(gateway.url, body(), headers)).status, 202);
+  });
+
   test('an API key that was just used does not appear in pg_stat_activity', async () => {
     const { key, headers } = await createKey('quiet');
     assert.equal((await circuits(headers)).status, 200);

@@ -3,12 +3,13 @@ import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
+import { after, before, beforeEach, describe, test } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
 import { packElements, R, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
 import { merkleTask } from '../../src/tasks/index.ts';
 import { until } from '../support/polling.ts';
+import { execute } from '../support/postgres.ts';
 import {
   get,
   HOUR_MS,
@@ -44,13 +45,26 @@ describe('task submission', () => {
     assert.equal(response.headers.get('location'), `/api/v1/tasks/${response.json.task_id}`);
   });
 
+  test('the task row is committed before the gateway returns 202', async () => {
+    const { status, json } = await submit(url, BODY);
+    assert.equal(status, 202);
+    const rows = await execute(fixture.connectionString, 'SELECT id, status FROM tasks');
+    assert.deepEqual(rows, [{ id: json.task_id, status: 'pending' }]);
+  });
+
+  test('twenty concurrent identical submissions create one task', async () => {
+    const responses = await Promise.all(Array.from({ length: 20 }, () => submit(url, BODY)));
+    assert.equal(new Set(responses.map(({ json }) => json.task_id)).size, 1);
+    assert.deepEqual(responses.map(({ status }) => status).sort(), [...Array(19).fill(200), 202]);
+  });
+
   test('a repeated request returns the same task with 200 and X-Cache HIT, whether its leaves are decimal or hex', async () => {
     const first = await submit(fixture.gateway.url, BODY);
     for (const leaves of [
       ['1', '2', '3'],
       ['0x1', '0x0002', '0X3'.toLowerCase()],
     ]) {
-      const again = await submit(fixture.gateway.url, { ...BODY, leaves });
+      const again = await submit(fixture.gateway.url, { leaf_index: BODY.leaf_index, leaves });
       assert.equal(again.status, 200);
       assert.equal(again.headers.get('x-cache'), 'HIT');
       assert.equal(again.json.task_id, first.json.task_id);
@@ -177,7 +191,7 @@ describe('task status', () => {
   let id: string;
   /** Number of calls of `waitTerminal` that have not returned. */
   let waiters = 0;
-  beforeEach(async () => {
+  async function start(): Promise<void> {
     fixture = await testGateway({ longPollMaxMs: HOUR_MS, longPollsMax: 4 });
     const { tasks } = fixture.store;
     const waitTerminal = tasks.waitTerminal.bind(tasks);
@@ -185,9 +199,13 @@ describe('task status', () => {
       waiters += 1;
       return waitTerminal(...args).finally(() => waiters--);
     };
+  }
+  before(start);
+  beforeEach(async () => {
+    await fixture.deleteTasks();
     id = (await submit(fixture.gateway.url, BODY)).json.task_id;
   });
-  afterEach(() => fixture.gateway.close());
+  after(() => fixture.gateway.close());
 
   const completed = {
     status: 'completed' as const,
@@ -256,8 +274,13 @@ describe('task status', () => {
   test('a long poll returns as soon as the task finishes', async () => {
     const waiting = longPoll();
     await untilWaiters(1);
-    await fixture.finish(id, completed);
-    assert.equal((await waiting).json.status, 'completed');
+    const completedAt = new Date();
+    await fixture.finish(id, { ...completed, completedAtMs: completedAt.getTime() });
+    const { json } = await waiting;
+    assert.deepEqual(
+      [json.status, json.public_signals, json.proof.pi_c[0], json.completed_at],
+      ['completed', ['11', '0'], '7', completedAt.toISOString()],
+    );
   });
 
   test('a long poll waits for the requested time, capped at the maximum, then returns the current status', async (t) => {
@@ -318,7 +341,8 @@ describe('task status', () => {
     await untilWaiters(0);
   });
 
-  test('on shutdown, the gateway answers open long polls with the current task status and stops accepting requests', async () => {
+  test('on shutdown, the gateway answers open long polls with the current task status and stops accepting requests', async (t) => {
+    t.after(start);
     const waiting = longPoll();
     await untilWaiters(1);
     await fixture.gateway.close();
