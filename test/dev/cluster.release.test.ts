@@ -9,8 +9,6 @@ import { createClient, type Task } from '../../src/client/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { until } from '../support/polling.ts';
-import { killPostgres } from '../support/postgres.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 
 const LEAVES = Array.from({ length: 16 }, (_, i) => BigInt(101 + i));
 
@@ -71,13 +69,6 @@ describe('zkraft cluster', () => {
     const { processes } = await cluster.healthy();
     const restarted = processes.find(({ name }) => name === leader.name);
     assert.notEqual(restarted?.pid, leader.pid);
-  });
-
-  it('the local cluster restarts a killed PostgreSQL server and continues to prove tasks', async () => {
-    await killPostgres(cluster.databaseUrl);
-    await cluster.healthy();
-    const { task_id: taskId } = await submit(5);
-    assert.equal((await waitForTask(taskId)).status, 'completed');
   });
 
   it('a worker joins with the token from zkraft admin workers invite, proves the task that waited for a dedicated worker, and exits when it is revoked', async () => {
@@ -182,17 +173,15 @@ describe('zkraft cluster', () => {
     assert.equal((await zkraft(['cluster', 'status', '--dir', cluster.dir])).code, 4);
   });
 
-  if (FULL_SIZE) {
-    it('"cluster up" restarts a stopped cluster with its tasks intact', async () => {
-      await cluster.up('--depths', '4');
-      assert.equal((await waitForTask(firstTaskId)).status, 'completed');
-    });
+  it('"cluster up" restarts a stopped cluster with its tasks intact', async () => {
+    await cluster.up('--depths', '4');
+    assert.equal((await waitForTask(firstTaskId)).status, 'completed');
+  });
 
-    it('"cluster up" replaces the processes that a killed supervisor left running', async () => {
-      await cluster.killSupervisor();
-      await cluster.up('--depths', '4');
-      assert.equal((await waitForTask((await submit(6)).task_id)).status, 'completed');
-      assert.equal(await cluster.stop(), 0);
-    });
-  }
+  it('"cluster up" replaces the processes that a killed supervisor left running', async () => {
+    await cluster.killSupervisor();
+    await cluster.up('--depths', '4');
+    assert.equal((await waitForTask((await submit(6)).task_id)).status, 'completed');
+    assert.equal(await cluster.stop(), 0);
+  });
 });

@@ -1,4 +1,4 @@
-/** Runs `zkraft dev` on the embedded database under load and through crashes, and on an external database. */
+/** Runs `zkraft dev` on the embedded database under load and through crashes, and restarts it on the other databases. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -134,6 +134,18 @@ it('the embedded database keeps every acknowledged task and tree change through 
   t.diagnostic(`${taskIds.length} tasks and ${versions.length} tree changes were acknowledged`);
   assert.equal(await dev.stop(), 0);
   assert.match(await run(dir, 'admin migrate status'), /initial_schema/);
+});
+
+it('zkraft dev still has its tasks after SIGINT and a restart', async (t) => {
+  const dir = temporaryDirectory('server');
+  const request = { leaves: [1n, 2n], leaf_index: 1, depth: 4 };
+  let dev = await startDev(dir, ['--database', 'server'], [4]);
+  t.after(() => dev.stop());
+  const { task_id: taskId } = await clientOf(dev).submitMerkleTask(request);
+  await dev.stop('SIGINT');
+  dev = await startDev(dir, [], [4]);
+  assert.equal((await clientOf(dev).submitMerkleTask(request)).task_id, taskId);
+  assert.equal((await clientOf(dev).waitForTask(taskId)).status, 'completed');
 });
 
 it('--database-url keeps its data across a restart, hides the password, and is refused to another directory', async (t) => {

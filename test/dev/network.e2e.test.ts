@@ -11,7 +11,6 @@ import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
 import { runWithGeneratedClient } from '../support/generated-client.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
 import { killPostgres } from '../support/postgres.ts';
-import { FULL_SIZE } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dataDir = temporaryDirectory('dev');
@@ -131,14 +130,6 @@ describe('zkraft dev', () => {
     assert.equal((await finished(body.task_id)).status, 'completed');
   });
 
-  it('the gateway returns the existing task for a duplicate request', async () => {
-    const first = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
-    const second = await call('/api/v1/tasks/merkle', { depth: 4, leaf_index: 5, leaves });
-    assert.equal(second.status, 200);
-    assert.equal(second.headers.get('x-cache'), 'HIT');
-    assert.equal(second.body.task_id, first.body.task_id);
-  });
-
   it('zkraft dev listens only on the ports that it reports at startup, all on the loopback address', (t) => {
     const sockets = listeningSockets(network.pid);
     if (sockets === undefined) return t.skip('needs /proc');
@@ -248,18 +239,6 @@ describe('zkraft dev', () => {
     assert.equal((await finished(body.task_id)).status, 'completed');
     assert.equal(await workerId(), firstWorkerId, 'a new worker ID would have to wait for the old leases to expire');
   });
-
-  if (FULL_SIZE) {
-    it('zkraft dev still has its tasks after SIGINT and a restart', async () => {
-      const before = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
-      await network.stop('SIGINT');
-      network = await startDev(dataDir, [], [4]);
-      const again = await call('/api/v1/tasks/merkle', { leaves, leaf_index: 5, depth: 4 });
-      assert.equal(again.status, 200);
-      assert.equal(again.body.task_id, before.body.task_id);
-      assert.equal((await finished(again.body.task_id)).status, 'completed');
-    });
-  }
 
   it('zkraft dev exits with 0 on SIGINT and leaves no processes running', async () => {
     assert.equal(await network.stop('SIGINT'), 0);

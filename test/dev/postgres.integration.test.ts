@@ -17,15 +17,17 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { chooseAccount } from '../../src/dev/postgres/account.ts';
 import {
   describePostgresBinaries,
   type PrivatePostgresOptions,
   startPrivatePostgres,
 } from '../../src/dev/postgres/index.ts';
+import { chooseLayout } from '../../src/dev/postgres/layout.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
-import { FULL_SIZE, scaled } from '../support/scale.ts';
+import { scaled } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const CHILD = fileURLToPath(new URL('../support/postgres-child.js', import.meta.url));
@@ -336,20 +338,14 @@ describe('private PostgreSQL', () => {
     assert.equal(existsSync(server.serverDir), false);
     assert.equal(existsSync(join(dir, 'postgres.json')), false);
 
-    // Skip the remaining checks unless FULL_SIZE is set, because they run initdb three more times.
-    if (!FULL_SIZE) return;
-    // Here the server's files are in `serverDir`, outside `dir`. If `dir` was temporary and has been deleted,
-    // `serverDir` is removed when the next server with this layout is created.
-    const orphan = await start({ dir });
-    await orphan.stop();
-    rmSync(dir, { recursive: true });
-    const next = newDir(join('closed', 'next'));
-    const other = await start({ dir: next });
-    assert.equal(existsSync(orphan.serverDir), false);
-    await other.stop();
-    const third = newDir(join('closed', 'third'));
-    await start({ dir: third }).then((server) => server.stop());
-    assert.equal(existsSync(other.serverDir), true);
+    // A new server directory of this kind removes those whose data directory was temporary and has been deleted.
+    const serverDirOf = (name: string) =>
+      chooseLayout(newDir(join('closed', name)), chooseAccount(undefined), undefined).serverDir;
+    const serverDirs = ['deleted', 'kept'].map(serverDirOf);
+    rmSync(join(outer, 'deleted'), { recursive: true });
+    serverDirs.push(serverDirOf('new'));
+    assert.deepEqual(serverDirs.map(existsSync), [false, true, true]);
+    for (const serverDir of serverDirs) rmSync(serverDir, { recursive: true, force: true });
   });
 
   test('PostgreSQL runs as the non-root user who starts it, and root can later restart the server with the same data', {
