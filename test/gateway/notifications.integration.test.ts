@@ -730,7 +730,7 @@ describe('webhooks', () => {
   });
 
   test('an open stream and a delivery in flight survive a crash of PostgreSQL', async (t) => {
-    const server = await startDedicatedPostgres({ durable: true });
+    const server = await startDedicatedPostgres();
     const db = await setUp(t, await server.createDatabase()).finally(() => t.after(() => server.stop()));
     // The timeout also determines when the lease of the interrupted attempt expires.
     const { alice } = await db.gateway({ timeoutMs: 5_000 });

@@ -467,18 +467,18 @@ describe('the OpenAPI document', () => {
       keywords: ['x-error-code', 'discriminator'],
       formats: { uuid: true, 'date-time': true, binary: true, byte: true },
     });
-    let compiled = 0;
+    // Most responses have the same error schema, so each distinct schema is compiled once.
+    const schemas = new Set<string>();
     const walk = (value: unknown): void => {
       if (typeof value !== 'object' || value === null) return;
       for (const [key, inner] of Object.entries(value)) {
-        if (key === 'schema') {
-          ajv.compile(inner);
-          compiled += 1;
-        } else walk(inner);
+        if (key === 'schema') schemas.add(JSON.stringify(inner));
+        else walk(inner);
       }
     };
     walk(document.paths);
-    assert.ok(compiled > 30);
+    for (const schema of schemas) ajv.compile(JSON.parse(schema));
+    assert.ok(schemas.size > 30);
   });
 
   test('the OpenAPI document is below 300 KB, and defines each named schema once', async () => {

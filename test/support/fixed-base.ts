@@ -16,6 +16,8 @@ const SCALAR_BITS = 254;
 export interface FixedBase<T> {
   /** Multiplies the base point by each scalar, and returns affine points. Scalars must be in [0, 2^254). */
   multiplyMany(scalars: readonly bigint[]): Affine<T>[];
+  /** Like `multiplyMany` for one scalar, but with a single inversion. */
+  multiply(scalar: bigint): Affine<T>;
 }
 
 /**
@@ -74,6 +76,10 @@ export function createFixedBase<T>(curve: Curve<T>, base: Affine<T>, windowBits:
   };
 
   return {
+    multiply(scalar) {
+      const addends = units.map((_, j) => table[Number((scalar >> (shift * BigInt(j))) & mask)]?.[j] as Affine<T>);
+      return curve.toAffine(addends.reduce(curve.addMixed, curve.infinity));
+    },
     multiplyMany(scalars) {
       const products: Affine<T>[] = [];
       for (let at = 0; at < scalars.length; at += BATCH) {

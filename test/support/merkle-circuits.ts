@@ -1,5 +1,6 @@
 /** Merkle circuits with cached keys, and a naive tree over circomlibjs's Poseidon as a test oracle. */
 import { rm } from 'node:fs/promises';
+import { readInteger, writeInteger } from '../../src/common/index.ts';
 import { type ArtifactStore, type CircuitArtifacts, loadCircuit, merkleCircuitId } from '../../src/prover/internal.ts';
 import { cachedFixture, codeDigest } from './fixture-cache.ts';
 import { putMerkleKeys } from './shared-keys.ts';
@@ -43,17 +44,46 @@ async function loadCached(store: ArtifactStore, digest: string): Promise<MerkleC
   };
 }
 
-type OracleHash = (left: bigint, right: bigint) => bigint;
+type OracleHash = (...inputs: bigint[]) => bigint;
+
+/** The functions of circomlibjs's WebAssembly module. Their arguments are addresses and counts of field elements. */
+interface PoseidonExports {
+  poseidon(state: number, inputs: number, inputCount: number, outputs: number, outputCount: number): void;
+  frm_toMontgomery(from: number, to: number): void;
+  frm_fromMontgomery(from: number, to: number): void;
+}
 
 let oracle: Promise<OracleHash> | undefined;
 
-/** Loads the two-input Poseidon hash directly from circomlibjs, bypassing the snarkjs backend. */
+/** Loads the Poseidon hash of circomlibjs, for 1 to 16 field elements. */
 export function oraclePoseidon(): Promise<OracleHash> {
-  oracle ??= import('circomlibjs').then(async ({ buildPoseidon }) => {
-    const poseidon = await buildPoseidon();
-    return (left: bigint, right: bigint) => poseidon.F.toObject(poseidon([left, right]));
-  });
+  oracle ??= loadPoseidon();
   return oracle;
+}
+
+/** circomlibjs takes seconds to generate its WebAssembly module, so the module is cached and called directly. */
+async function loadPoseidon(): Promise<OracleHash> {
+  const { code, memoryBytes } = await cachedFixture('poseidon', async () => {
+    const { F } = await (await import('circomlibjs')).buildPoseidon();
+    const { code, u8 } = Reflect.get(F, 'tm') as Record<'code' | 'u8', Uint8Array<ArrayBuffer>>;
+    return { code, memoryBytes: u8.length };
+  });
+  // The arguments are in an additional page.
+  const memory = new WebAssembly.Memory({ initial: memoryBytes / 2 ** 16 + 1 });
+  const [zeroAt, outputAt, inputsAt] = [memoryBytes, memoryBytes + 32, memoryBytes + 64];
+  const instance = new WebAssembly.Instance(new WebAssembly.Module(code), { env: { memory } });
+  const wasm = instance.exports as unknown as PoseidonExports;
+  const view = new DataView(memory.buffer);
+  return (...inputs) => {
+    for (const [i, input] of inputs.entries()) {
+      const at = inputsAt + 32 * i;
+      writeInteger(view, at, input);
+      wasm.frm_toMontgomery(at, at);
+    }
+    wasm.poseidon(zeroAt, inputsAt, inputs.length, outputAt, 1);
+    wasm.frm_fromMontgomery(outputAt, outputAt);
+    return readInteger(view, outputAt);
+  };
 }
 
 /** Pads `leaves` with zeros to 2^depth entries, builds the full tree, and returns its levels from the leaves up. */

@@ -2,6 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const INTERVAL_MS = 5;
+/** An asynchronous condition usually sends a request, so its interval grows by 1 ms with each poll, up to this one. */
+const ASYNC_INTERVAL_MS_MAX = 100;
 /** Keeps a failing test from hanging. Measured with `process.uptime`, because some tests stop the other clocks. */
 const TIMEOUT_SECONDS = 120;
 
@@ -11,8 +13,10 @@ export async function until(
   description = String(condition),
 ): Promise<void> {
   const deadline = process.uptime() + TIMEOUT_SECONDS;
-  while (!(await condition())) {
+  for (let polls = 0; ; polls++) {
+    const holds = condition();
+    if (await holds) return;
     if (process.uptime() > deadline) throw new Error(`condition never held: ${description}`);
-    await sleep(INTERVAL_MS);
+    await sleep(holds instanceof Promise ? Math.min(INTERVAL_MS + polls, ASYNC_INTERVAL_MS_MAX) : INTERVAL_MS);
   }
 }

@@ -11,6 +11,7 @@
 
 import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../src/prover/bn254/index.ts';
 import type { Groth16Proof, VerificationKey } from '../../src/prover/formats/index.ts';
+import { createFixedBase } from './fixed-base.ts';
 import { finite } from './mutated-proofs.ts';
 import type { SeededRandom } from './seeded-random.ts';
 
@@ -36,8 +37,9 @@ const INFINITY = {
     ['0', '0'],
   ],
 } as const;
-const timesG1 = (k: bigint) => (k === 0n ? INFINITY.g1 : g1ToJson(finite(G1.multiply(G1.generator, k))));
-const timesG2 = (k: bigint) => (k === 0n ? INFINITY.g2 : g2ToJson(finite(G2.multiply(G2.generator, k))));
+const [G1_TABLE, G2_TABLE] = [createFixedBase(G1, G1.generator, 4), createFixedBase(G2, G2.generator, 4)];
+const timesG1 = (k: bigint) => (k === 0n ? INFINITY.g1 : g1ToJson(finite(G1_TABLE.multiply(k))));
+const timesG2 = (k: bigint) => (k === 0n ? INFINITY.g2 : g2ToJson(finite(G2_TABLE.multiply(k))));
 
 /** Generates a key with a random trapdoor. `inputs` overrides the discrete logarithms of the IC points. */
 export function simulatedKey(random: SeededRandom, nPublic: number, inputs?: readonly bigint[]): SimulatedKey {

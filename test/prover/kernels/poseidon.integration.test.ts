@@ -42,14 +42,14 @@ const liteHash = (group: bigint[]): bigint => Reflect.get(lite, `poseidon${group
 describe('LaneHasher', () => {
   for (const arity of [2, 3]) {
     it(`LaneHasher matches circomlibjs for ${arity} inputs on all combinations of edge cases in every lane, and on random inputs`, async () => {
-      const circomlib = await (await import('circomlibjs')).buildPoseidon();
+      const circomlib = await oraclePoseidon();
       const random = new SeededRandom(SEED);
       let groups: bigint[][] = [[]];
       for (let i = 0; i < arity; i++) groups = groups.flatMap((group) => EDGES.map((edge) => [...group, edge]));
       const edges = groups.length;
       for (let i = 0; i < scaled(500, 100_000); i++)
         groups.push(Array.from({ length: arity }, () => random.bigintBelow(R)));
-      const expected = groups.map((group) => circomlib.F.toObject(circomlib(group)));
+      const expected = groups.map((group) => circomlib(...group));
       for (const [name, hasher] of await hashers()) {
         assert.deepEqual(hasher.hashElements(groups.flat(), arity), expected, name);
         for (const skipped of [1, 2, 3]) {

@@ -10,6 +10,7 @@ import { hashLeaf as clientHashLeaf } from '../../../src/client/index.ts';
 import { R, RootBuilder } from '../../../src/common/index.ts';
 import { hashLeaf, LeafFile, type LeafFileOptions } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
+import { oraclePoseidon } from '../../support/merkle-circuits.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -30,10 +31,10 @@ const read = async (...args: Parameters<typeof open>): Promise<bigint[]> => (awa
 
 describe('hashLeaf', () => {
   it('hashLeaf matches circomlibjs and poseidon-lite for 1 to 16 values', async () => {
-    const circomlib = await (await import('circomlibjs')).buildPoseidon();
+    const circomlib = await oraclePoseidon();
     for (let arity = 1; arity <= 16; arity++) {
       const rows = [() => 0n, () => R - 1n, () => random.bigintBelow(R)].map((make) => range(arity).map(make));
-      const expected = rows.map((row) => circomlib.F.toObject(circomlib(row)));
+      const expected = rows.map((row) => circomlib(...row));
       const oracle: typeof poseidon2 = Reflect.get(lite, `poseidon${arity}`);
       for (const hash of [oracle, hashLeaf])
         assert.deepEqual(
