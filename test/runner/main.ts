@@ -176,7 +176,7 @@ function isRepresentative(result: FileResult): boolean {
 }
 
 function printSeed(): void {
-  if (isNightly || options.seed) console.log(`Seed ${seed}. To repeat the same random cases, add --seed ${seed}.`);
+  if (seed !== 1) console.log(`Seed ${seed}. To repeat the same random cases, add --seed ${seed} --size ${size}.`);
 }
 
 /** Turns skipped tests into failures. A test that is skipped without a reason is for another platform, and stays so. */

@@ -14,8 +14,21 @@ export const CI_TIERS: readonly Tier[] = ['fast', 'integration', 'e2e'];
  */
 export const CPU_BUDGET_SECONDS: Partial<Record<Tier, number>> = { fast: 150, integration: 1_400, e2e: 600 };
 
-/** Files that inject faults or floods. On a busy machine, a healthy process would miss its deadlines too. */
-const INJECTS_FAULTS = /^test\/(backup|console|hostile|raft\/processes|scenarios|worker)\/|^test\/package\/hosts\./;
+/**
+ * The release files that inject faults or floods, or start several networks, by the start of their paths. On a busy
+ * machine, a healthy process would miss its deadlines too.
+ */
+const NEED_IDLE_MACHINE = [
+  'test/backup/',
+  'test/console/outages.',
+  'test/dev/cluster.',
+  'test/hostile/',
+  'test/package/hosts.',
+  'test/package/testing.',
+  'test/raft/processes/',
+  'test/scenarios/',
+  'test/worker/',
+];
 
 export function tierOf(path: string): Tier {
   return TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
@@ -29,7 +42,7 @@ export function isIncluded(path: string, tier: Tier): boolean {
 /** Returns whether a file needs the machine to itself. A nightly file can use every core or most of the memory. */
 export function runsAlone(path: string): boolean {
   const tier = tierOf(path);
-  return tier === 'nightly' || (tier === 'release' && INJECTS_FAULTS.test(path));
+  return tier === 'nightly' || (tier === 'release' && NEED_IDLE_MACHINE.some((start) => path.startsWith(start)));
 }
 
 /**

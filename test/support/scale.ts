@@ -3,7 +3,7 @@
  * seed. `npm run test:nightly` runs it again at full size with a new seed.
  */
 
-export const FULL_SIZE = process.env.ZKRAFT_TEST_SIZE === 'full';
+const FULL_SIZE = process.env.ZKRAFT_TEST_SIZE === 'full';
 
 /** The seed from which a search derives its cases: 1, unless the runner has printed another. At most 10^9. */
 export const SEED = Number(process.env.ZKRAFT_TEST_SEED ?? 1);
