@@ -11,7 +11,7 @@ export const CHART = 'docker/helm';
 const HELM = [join(PACKAGE_ROOT, '.cache/kubernetes/bin'), ...(process.env.PATH ?? '').split(delimiter)]
   .map((dir) => join(dir, 'helm'))
   .find(existsSync);
-export const WITHOUT_HELM = HELM === undefined && 'helm is not installed; see test/README.md';
+export const WITHOUT_HELM = HELM === undefined && 'helm is not installed; see test/support/README.md';
 
 type Labels = Readonly<Record<string, string>>;
 

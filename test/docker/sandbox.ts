@@ -56,7 +56,7 @@ export function withoutSandbox(programs: readonly string[]): string | false {
   const missing = ['catatonit', 'ip', 'nft', 'nsenter', 'sysctl', 'unshare', ...programs].filter(
     (name) => !['/', ...PATH.split(delimiter)].some((dir) => existsSync(join(dir, name))),
   );
-  if (missing.length > 0) return `install ${missing.join(', ')}; see "Containers" in test/README.md`;
+  if (missing.length > 0) return `install ${missing.join(', ')}; see "Containers" in test/support/README.md`;
   if (process.getuid?.() !== 0) return 'the container tests must run as root';
   if (!existsSync('/sys/fs/cgroup/memory/tasks')) return 'the container tests need a host with cgroup v1';
   const probe = 'test -w /sys/fs/cgroup/memory && ip link add type veth && ip link add type bridge';

@@ -22,6 +22,7 @@ const NEED_IDLE_MACHINE = [
   'test/backup/',
   'test/console/outages.',
   'test/dev/cluster.',
+  'test/dev/databases.',
   'test/hostile/',
   'test/package/hosts.',
   'test/package/testing.',

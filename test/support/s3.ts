@@ -18,7 +18,7 @@ const WEED =
     .find(existsSync);
 
 /** The `skip` option for tests that need S3. */
-export const S3_SKIP = WEED === undefined && 'SeaweedFS is not installed; see test/README.md';
+export const S3_SKIP = WEED === undefined && 'SeaweedFS is not installed; see test/support/README.md';
 
 const BUCKET = 'circuits';
 const START_ATTEMPTS_MAX = 5;

@@ -209,7 +209,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             allErrors: false,
             allowUnionTypes: true,
             verbose: true,
-            // The schemas are constants, which a test checks. The meta-schema takes longer to compile than any of them.
+            // The meta-schema takes longer to compile than any route's schema. A test applies it to the API's schemas.
             validateSchema: false,
             keywords: ['x-error-code', 'x-sdk-type'],
           },
@@ -253,7 +253,10 @@ const buildSerializer: ReturnType<typeof SerializerSelector> = (...options) => {
   };
 };
 
-/** Makes Ajv compile each validator on first use, like the serializers. Fastify reads only its result and its `errors`. */
+/**
+ * Makes Ajv compile each validator on first use, like the serializers. A schema that cannot be compiled therefore fails
+ * the requests of its route, and not the start.
+ */
 const compileOnFirstUse: NonNullable<FastifyServerOptions['ajv']>['onCreate'] = (ajv) => {
   const compile = ajv.compile.bind(ajv);
   const defer = (schema: object) => {

@@ -17,7 +17,7 @@ const BUSES = [0x41, 0x03, 0xc2];
 const lavapipe = gpuAdapters.find(({ name }) => name === 'lavapipe');
 const skip =
   (lavapipe === undefined && 'lavapipe is missing; run npm run gpu:adapters') ||
-  (spawnSync('cc', ['--version']).status !== 0 && 'cc is not installed; see test/README.md');
+  (spawnSync('cc', ['--version']).status !== 0 && 'cc is not installed; see test/support/README.md');
 
 describe('identical cards', { skip }, () => {
   const dir = temporaryDirectory('cards');
