@@ -182,13 +182,13 @@ describe('test runner', () => {
   });
 });
 
-describe('fast files that share a process', () => {
+describe('files that share a process', () => {
   /** Runs a directory with the given modules, and returns the runner's output. */
   function run(modules: Record<string, string>): string {
     const root = temporaryDirectory('shared');
     write(join(root, 'package.json'), '{"type":"module"}');
     for (const [name, body] of Object.entries(modules)) {
-      const source = `import { after, beforeEach, it } from 'node:test';\n${body}`;
+      const source = `import { after, beforeEach, it, mock } from 'node:test';\n${body}`;
       write(join(root, `test/area/${name}.ts`), source);
       write(join(root, `dist/test/area/${name}.js`), source.replaceAll('.ts', '.js'));
     }
@@ -202,12 +202,20 @@ describe('fast files that share a process', () => {
       'c.test': "after(() => { throw new Error('hook'); }); it('c', () => {});",
       'd.test': "await new Promise(setImmediate); it('d', () => {});",
     });
-    assert.match(stdout, /1\/1 FAIL .* test\/area\/\n.*\n2 passed, 3 failed/s);
+    assert.match(stdout, /1\/1 FAIL .* test\/area\/a.test.ts and 3 more\n.*\n2 passed, 3 failed/s);
     assert.deepEqual(stdout.match(/(?<=^ {4}test\/area\/)\w(?=\.test\.ts: )/gm), ['a', 'b', 'c']);
   });
 
   it('a file that ends the process is a failure, because the later files have not run', () => {
     assert.match(run({ 'a.test': "it('a', () => process.exit(0));", 'b.test': "it('b', () => {});" }), / 1 failed/);
+  });
+
+  it("a file's mocks and environment variables do not reach the next file", () => {
+    const stdout = run({
+      'a.test': "process.env.LEFT = '1'; mock.method(Math, 'sin', () => 1);",
+      'b.test': "it('b', () => { if (process.env.LEFT || Math.sin(0)) throw new Error(); });",
+    });
+    assert.match(stdout, /\n1 passed, 0 failed/);
   });
 
   it("a helper's hooks apply to every file that imports it", () => {

@@ -6,6 +6,8 @@ export type Size = 'small' | 'full';
 
 const FILES = { small: 'test/runner/durations.json', full: 'test/runner/full-size-durations.json' };
 
+const sum = (seconds: number[]): number => seconds.reduce((total, each) => total + each, 0);
+
 export function readDurations(size: Size): Record<string, number> {
   return existsSync(FILES[size]) ? JSON.parse(readFileSync(FILES[size], 'utf8')) : {};
 }
@@ -18,16 +20,16 @@ export function recordDuration(size: Size, path: string, durationMs: number): vo
   writeFileSync(FILES[size], `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`);
 }
 
-/** Orders the files so that a run does not end with one slow file. Files without a record come first. */
-export function slowestFirst(size: Size, paths: readonly string[]): string[] {
+/** Orders files, or lists of files, so that a run does not end with a slow one. Those without a record come first. */
+export function slowestFirst<T extends string | string[]>(size: Size, items: readonly T[]): T[] {
   const durations = readDurations(size);
-  return paths.toSorted((a, b) => (durations[b] ?? 1e9) - (durations[a] ?? 1e9));
+  const secondsOf = (item: string | string[]): number => sum([item].flat().map((path) => durations[path] ?? 1e9));
+  return items.toSorted((a, b) => secondsOf(b) - secondsOf(a));
 }
 
 /** Estimates how long the files take, `jobs` at a time except those that run alone. An unrecorded file counts as 0. */
 export function estimateMinutes(size: Size, paths: readonly string[], jobs: number): number {
   const durations = readDurations(size);
-  const sum = (seconds: number[]): number => seconds.reduce((total, each) => total + each, 0);
   const alone = paths.filter(runsAlone).map((path) => durations[path] ?? 0);
   const concurrent = paths.filter((path) => !runsAlone(path)).map((path) => durations[path] ?? 0);
   return Math.ceil((sum(alone) + Math.max(sum(concurrent) / jobs, ...concurrent)) / 60);

@@ -11,10 +11,19 @@ import { estimateMinutes, readDurations, recordDuration, slowestFirst } from './
 import { NO_REASON, type TestResult } from './reporter.ts';
 import { exitOnSignals, type FileResult, listTestFiles, runFile } from './run-file.ts';
 import { withSourcePositions } from './source-maps.ts';
-import { CI_TIERS, CPU_BUDGET_SECONDS, isIncluded, processesOf, runsAlone, TIERS, type Tier, tierOf } from './tiers.ts';
+import {
+  CI_TIERS,
+  CPU_BUDGET_SECONDS,
+  isIncluded,
+  runsAlone,
+  shareProcesses,
+  TIERS,
+  type Tier,
+  tierOf,
+} from './tiers.ts';
 import { watchTests } from './watch.ts';
 
-const FILE_TIMEOUT_MS = 10 * 60_000;
+const FILE_TIMEOUT_MS = 15 * 60_000;
 const SLOW_FILE_TIMEOUT_MS = 120 * 60_000;
 /** Leaves room below 2^31 for searches that use consecutive seeds. */
 const SEED_MAX = 1_000_000_000;
@@ -49,6 +58,11 @@ const options = await yargs(process.argv.slice(2))
     defaultDescription: 'server, except for the fast tier where none is installed',
   })
   .option('jobs', { type: 'number', describe: 'Number of files to run concurrently' })
+  .option('share', {
+    type: 'boolean',
+    describe: 'Run several fast or integration files of a subsystem in one process',
+    defaultDescription: 'true if whole tiers run at the small size',
+  })
   .option('list', {
     type: 'boolean',
     describe: 'List the selected files without running them; for release and nightly, with their durations',
@@ -98,8 +112,9 @@ const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(6)} s
 const indent = (text: string): string => withSourcePositions(text).trimEnd().replaceAll(/^/gm, '    ');
 
 const files = selectFiles();
-// The suites of a shared process are named after their files, which --grep would also match.
-const processes = options.grep ? new Map(files.map((path) => [path, [path]])) : processesOf(files);
+// --record needs the duration of each file, and --grep would match the file names in a shared process.
+const isShared = !options.record && !options.grep && (options.share ?? (words.length === 0 && !isSlow));
+const processes = isShared ? shareProcesses(files) : files.map((path) => [path]);
 if (options.inspect && files.length > 1) usageError(`--inspect requires one file. Choose from:\n${files.join('\n')}`);
 /** Whether each test is printed as it ends, so that an interrupted file has still shown its results. */
 const isLive = (options.verbose || options.inspect) && Math.min(jobs, files.length) === 1;
@@ -227,17 +242,17 @@ async function runAll(): Promise<FileResult[]> {
     },
   };
   const results: FileResult[] = [];
-  const runQueue = async (queue: string[], job: number): Promise<void> => {
+  const runQueue = async (queue: string[][], job: number): Promise<void> => {
     while (queue.length > 0) {
       // Odd-numbered jobs leave end-to-end files for last, so that fewer multi-process clusters run at the same time.
-      const next = job % 2 === 0 ? 0 : queue.findIndex((path) => tierOf(path) !== 'e2e');
-      const [path] = queue.splice(Math.max(next, 0), 1) as [string];
+      const next = job % 2 === 0 ? 0 : queue.findIndex(([path = '']) => tierOf(path) !== 'e2e');
+      const [path = '', ...others] = queue.splice(Math.max(next, 0), 1).flat();
       // Node parses the extra CA certificates whenever a process starts, and the tests start hundreds of processes.
-      const env = processes.get(path)?.some(mayDownload) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
+      const env = [path, ...others].some(mayDownload) ? run.env : { ...run.env, NODE_EXTRA_CA_CERTS: undefined };
       const outcome = await runFile(path, {
         ...run,
         env,
-        files: processes.get(path),
+        others,
         onTest: isLive ? reportTest : undefined,
       });
       const result = maySkip ? outcome : failSkipped(outcome);
@@ -246,14 +261,20 @@ async function runAll(): Promise<FileResult[]> {
       report(result, results.length);
     }
   };
-  const concurrent = slowestFirst(size, [...processes.keys()]).filter((path) => !runsAlone(path));
+  const concurrent = slowestFirst(size, processes).filter((paths) => !paths.some(runsAlone));
+  const alone = processes.filter((paths) => paths.some(runsAlone));
   try {
     await Promise.all(Array.from({ length: jobs }, (_, job) => runQueue(concurrent, job)));
-    await runQueue(files.filter(runsAlone), 0);
+    await runQueue(alone, 0);
   } finally {
     await postgres?.stop();
   }
   return results;
+}
+
+function describeProcess(firstPath: string): string {
+  const [, ...others] = processes.find(([path]) => path === firstPath) ?? [];
+  return others.length === 0 ? firstPath : `${firstPath} and ${others.length} more`;
 }
 
 function reportTest(test: TestResult): void {
@@ -264,9 +285,9 @@ function reportTest(test: TestResult): void {
 
 function report({ path, durationMs, cpuMs, tests, output }: FileResult, finished: number): void {
   const hasFailed = tests.some(({ status }) => status === 'failed');
-  const progress = `${finished}/${processes.size}`.padStart(7);
+  const progress = `${finished}/${processes.length}`.padStart(7);
   const cpu = cpuMs === undefined ? '' : ` ${seconds(cpuMs)} CPU`;
-  console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}${cpu}  ${path}`);
+  console.log(`${progress} ${hasFailed ? 'FAIL' : 'ok  '} ${seconds(durationMs)}${cpu}  ${describeProcess(path)}`);
   for (const test of tests) {
     if (!reported.has(test) && (options.verbose || test.status === 'failed')) reportTest(test);
   }
@@ -293,7 +314,7 @@ function summarize(results: readonly FileResult[]): void {
     const slowest = results.toSorted((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES_SHOWN);
     section(
       'Slowest files',
-      slowest.map(({ path, durationMs }) => `${seconds(durationMs)}  ${path}`),
+      slowest.map(({ path, durationMs }) => `${seconds(durationMs)}  ${describeProcess(path)}`),
     );
   }
   if (words.length === 0 && !isSlow)

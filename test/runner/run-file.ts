@@ -19,8 +19,8 @@ export interface RunOptions {
   /** Root directory of the checkout that contains the test file. The checkout must already be built. */
   readonly root: string;
   readonly timeoutMs: number;
-  /** If the path is a directory, those of its files that the process runs. */
-  readonly files?: readonly string[];
+  /** Further files that the same process runs afterwards. The result covers them too. */
+  readonly others?: readonly string[];
   /** The `[HOST:]PORT` on which the process waits for a debugger. It then has no timeout, and shares standard error. */
   readonly inspect?: string;
   /** A regular expression. Tests whose title does not match are not run or reported. */
@@ -74,13 +74,14 @@ export function listTestFiles(root: string): string[] {
 }
 
 export async function runFile(path: string, options: RunOptions): Promise<FileResult> {
-  const { root, timeoutMs, files = [], inspect, titlePattern, env, onTest } = options;
+  const { root, timeoutMs, others = [], inspect, titlePattern, env, onTest } = options;
   // Do not count the build or the start of the database.
   if (running.size === 0) takeChildCpuMs();
   const startedMs = performance.now();
   const filter = titlePattern === undefined ? [] : [`--test-name-pattern=${titlePattern}`];
   const debug = inspect === undefined ? [] : [`--inspect-brk=${inspect}`, '--enable-source-maps'];
-  const program = files.length > 1 ? [SHARED_PROCESS, ...files] : [join(root, 'dist', path.replace(/\.ts$/, '.js'))];
+  const program =
+    others.length > 0 ? [SHARED_PROCESS, path, ...others] : [join(root, 'dist', path.replace(/\.ts$/, '.js'))];
   const child = spawn(process.execPath, [...debug, `--test-reporter=${REPORTER}`, ...filter, ...program], {
     cwd: root,
     detached: true,

@@ -7,7 +7,7 @@ import { SourceMap } from 'node:module';
 import { dirname, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const POSITION = /(?<=\(|\bat (?:async )?)((?:file:\/\/)?\/[^:\n]+\.[cm]?js):(\d+):(\d+)/g;
+const POSITION = /(?<=\(|\bat (?:async )?)((?:file:\/\/)?\/[^:\n]+\.[cm]?js)(?:\?file=\d+)?:(\d+):(\d+)/g;
 
 const maps = new Map<string, SourceMap>();
 

@@ -31,6 +31,16 @@ const NEED_IDLE_MACHINE = [
   'test/worker/',
 ];
 
+/** The integration files that depend on the state of their process, such as its V8 flags, memory, globals or children. */
+const NEED_OWN_PROCESS = [
+  /^test\/(dev|launch)\//,
+  /^test\/prover\/(backends\/|kernels\/|threads\/|validation\/|witness\/|[^/]+$)/,
+  /\/(common\/packed-files|formats\/binary|setup\/ceremony-secret|setup\/single-party|transport\/flow)\./,
+];
+
+/** With more, a run on many cores would wait for its slowest process. */
+const INTEGRATION_FILES_PER_PROCESS = 7;
+
 export function tierOf(path: string): Tier {
   return TIERS.find((tier) => path.endsWith(`.${tier}.test.ts`)) ?? 'fast';
 }
@@ -46,26 +56,22 @@ export function runsAlone(path: string): boolean {
   return tier === 'nightly' || (tier === 'release' && NEED_IDLE_MACHINE.some((start) => path.startsWith(start)));
 }
 
-/**
- * Returns the files that each process runs, by the name under which it is reported. Loading would be a third of the fast
- * tier's time, so the fast files of a subsystem share a process, which is named after their directory.
- */
-export function processesOf(paths: readonly string[]): Map<string, string[]> {
-  const sharing = paths.filter(canShareProcess);
-  const directoryOf = (path: string): string => `${path.split('/', 2).join('/')}/`;
-  const processes = new Map<string, string[]>();
+/** Divides files among processes. Neighbours of one tier and subsystem share a process, so that it loads the product once. */
+export function shareProcesses(paths: readonly string[]): string[][] {
+  const processes: string[][] = [];
+  const kindOf = (path: string): string => (canShare(path) ? `${tierOf(path)} ${path.split('/')[1]}` : path);
   for (const path of paths) {
-    const neighbours = sharing.filter((other) => directoryOf(other) === directoryOf(path));
-    if (neighbours.includes(path) && neighbours.length > 1) processes.set(directoryOf(path), neighbours);
-    else processes.set(path, [path]);
+    const last = processes.findLast(([first = '']) => kindOf(first) === kindOf(path));
+    const filesMax = tierOf(path) === 'fast' ? Infinity : INTEGRATION_FILES_PER_PROCESS;
+    if (last !== undefined && last.length < filesMax) last.push(path);
+    else processes.push([path]);
   }
   return processes;
 }
 
-/** A helper is loaded once in a process, so its top-level hooks would apply only to the first file that imports it. */
-function canShareProcess(path: string): boolean {
-  const hasHooks = (helper: string): boolean => /^(before|after)(Each)?\(/m.test(readFileSync(helper, 'utf8'));
-  return tierOf(path) === 'fast' && !helpersOf(path).some(hasHooks);
+function canShare(path: string): boolean {
+  if (tierOf(path) === 'integration') return !NEED_OWN_PROCESS.some((pattern) => pattern.test(path));
+  return tierOf(path) === 'fast';
 }
 
 /** Returns the modules of `test/` that a file imports, directly or through one another. */
