@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'nod
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import yargs from 'yargs';
+import yargs from 'yargs/yargs';
 import { ensurePostgres } from '../../scripts/setup/postgres.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/binaries.ts';
 import { estimateMinutes, readDurations, recordDuration, slowestFirst } from './durations.ts';

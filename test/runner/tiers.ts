@@ -12,23 +12,17 @@ export const CI_TIERS: readonly Tier[] = ['fast', 'integration', 'e2e'];
  * The CPU seconds that a tier should take on 2 GHz cores, without cached fixtures. Timing varies, so the runner reports
  * an excess and does not fail.
  */
-export const CPU_BUDGET_SECONDS: Partial<Record<Tier, number>> = { fast: 150, integration: 1_400, e2e: 600 };
+export const CPU_BUDGET_SECONDS: Partial<Record<Tier, number>> = { fast: 150, integration: 1_900, e2e: 800 };
 
 /**
- * The release files that inject faults or floods, or start several networks, by the start of their paths. On a busy
- * machine, a healthy process would miss its deadlines too.
+ * The release files that inject faults or floods, or start several networks. On a busy machine, a healthy process would
+ * miss its deadlines too.
  */
 const NEED_IDLE_MACHINE = [
-  'test/backup/',
-  'test/console/outages.',
-  'test/dev/cluster.',
-  'test/dev/databases.',
-  'test/hostile/',
-  'test/package/hosts.',
-  'test/package/testing.',
-  'test/raft/processes/',
-  'test/scenarios/',
-  'test/worker/',
+  /^test\/(backup|hostile|raft\/processes|worker)\//,
+  /^test\/(console\/outages|dev\/databases|package\/hosts|package\/testing)\./,
+  // The exceptions inject no fault, or are written for a busy machine.
+  /^test\/scenarios\/(?!published-circuits|semaphore-page|follow|stored-tree)/,
 ];
 
 /** The integration files that depend on the state of their process, such as its V8 flags, memory, globals or children. */
@@ -53,7 +47,7 @@ export function isIncluded(path: string, tier: Tier): boolean {
 /** Returns whether a file needs the machine to itself. A nightly file can use every core or most of the memory. */
 export function runsAlone(path: string): boolean {
   const tier = tierOf(path);
-  return tier === 'nightly' || (tier === 'release' && NEED_IDLE_MACHINE.some((start) => path.startsWith(start)));
+  return tier === 'nightly' || (tier === 'release' && NEED_IDLE_MACHINE.some((pattern) => pattern.test(path)));
 }
 
 /** Divides files among processes. Neighbours of one tier and subsystem share a process, so that it loads the product once. */
