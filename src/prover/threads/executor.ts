@@ -13,7 +13,8 @@ export interface CallOptions<Event = never> {
   /** True if the call continues work that was already admitted. Such calls bypass the queue limit. */
   readonly accepted?: boolean | undefined;
   /**
-   * True for a step of a key load or of a running proof. A thread pool starts such calls before other waiting calls.
+   * True for a step of a key load or of a running proof. A thread pool starts such a call before the other calls that
+   * have waited for less than 2 s.
    */
   readonly isUrgent?: boolean | undefined;
   /**

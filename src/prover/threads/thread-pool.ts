@@ -45,6 +45,8 @@ function hasNodeTimers(): boolean {
 const BORROW_MS = 1_000;
 /** Time without a call after which a thread exits, unless it is one of `threadsMin`. */
 const IDLE_MS = 60_000;
+/** Time in the queue after which urgent calls no longer overtake a call. */
+const OVERTAKE_MS = 2_000;
 
 export interface PoolOptions {
   /** Module whose default export is the result of `serveCalls`. */
@@ -172,8 +174,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       };
       allowManyListeners(signal);
       signal?.addEventListener('abort', onAbort, { once: true });
-      const position = options.isUrgent ? this.#waiting.findIndex((other) => !other.options.isUrgent) : -1;
-      this.#waiting.splice(position < 0 ? this.#waiting.length : position, 0, entry);
+      enqueue(this.#waiting, entry);
       this.#dispatch();
     });
   }
@@ -335,6 +336,20 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     await this.#piscina.destroy();
     await this.#waitForRemovedThreads();
   }
+}
+
+/**
+ * Inserts a call into a queue. A fast GPU can keep the threads busy with urgent calls indefinitely, so an urgent call
+ * overtakes only the ordinary calls that have waited for less than `OVERTAKE_MS`.
+ */
+export function enqueue<Entry extends { options: CallOptions; queuedAtMs: number }>(
+  queue: Entry[],
+  entry: Entry,
+): void {
+  const mayOvertake = (other: Entry): boolean =>
+    !other.options.isUrgent && entry.queuedAtMs - other.queuedAtMs < OVERTAKE_MS;
+  const position = entry.options.isUrgent ? queue.findIndex(mayOvertake) : -1;
+  queue.splice(position < 0 ? queue.length : position, 0, entry);
 }
 
 const jobOf = <Calls, Event>(entry: Queued<Calls, Event>): object => entry.options.job ?? entry;

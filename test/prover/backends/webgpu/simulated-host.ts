@@ -16,6 +16,7 @@ import { WebGpuBackend } from '../../../../src/prover/backends/webgpu/backend.ts
 import type { MsmDevice } from '../../../../src/prover/backends/webgpu/gpu-proving.ts';
 import { abortedError } from '../../../../src/prover/threads/errors.ts';
 import type { Call, CallOptions } from '../../../../src/prover/threads/index.ts';
+import { enqueue } from '../../../../src/prover/threads/thread-pool.ts';
 import type { BatchItem, ProveOptions, ProveResult } from '../../../../src/prover/types.ts';
 import { effectOf, inputOf, modelCircuit, selected } from '../model-threads.ts';
 
@@ -77,6 +78,7 @@ const REAL_TIMERS = { setTimeout, clearTimeout };
 interface Queued {
   readonly call: Call<ThreadCalls>;
   readonly options: CallOptions;
+  readonly queuedAtMs: number;
   readonly resolve: (result: unknown) => void;
 }
 
@@ -217,8 +219,7 @@ export class SimulatedHost {
 
   readonly #run = (call: Call<ThreadCalls>, options: CallOptions): Promise<unknown> =>
     new Promise((resolve) => {
-      const at = options.isUrgent ? this.#waiting.findIndex((other) => !other.options.isUrgent) : -1;
-      this.#waiting.splice(at < 0 ? this.#waiting.length : at, 0, { call, options, resolve });
+      enqueue(this.#waiting, { call, options, queuedAtMs: this.nowMs, resolve });
       this.#startCalls();
     })
       .then((result) => (options.signal?.aborted ? Promise.reject(abortedError()) : result))
