@@ -123,6 +123,8 @@ export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, ac
 /** Time for which a check result is reused, so that frequent probes do not load the database. */
 const CHECK_CACHE_MS = 250;
 const CHECK_TIMEOUT_MS = 2_000;
+/** A tree change can occupy the embedded database for seconds. The SDK waits 6 s for the result of a check. */
+const EMBEDDED_CHECK_TIMEOUT_MS = 5_000;
 /** The errors of a submission that are not the client's doing, and the time for which the diagnosis shows one. */
 const STORE_ERRORS: ReadonlySet<string> = new Set([
   'database_unavailable',
@@ -151,15 +153,17 @@ export class HealthChecks {
   #failedSubmission: { readonly message: string; readonly atMs: number } | undefined;
 
   constructor({ health, monitoring, keyProvider }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
-    this.#checkDatabase = cachedCheck(() => health.ping());
-    this.#checkKey = cachedCheck(() => health.checkEncryptionKey());
-    this.#checkCircuits = cachedCheck(async () => {
+    const timeoutMs = health.isEmbedded ? EMBEDDED_CHECK_TIMEOUT_MS : CHECK_TIMEOUT_MS;
+    this.#checkDatabase = cachedCheck(timeoutMs, () => health.ping());
+    this.#checkKey = cachedCheck(timeoutMs, () => health.checkEncryptionKey());
+    this.#checkCircuits = cachedCheck(timeoutMs, async () => {
       if (keyProvider?.hasAllDepths || (await circuits.hasAny())) return;
       throw new ZkraftError('circuit_unavailable', 'no circuit has published keys', {
         remedy: 'run zkraft setup with --publish',
       });
     });
-    const read = (withDetail: boolean) => cachedCheck(() => monitoring.healthFacts(withDetail, allowsSingleParty));
+    const read = (withDetail: boolean) =>
+      cachedCheck(timeoutMs, () => monitoring.healthFacts(withDetail, allowsSingleParty));
     this.#readFacts = { brief: read(false), detailed: read(true) };
     this.#policy = { allowsSingleParty, keyProvider };
   }
@@ -217,14 +221,14 @@ export class HealthChecks {
 type Check<T> = () => Promise<(T extends void ? undefined : T) | ZkraftError>;
 
 /** Wraps `check` so that calls share one run. The next run starts after it has ended and is `CHECK_CACHE_MS` old. */
-function cachedCheck<T>(check: () => Promise<T>): Check<T> {
+function cachedCheck<T>(timeoutMs: number, check: () => Promise<T>): Check<T> {
   let result: Promise<T | ZkraftError>;
   let untilMs = 0;
   return () => {
     const nowMs = performance.now();
     if (untilMs <= nowMs) {
       untilMs = Number.POSITIVE_INFINITY;
-      result = attempt(check).finally(() => {
+      result = attempt(timeoutMs, check).finally(() => {
         untilMs = nowMs + CHECK_CACHE_MS;
       });
     }
@@ -232,11 +236,11 @@ function cachedCheck<T>(check: () => Promise<T>): Check<T> {
   };
 }
 
-async function attempt<T>(check: () => Promise<T>): Promise<T | ZkraftError> {
+async function attempt<T>(timeoutMs: number, check: () => Promise<T>): Promise<T | ZkraftError> {
   const timeoutError = () =>
-    new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${CHECK_TIMEOUT_MS / 1_000} s`);
+    new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${timeoutMs / 1_000} s`);
   try {
-    return await withTimeout(check(), CHECK_TIMEOUT_MS, timeoutError);
+    return await withTimeout(check(), timeoutMs, timeoutError);
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     return error.code === 'internal'

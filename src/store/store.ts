@@ -15,7 +15,7 @@ import { RegistrationStore } from './circuits/registrations.ts';
 import { CircuitStore } from './circuits/versions.ts';
 import { databaseTime, resetFutureTimes } from './clock.ts';
 import { Connector } from './connection.ts';
-import type { DatabaseOptions } from './connection-options.ts';
+import { type DatabaseOptions, isEmbedded } from './connection-options.ts';
 import { Database, type PoolLimits } from './database.ts';
 import { Keyring } from './encryption.ts';
 import { Listener } from './listener.ts';
@@ -99,6 +99,8 @@ export interface Store {
   readonly monitoring: MonitoringStore;
   readonly workerRequests: WorkerRequestStore;
   readonly encryption: Pick<Keyring, 'status' | 'rotate'>;
+  /** Whether the database is the embedded one, which runs one transaction at a time. */
+  readonly isEmbedded: boolean;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
   /** Returns the database's time, in milliseconds since the Unix epoch. */
@@ -196,6 +198,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     }),
     checkEncryptionKey: () => keyring.check(),
     encryption: keyring,
+    isEmbedded: isEmbedded(options),
     ping: () => database.ping(),
     time: () => databaseTime(database.runner("reading the database's clock")),
     resetFutureTimes: () => resetFutureTimes(database.runner('resetting times in the future')),

@@ -93,6 +93,7 @@ describe('a stalled database or client', { concurrency: true }, () => {
     withGateway(
       {
         health: {
+          isEmbedded: false,
           time: async () => Date.now(),
           resetFutureTimes: async () => false,
           ping: () => new Promise(() => {}),

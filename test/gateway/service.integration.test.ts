@@ -71,6 +71,16 @@ describe('health', () => {
     assert.equal(ping.mock.callCount(), 2);
   });
 
+  test('a health check waits 2 s for a server, and 5 s for the embedded database', async (t) => {
+    const timers = t.mock.method(globalThis, 'setTimeout');
+    const ping = () => Promise.reject(new ZkraftError('database_unavailable', 'PostgreSQL is down'));
+    for (const isEmbedded of [false, true]) {
+      await new HealthChecks({ health: { ping, isEmbedded } } as never, undefined as never, false).ready();
+    }
+    const limitsMs = timers.mock.calls.map((call) => call.arguments[1]);
+    assert.deepEqual(limitsMs, [2_000, 5_000]);
+  });
+
   test('a gateway without circuits is healthy but not ready, and suggests zkraft setup', () =>
     withGateway({ artifacts: memoryArtifacts([]) }, async ({ gateway }) => {
       assert.equal((await get(gateway.url, '/health')).status, 200);
