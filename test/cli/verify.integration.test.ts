@@ -75,6 +75,18 @@ describe('zkraft verify DIRECTORY', () => {
       assert.equal(run.code, code);
     }
   });
+
+  it('--json reports success for valid proofs only if none is missing', async () => {
+    for (const [rows, code, success] of [
+      [1, 0, true],
+      [2, 1, false],
+    ]) {
+      const files = { 'results.jsonl': [good], 'job.json': { row_count: rows } };
+      const run = await verifyDirectory(`rows-${rows}`, files, '', '--json');
+      const result = JSON.parse(run.stdout);
+      assert.deepEqual([run.code, result.success, result.valid], [code, success, true]);
+    }
+  });
 });
 
 describe('zkraft verify', () => {

@@ -77,9 +77,10 @@ export const verify = defineCommand(
         ...(counts.unproved > 0 ? [`has ${plural(counts.unproved, 'result')} without a proof`] : []),
         ...(missing > 0 ? [`is incomplete: it lacks ${missing} of ${saved.expected} results`] : []),
       ];
-      const but = faults.length === 0 ? '' : `, but ${directory} ${faults.join(', and ')}`;
-      report(true, `Verified ${plural(counts.proofs, 'proof')}${but}.`, { ...counts, missing });
-      return faults.length === 0 ? 0 : 1;
+      const success = faults.length === 0;
+      const but = success ? '' : `, but ${directory} ${faults.join(', and ')}`;
+      report(true, `Verified ${plural(counts.proofs, 'proof')}${but}.`, { success, ...counts, missing });
+      return success ? 0 : 1;
     } finally {
       verifier.close();
     }
