@@ -116,7 +116,7 @@ export async function hostileOwner(
   };
 }
 
-const HOSTILE_WORKER = 'hostile';
+export const HOSTILE_WORKER = 'hostile';
 const SESSION_MS = 10_000;
 const POLL_MS = 100;
 const HEARTBEAT_MS = 500;

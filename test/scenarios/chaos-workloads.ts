@@ -229,12 +229,18 @@ export async function circuitWorkloads(
  * Cancels tasks and batches, some at once and the others shortly after their assignment. That delay grows when the
  * cancellation wins and shrinks when the proof wins, so it stays close to the time at which the two race.
  */
-export function cancellationWorkload(client: Client, random: SeededRandom): Workload {
+export function cancellationWorkload(client: Client, random: SeededRandom, hostileWorkerId: string): Workload {
   const leaves = [1n + random.bigintBelow(LEAF_BELOW)];
   const completed: Submission[] = [];
   const cancelled: Expectation[] = [];
   const counts = { 'won by the cancellation': 0, 'of them after an assignment': 0, 'won by the proof': 0 };
   let delayMs = POLL_MS;
+  // The hostile worker proves nothing, so an assignment to it does not start a race.
+  const awaitsHonestWorker = async (taskId: string): Promise<boolean> => {
+    const { status, worker_id: workerId } = await client.getTask(taskId);
+    const isLeased = status === 'assigned' || status === 'in_progress';
+    return status === 'pending' || (isLeased && workerId === hostileWorkerId);
+  };
   const step = async (): Promise<void> => {
     const items = Array.from({ length: pick(random, [1, 1, 3]) }, () => ({
       leaf_index: 0,
@@ -247,7 +253,7 @@ export function cancellationWorkload(client: Client, random: SeededRandom): Work
       ? client.submitMerkleTask({ ...tree, ...single })
       : client.submitMerkleBatch({ ...tree, items }));
     if (!isImmediate) {
-      while ((await client.getTask(taskId)).status === 'pending') await sleep(POLL_MS);
+      while (await awaitsHonestWorker(taskId)) await sleep(POLL_MS);
       await sleep(delayMs);
     }
     await client.cancelTask(taskId).catch(ignoring('task_ended'));
