@@ -82,7 +82,7 @@ export class MutantCheckout {
       symlinkSync(join(PACKAGE_ROOT, path), this.#path(path));
   }
 
-  /** Calls `use` while the mutant is applied and built. */
+  /** Calls `use` while the mutant is applied and built. Afterwards, the build keeps the mutant until the next call. */
   async withMutant<T>({ edits }: Mutant, use: () => Promise<T>): Promise<T> {
     const originals = new Map(edits.map(({ file }) => [file, readFileSync(this.#path(file))]));
     try {
@@ -92,7 +92,6 @@ export class MutantCheckout {
       return await use();
     } finally {
       for (const [file, contents] of originals) writeFileSync(this.#path(file), contents);
-      await this.#build();
     }
   }
 

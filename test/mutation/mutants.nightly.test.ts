@@ -20,15 +20,17 @@ const DETECTIONS = ['testCodeFailure', 'uncaughtException', 'unhandledRejection'
 const CONCURRENCY = Math.min(availableParallelism(), 4);
 
 exitOnSignals();
+/** The control runs have their own checkout, so that removing a mutant needs no build. */
+const unmodified = new MutantCheckout();
 const idleCheckouts: MutantCheckout[] = [];
 
 /** Returns the failure with which the mutant's test detects it. */
 async function detect(mutant: Mutant, checkout: MutantCheckout): Promise<string> {
   // The shared server's databases have the unmodified schema, so a test of another schema starts its own server.
   const changesSchema = mutant.edits.some(({ file }) => file.endsWith('.sql'));
-  const run = () =>
+  const run = ({ root }: MutantCheckout) =>
     runFile(testFileOf(mutant), {
-      root: checkout.root,
+      root,
       timeoutMs: TIMEOUT_MS,
       titlePattern: `\\[mutant:${mutant.id}\\]`,
       // A mutant must be detected with the size and the seed that check every change.
@@ -39,12 +41,12 @@ async function detect(mutant: Mutant, checkout: MutantCheckout): Promise<string>
       },
     });
   // The two runs differ only in the mutant. A control run of several tests would hide that one cannot pass alone.
-  const original = await run();
+  const original = await run(unmodified);
   assert.ok(
     original.tests.length > 0 && original.tests.every(({ status }) => status === 'passed'),
     `the test does not pass on the unmodified code: ${JSON.stringify(original, null, 2)}`,
   );
-  const mutated = await checkout.withMutant(mutant, run);
+  const mutated = await checkout.withMutant(mutant, () => run(checkout));
   const failure = mutated.tests.find(({ failureType = '' }) => DETECTIONS.includes(failureType));
   assert.ok(failure?.detail, `the mutant survived: ${JSON.stringify(mutated, null, 2)}`);
   assert.doesNotMatch(failure.detail, /ReferenceError|SyntaxError|is not a function/, 'the edit is not valid code');
