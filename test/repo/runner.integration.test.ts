@@ -118,6 +118,11 @@ describe('test runner', () => {
     assert.match(run('--tier=release', 'scenarios').stdout, /\n2 passed, 0 failed/);
   });
 
+  it('files without a recorded duration start first, then the slowest, and those that run alone last', () => {
+    const { stdout } = run('--tier=release', '--jobs=1', '--skip', 'scenarios/first', 'search', 'tool');
+    assert.match(stdout, /Running 3 files in 3 processes.*1\/3.*tool.*2\/3.*search.*3\/3.*first/s);
+  });
+
   it('the shards together have each file that is not excluded once', () => {
     const shards = ['1/2', '2/2'].map((shard) => list('--tier=release', '--exclude=tool', '--shard', shard));
     assert.deepEqual(shards, [
@@ -184,7 +189,7 @@ describe('test runner', () => {
 
 describe('files that share a process', () => {
   /** Runs a directory with the given modules, and returns the runner's output. */
-  function run(modules: Record<string, string>): string {
+  function run(modules: Record<string, string>, ...args: string[]): string {
     const root = temporaryDirectory('shared');
     write(join(root, 'package.json'), '{"type":"module"}');
     for (const [name, body] of Object.entries(modules)) {
@@ -192,7 +197,7 @@ describe('files that share a process', () => {
       write(join(root, `test/area/${name}.ts`), source);
       write(join(root, `dist/test/area/${name}.js`), source.replaceAll('.ts', '.js'));
     }
-    return spawnSync(process.execPath, runner, { cwd: root, encoding: 'utf8' }).stdout;
+    return spawnSync(process.execPath, [...runner, ...args], { cwd: root, encoding: 'utf8' }).stdout;
   }
 
   it('a failure names its file, and affects no later file', () => {
@@ -207,7 +212,13 @@ describe('files that share a process', () => {
   });
 
   it('a file that ends the process is a failure, because the later files have not run', () => {
-    assert.match(run({ 'a.test': "it('a', () => process.exit(0));", 'b.test': "it('b', () => {});" }), / 1 failed/);
+    const stdout = run({ 'a.test': "it('a', () => process.exit(0));", 'b.test': "it('b', () => {});" });
+    assert.match(stdout, /No result from \S+a.test.ts, \S+b.test.ts.* 1 failed/s);
+  });
+
+  it('a file with its own process fails if it exits with 0 before its last test, or has no test', () => {
+    const exits = "it('a', () => {}); it('b', (_, done) => { setTimeout(process.exit, 100, 0); }); it('c', () => {});";
+    assert.match(run({ 'exits.e2e.test': exits, 'empty.e2e.test': '' }, '--tier=e2e'), / 2 failed/);
   });
 
   it("a file's mocks and environment variables do not reach the next file", () => {

@@ -102,6 +102,7 @@ const [shard = 0, shards = 0] =
     .map(Number) ?? [];
 if (!tiers.every((tier) => TIERS.includes(tier))) usageError(`--tier must be a list of ${TIERS.join(', ')}.`);
 if (options.record && options.grep) usageError('--record requires whole files. Omit --grep.');
+if (options.share && (options.record || options.grep)) usageError('Omit --share with --record or --grep.');
 if (!Number.isInteger(jobs) || jobs < 1) usageError('--jobs must be a positive integer.');
 if (!Number.isInteger(seed) || seed < 1 || seed > SEED_MAX)
   usageError(`--seed must be an integer from 1 to ${SEED_MAX}.`);
@@ -227,6 +228,9 @@ async function runAll(): Promise<FileResult[]> {
   const server = isEmbedded ? undefined : await describePostgresBinaries();
   const database = server ? `PostgreSQL ${server.version} from ${server.source}` : 'no PostgreSQL server';
   console.log(`Node ${process.version} on ${process.platform}-${process.arch}, ${database}`);
+  if (processes.length > 1) {
+    console.log(`Running ${files.length} files in ${processes.length} processes. Each process reports when it ends.`);
+  }
   printSeed();
   const run = {
     root: process.cwd(),

@@ -5,8 +5,11 @@ import { inspect } from 'node:util';
 /** Line prefix that distinguishes test results from other output of the test process. */
 export const RESULT_PREFIX = '\u001eresult ';
 
+/** The last line, which shows that the process did not exit before its tests had run. */
+export const END_LINE = '\u001eend';
+
 /** The `detail` of a test that was skipped without a reason. */
-export const NO_REASON = 'not for this platform or tier';
+export const NO_REASON = 'not for this platform';
 
 export interface TestResult {
   readonly title: string;
@@ -39,4 +42,5 @@ export default async function* reporter(events: AsyncIterable<TestEvent>): Async
       yield line({ ...test, status: 'passed' });
     }
   }
+  yield `\n${END_LINE}\n`;
 }

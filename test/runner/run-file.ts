@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { RESULT_PREFIX, type TestResult } from './reporter.ts';
+import { END_LINE, RESULT_PREFIX, type TestResult } from './reporter.ts';
 
 const REPORTER = new URL('./reporter.js', import.meta.url).href;
 const SHARED_PROCESS = fileURLToPath(new URL('./shared-process.js', import.meta.url));
@@ -35,7 +35,7 @@ export interface FileResult {
   readonly durationMs: number;
   /** The CPU time of the process, and of the descendants for which it waited. Known only on Linux. */
   readonly cpuMs?: number;
-  /** The result of each test. A crash or a timeout of the process is reported as an additional failed test. */
+  /** The result of each test. A crash, an early exit or a timeout of the process is reported as an additional failed test. */
   readonly tests: readonly TestResult[];
   /** The last `OUTPUT_CHARS_MAX` characters of standard output and standard error, without the result lines. */
   readonly output: string;
@@ -90,9 +90,14 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
   });
   const tests: TestResult[] = [];
   let output = '';
+  let isComplete = false;
   if (inspect !== undefined) child.stderr.pipe(process.stderr);
   for (const input of inspect === undefined ? [child.stdout, child.stderr] : [child.stdout]) {
     createInterface({ input }).on('line', (line) => {
+      if (line === END_LINE) {
+        isComplete = true;
+        return;
+      }
       const [text, json] = line.split(RESULT_PREFIX);
       if (text) output = `${output}${text}\n`.slice(-OUTPUT_CHARS_MAX);
       if (!json?.endsWith('}')) return;
@@ -124,8 +129,12 @@ export async function runFile(path: string, options: RunOptions): Promise<FileRe
   child.stderr.destroy();
 
   const durationMs = performance.now() - startedMs;
-  if (signal !== null || (code !== 0 && !tests.some(({ status }) => status === 'failed'))) {
-    const detail = durationMs >= timeoutMs ? `Timed out after ${timeoutMs / 1000} s` : `Exited with ${signal ?? code}`;
+  const hasUnexplainedCode = code !== 0 && !tests.some(({ status }) => status === 'failed');
+  if (signal !== null || hasUnexplainedCode || !isComplete) {
+    let detail = durationMs >= timeoutMs ? `Timed out after ${timeoutMs / 1000} s` : `Exited with ${signal ?? code}`;
+    if (code === 0) detail += ' before its last test had ended, or has no test';
+    const silent = [path, ...others].filter((file) => !tests.some((test) => (test.path ?? path) === file));
+    if (silent.length > 0) detail += `. No result from ${silent.join(', ')}`;
     tests.push({ title: 'test process', status: 'failed', durationMs, detail });
   }
   return { path, durationMs, cpuMs, tests, output };

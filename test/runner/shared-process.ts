@@ -30,11 +30,6 @@ function restoreProcess(): void {
   Object.assign(process.env, environment);
 }
 
-let isComplete = false;
-process.on('exit', () => {
-  if (!isComplete) process.exitCode = 1;
-});
-
 for (const [i, path] of process.argv.slice(2).entries()) {
   await new Promise<void>((resolve) => {
     describe(path, () => {
@@ -48,4 +43,3 @@ for (const [i, path] of process.argv.slice(2).entries()) {
   });
   restoreProcess();
 }
-isComplete = true;

@@ -86,16 +86,13 @@ export async function putEmbeddedDatabase(dir: string): Promise<void> {
   cpSync(template, dir, { recursive: true });
 }
 
-/**
- * Starts a server that runs until it is stopped or this process exits. `durable` enables fsync, for tests that measure
- * the cost of writes.
- */
-export async function startDedicatedPostgres({ durable = false } = {}): Promise<DedicatedPostgres> {
+/** Starts a server that runs until it is stopped or this process exits. */
+export async function startDedicatedPostgres(): Promise<DedicatedPostgres> {
   await removeAbandoned();
   const dir = mkdtempSync(join(tmpdir(), DIRECTORY_PREFIX));
   // Make the directory accessible to all users, because PostgreSQL runs as another user when the tests run as root.
   chmodSync(dir, 0o755);
-  let server = await startPrivatePostgres({ dir, durable });
+  let server = await startPrivatePostgres({ dir, durable: false });
   await execute(server.connectionString, `CREATE DATABASE ${TEMPLATE}`);
   await migrate(withDatabase(server.connectionString, TEMPLATE), 'up');
   return {
@@ -107,7 +104,7 @@ export async function startDedicatedPostgres({ durable = false } = {}): Promise<
     },
     restart: async () => {
       await server.stop();
-      server = await startPrivatePostgres({ dir, durable });
+      server = await startPrivatePostgres({ dir, durable: false });
     },
     pid: () => server.pid,
     stop: async () => {
