@@ -82,6 +82,8 @@ const CALL_MS = 10_000;
 const LEAVE_MS = 5_000;
 const JOIN_MS = 60_000;
 const JOIN_BACKOFF = { initialMs: 200, capMs: 5_000 };
+/** Longest time over which the retries of a join are spread, as a multiple of an attempt's duration. */
+const JOIN_SPREAD_MAX = 4;
 const RENEWAL_BACKOFF = { initialMs: 1_000, capMs: 600_000 };
 /** Longest sleep between comparisons with the wall clock. Timers do not advance while a machine is suspended. */
 const CLOCK_CHECK_MS = 3_600_000;
@@ -300,10 +302,19 @@ async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stor
       const latest = options.latestToken?.() ?? '';
       if (isJoinToken(latest)) token = parseJoinToken(latest);
     }
-    // A slow attempt suggests an overloaded leader, so spread the retries over as long a time.
-    const spreadMs = Math.random() * (performance.now() - startMs);
-    await sleep(backoffMs(retry, JOIN_BACKOFF, Math.random()) + spreadMs, undefined, { signal }).catch(() => {});
+    await sleep(joinPauseMs(retry, performance.now() - startMs, Math.random()), undefined, { signal }).catch(() => {});
   }
+}
+
+/**
+ * Returns the pause before retry number `retry` (0 for the first) of a join. `jitter` is a random number in [0, 1].
+ *
+ * The attempts of a large group can time out because of their own load, and last far longer than the usual backoff. The
+ * retries are therefore spread over a growing multiple of `attemptMs`, the duration of the failed attempt.
+ */
+export function joinPauseMs(retry: number, attemptMs: number, jitter: number): number {
+  const spreadMs = attemptMs * Math.min(2 ** retry, JOIN_SPREAD_MAX);
+  return backoffMs(retry, JOIN_BACKOFF, jitter) + jitter * spreadMs;
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Checks with real processes and production timers how the workers of an autoscaled group come and go. */
 import assert from 'node:assert/strict';
+import { setMaxListeners } from 'node:events';
 import { existsSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
@@ -96,13 +97,14 @@ test('a frozen worker is forgotten, joins again when it wakes, and exits when it
   assert.equal(await worker.exited, 2);
 });
 
-const joinWith = (token: string, timeoutMs?: number) =>
+const joinWith = (token: string, timeoutMs: number, signal?: AbortSignal) =>
   JoinedIdentity.open({
     dir: mkdtempSync(join(root, 'pod-')),
     token,
     name: 'pod',
     logger: silentLogger,
-    ...(timeoutMs !== undefined && { timeoutMs }),
+    timeoutMs,
+    signal,
   });
 
 test('the joins of one invitation are limited, although each has another key', async () => {
@@ -114,8 +116,13 @@ test('the joins of one invitation are limited, although each has another key', a
 
 test('1,000 workers join at once, and are forgotten because they never register', async (t) => {
   const { token, id } = await invite(1_000);
+  const stop = new AbortController();
+  setMaxListeners(0, stop.signal);
+  t.after(() => stop.abort());
+  // This thread makes the TLS handshakes of all workers, which alone can take longer than a worker's usual minute.
+  const timeoutMs = 300_000;
   const startMs = performance.now();
-  const joined = await Promise.all(Array.from({ length: 1_000 }, () => joinWith(token)));
+  const joined = await Promise.all(Array.from({ length: 1_000 }, () => joinWith(token, timeoutMs, stop.signal)));
   t.diagnostic(`joined in ${Math.round(performance.now() - startMs)} ms`);
   assert.equal(new Set(joined.map((identity) => identity?.workerId)).size, 1_000);
   await until(async () => await sleep(1_000, (await presentIn(id)) === 0));

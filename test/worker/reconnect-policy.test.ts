@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { backoffMs } from '../../src/common/index.ts';
+import { joinPauseMs } from '../../src/worker/joined-identity.ts';
 import { AddressBook } from '../../src/worker/link.ts';
 
 describe('backoffMs', () => {
@@ -78,5 +79,13 @@ describe('AddressBook', () => {
     assert.equal(book.current, 'b:1');
     assert.equal(book.failed(), 'now');
     assert.equal(book.failed(), 'wait');
+  });
+});
+
+describe('joinPauseMs', () => {
+  it('retries after slow attempts are spread over up to four times their duration', () => {
+    const spreadsMs = [0, 1, 2, 100_000].map((retry) => joinPauseMs(retry, 30_000, 1) - joinPauseMs(retry, 0, 1));
+    assert.deepEqual(spreadsMs, [30_000, 60_000, 120_000, 120_000]);
+    assert.equal(joinPauseMs(100_000, 30_000, 0), 2_500);
   });
 });
