@@ -13,10 +13,11 @@ export interface CallOptions<Event = never> {
   /** True if the call continues work that was already admitted. Such calls bypass the queue limit. */
   readonly accepted?: boolean | undefined;
   /**
-   * True for a step of a key load or of a running proof. A thread pool starts such a call before the other calls that
-   * have waited for less than 2 s.
+   * True for a step of a key load or of a running proof. A thread pool starts such calls before other waiting calls.
    */
   readonly isUrgent?: boolean | undefined;
+  /** An urgent call does not overtake a call that has waited for this time. Default: no limit. */
+  readonly overtakeMs?: number | undefined;
   /**
    * Identifies the work to which the call belongs, if that work uses several threads at once. A thread pool does not let
    * one job keep others from starting. Default: the call is a job of its own.

@@ -45,8 +45,6 @@ function hasNodeTimers(): boolean {
 const BORROW_MS = 1_000;
 /** Time without a call after which a thread exits, unless it is one of `threadsMin`. */
 const IDLE_MS = 60_000;
-/** Time in the queue after which urgent calls no longer overtake a call. */
-const OVERTAKE_MS = 2_000;
 
 export interface PoolOptions {
   /** Module whose default export is the result of `serveCalls`. */
@@ -338,17 +336,15 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   }
 }
 
-/**
- * Inserts a call into a queue. A fast GPU can keep the threads busy with urgent calls indefinitely, so an urgent call
- * overtakes only the ordinary calls that have waited for less than `OVERTAKE_MS`.
- */
+/** Inserts a call at the end of a queue, or if it is urgent, before the calls that it may overtake. */
 export function enqueue<Entry extends { options: CallOptions; queuedAtMs: number }>(
   queue: Entry[],
   entry: Entry,
 ): void {
+  const { isUrgent, overtakeMs = Number.POSITIVE_INFINITY } = entry.options;
   const mayOvertake = (other: Entry): boolean =>
-    !other.options.isUrgent && entry.queuedAtMs - other.queuedAtMs < OVERTAKE_MS;
-  const position = entry.options.isUrgent ? queue.findIndex(mayOvertake) : -1;
+    !other.options.isUrgent && entry.queuedAtMs - other.queuedAtMs < overtakeMs;
+  const position = isUrgent ? queue.findIndex(mayOvertake) : -1;
   queue.splice(position < 0 ? queue.length : position, 0, entry);
 }
 

@@ -95,8 +95,8 @@ export class TreeHasher implements AsyncDisposable {
   }
 
   /**
-   * Runs a hashing call. In the queue, all other calls take priority over recent `block` and `words` calls. Rejects with
-   * `overloaded`, `prover_crashed`, `prover_timeout` or `shutting_down`.
+   * Runs a hashing call. In the queue, all other calls take priority over `block` and `words` calls. Rejects with `overloaded`,
+   * `prover_crashed`, `prover_timeout` or `shutting_down`.
    */
   async run<C extends Call<HashCalls>>(call: C): Promise<CallResult<HashCalls, C>> {
     if (this.#closed) throw new ZkraftError('shutting_down', 'the tree hasher was closed');

@@ -155,19 +155,20 @@ describe('ThreadPool', () => {
     assert.deepEqual(started, [0, 1, 3, 4, 2]);
   });
 
-  it('ThreadPool does not let an urgent call overtake a call that has waited for 2 s', async (t) => {
+  it('ThreadPool does not let an urgent call overtake a call that has waited for overtakeMs', async (t) => {
     let nowMs = 0;
     t.mock.method(performance, 'now', () => nowMs);
     const started: string[] = [];
-    const run = (value: string, isUrgent = false) =>
-      pool.run({ kind: 'echo', value }, { ...LONG, accepted: true, isUrgent, onStart: () => started.push(value) });
+    const run = (value: string, priority = {}) =>
+      pool.run({ kind: 'echo', value }, { ...LONG, accepted: true, ...priority, onStart: () => started.push(value) });
+    const limited = { isUrgent: true, overtakeMs: 2_000 };
     const calls = [run('running'), run('running'), run('old')];
     nowMs = 1_999;
-    calls.push(run('recent'), run('early urgent', true));
+    calls.push(run('recent'), run('early', limited));
     nowMs = 2_000;
-    calls.push(run('late urgent', true));
+    calls.push(run('late', limited), run('unlimited', { isUrgent: true }));
     await Promise.all(calls);
-    assert.deepEqual(started.slice(2), ['early urgent', 'old', 'late urgent', 'recent']);
+    assert.deepEqual(started.slice(2), ['early', 'unlimited', 'old', 'late', 'recent']);
   });
 
   it('ThreadPool starts another job while one job blocks all threads and has more calls waiting [mutant:borrowed-threads-kept]', async (t) => {

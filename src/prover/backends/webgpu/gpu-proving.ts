@@ -20,6 +20,11 @@ import type { GpuHost } from './host/index.ts';
 
 /** Maximum number of inputs in one call to a thread, so that other requests do not wait long. */
 const SLICE_ITEMS = 16;
+/**
+ * The GPU is idle while its calls wait for a thread, so they go before the threads' own proofs. A fast GPU always has such
+ * calls, so without the time limit, a proof could wait for as long as the GPU has work.
+ */
+const PRIORITY = { isUrgent: true, overtakeMs: 2_000 };
 
 /** The GPU as the backend uses it. It runs its calls in order, and receives one while it runs another. */
 export interface MsmDevice {
@@ -62,8 +67,7 @@ export async function proveWithGpu(
   { threads, track, scheduler, circuit, signal, calculatorsMax, computeMsms }: GpuProvingContext,
   inputs: readonly ProofInput[],
 ): Promise<(ProveResult | ZkraftError | undefined)[]> {
-  // The GPU is idle while these calls wait, so they go before the threads' own proofs.
-  const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true };
+  const limits = { signal, job: signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, ...PRIORITY };
   const witnessBytes = circuit.key.header.wires * 32;
   const evenItems = Math.min(SLICE_ITEMS, Math.ceil(inputs.length / Math.max(1, threads.threads)));
   const sliceItems = Math.max(evenItems, Math.ceil(inputs.length / (calculatorsMax ?? inputs.length)));

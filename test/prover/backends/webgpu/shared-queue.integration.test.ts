@@ -104,6 +104,13 @@ describe('a backlog', () => {
     });
   }
 
+  it('does not starve a proof on the threads, although the GPU always needs them for witnesses', async (t) => {
+    const host = new SimulatedHost(t, { threads: 1, gpuMs: 1, costs: { ...MERKLE, wires: 100, witnessMs: 20 } });
+    await host.warm();
+    await host.simulate(host.backlog(1, 0, 60_000));
+    assert.ok(host.longestWaitMs < 20_000, `${host.longestWaitMs} ms`);
+  });
+
   it('gives nothing to a GPU that saves little CPU time, and needs no further slots', async (t) => {
     // By its speed alone, this GPU would add a third.
     const host = await warmHost(t, { gpuMs: 300, driverLoad: 0.5 });

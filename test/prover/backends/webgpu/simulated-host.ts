@@ -91,6 +91,8 @@ export class SimulatedHost {
   readonly gpuCalls: { readonly ids: string[]; readonly wasBusy: boolean }[] = [];
   readonly keys = new Set<string>();
   keyLoads = 0;
+  /** The longest time for which a call has waited for a thread. */
+  longestWaitMs = 0;
   /** Time of a witness for a GPU call, for the circuits in which it differs from the host's. */
   readonly witnessMsOf = new Map<string, number>();
   /** Runs when a GPU call ends. It may throw. */
@@ -233,6 +235,7 @@ export class SimulatedHost {
       const at = this.#waiting.findIndex((entry) => !jobs.has(jobOf(entry)));
       const [entry] = this.#waiting.splice(Math.max(0, at), 1) as [Queued];
       this.#running.add(entry);
+      this.longestWaitMs = Math.max(this.longestWaitMs, this.nowMs - entry.queuedAtMs);
       const [ms, result] = this.#perform(entry.call);
       void this.sleep(this.#varied(ms)).then(() => {
         this.#running.delete(entry);
