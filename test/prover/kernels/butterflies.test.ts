@@ -129,7 +129,9 @@ function check({ memory, exports }: Kernels, { name, args, butterflies }: Call, 
 }
 
 // The elements of `int2` all have the same limb bounds, and the NTT tests cover its butterflies.
-for (const tier of TIER_NAMES.filter((name) => name !== 'int2')) {
+const tiers = TIER_NAMES.filter((name) => name !== 'int2');
+if (tiers.length === 0) it.skip('this CPU has only the int2 tier');
+for (const tier of tiers) {
   it(`the NTT kernels of ${tier} give exact results within their output bounds when input limbs have extreme values`, async () => {
     const kernels = await testKernels(tier, 1 << 20);
     for (let round = 0; round < scaled(25, 2000); round++)

@@ -50,7 +50,9 @@ function batchOf(kernels: Kernels, group: 'g1' | 'g2', n: number) {
   return { limbs, pointLimbs, isNegated, point, accumulate };
 }
 
-for (const tier of TIER_NAMES.filter((name) => name !== 'int2')) {
+const tiers = TIER_NAMES.filter((name) => name !== 'int2');
+if (tiers.length === 0) it.skip('this CPU has only the int2 tier');
+for (const tier of tiers) {
   const kernels = await testKernels(tier, 1 << 20);
   for (const group of ['g1', 'g2'] as const) {
     describe(`${group}_accumulate of ${tier}`, () => {
