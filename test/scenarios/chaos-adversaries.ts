@@ -26,7 +26,7 @@ import { DEPTH, type Network } from '../support/network/network.ts';
 import type { SeededRandom } from '../support/seeded-random.ts';
 import { auditWorkers } from './audit.ts';
 import type { Clients } from './chaos-clients.ts';
-import { ignoring, type Workload } from './chaos-workloads.ts';
+import { HOSTILE_WORKER, ignoring, type Workload } from './chaos-workloads.ts';
 import { pick } from './fault-plan.ts';
 
 export const HOSTILE_OWNERS = ['mallory'] as const;
@@ -116,7 +116,6 @@ export async function hostileOwner(
   };
 }
 
-export const HOSTILE_WORKER = 'hostile';
 const SESSION_MS = 10_000;
 const POLL_MS = 100;
 const HEARTBEAT_MS = 500;

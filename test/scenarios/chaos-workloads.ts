@@ -17,6 +17,8 @@ import { pick } from './fault-plan.ts';
 import type { Submission } from './task-load.ts';
 import { auditTransitions, TransitionLoad, type TransitionRecord } from './transition-load.ts';
 
+export const HOSTILE_WORKER = 'hostile';
+
 export interface Workload {
   readonly name: string;
   /** Ejection between two steps. */
@@ -229,7 +231,7 @@ export async function circuitWorkloads(
  * Cancels tasks and batches, some at once and the others shortly after their assignment. That delay grows when the
  * cancellation wins and shrinks when the proof wins, so it stays close to the time at which the two race.
  */
-export function cancellationWorkload(client: Client, random: SeededRandom, hostileWorkerId: string): Workload {
+export function cancellationWorkload(client: Client, random: SeededRandom): Workload {
   const leaves = [1n + random.bigintBelow(LEAF_BELOW)];
   const completed: Submission[] = [];
   const cancelled: Expectation[] = [];
@@ -239,7 +241,7 @@ export function cancellationWorkload(client: Client, random: SeededRandom, hosti
   const awaitsHonestWorker = async (taskId: string): Promise<boolean> => {
     const { status, worker_id: workerId } = await client.getTask(taskId);
     const isLeased = status === 'assigned' || status === 'in_progress';
-    return status === 'pending' || (isLeased && workerId === hostileWorkerId);
+    return status === 'pending' || (isLeased && workerId === HOSTILE_WORKER);
   };
   const step = async (): Promise<void> => {
     const items = Array.from({ length: pick(random, [1, 1, 3]) }, () => ({

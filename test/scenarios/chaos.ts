@@ -11,7 +11,7 @@ import { Network } from '../support/network/network.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { type Audit, auditTasks, auditWorkers, type Expectation, expectationsOf, verifyStatements } from './audit.ts';
-import { HOSTILE_OWNERS, HOSTILE_WORKER, hostileOwner, hostileWorker, loopCircuit } from './chaos-adversaries.ts';
+import { HOSTILE_OWNERS, hostileOwner, hostileWorker, loopCircuit } from './chaos-adversaries.ts';
 import { Clients, GATEWAY_FLAGS, type Owner } from './chaos-clients.ts';
 import {
   cancellationWorkload,
@@ -149,7 +149,7 @@ async function runOn(clients: Clients, options: ChaosOptions, abort: AbortContro
       auditEvents: await watchNotifications(clients, alice),
       own: [
         ...(await circuitWorkloads(alice.client, random(), circuits.honest)),
-        cancellationWorkload(alice.client, random(), HOSTILE_WORKER),
+        cancellationWorkload(alice.client, random()),
       ],
     },
     {
