@@ -32,7 +32,7 @@ const RETRY_AFTER_MS_MAX = 60_000;
 /** Time for which a request waits for `zkraft dev` to generate keys. After that, each attempt counts as a retry. */
 const PREPARING_MS_MAX = 10 * 60_000;
 const MESSAGE_CHARS_MAX = 2_000;
-/** A gateway responds to `/health` within 4 s even if its database hangs. */
+/** A gateway responds to `/health` within 4 s even if its database server hangs. */
 export const HEALTH_TIMEOUT_MS = 6_000;
 /** Maximum number of requests of one kind in progress. A burst draws at most this many rejections before it is paced. */
 const REQUESTS_MAX = 64;

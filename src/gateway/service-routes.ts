@@ -123,7 +123,7 @@ export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, ac
 /** Time for which a check result is reused, so that frequent probes do not load the database. */
 const CHECK_CACHE_MS = 250;
 const CHECK_TIMEOUT_MS = 2_000;
-/** A tree change can occupy the embedded database for seconds. The SDK waits 6 s for the result of a check. */
+/** A tree change can occupy the embedded database for seconds. The SDK waits 6 s for the whole request. */
 const EMBEDDED_CHECK_TIMEOUT_MS = 5_000;
 /** The errors of a submission that are not the client's doing, and the time for which the diagnosis shows one. */
 const STORE_ERRORS: ReadonlySet<string> = new Set([
