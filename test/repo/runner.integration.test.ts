@@ -72,7 +72,7 @@ describe('test runner', () => {
   it('the test runner counts a failed test, a failed hook and an unloadable file as failures, and exits with code 1', () => {
     const { status, stdout } = run('--tier', 'fast,integration,e2e');
     assert.equal(status, 1);
-    assert.match(stdout, /expected failure.*\n3 passed, 3 failed, 1 skipped\n$/s);
+    assert.match(stdout, /expected failure.*\nFailed:.*\n3 passed, 3 failed, 1 skipped\n$/s);
   });
 
   it("the test runner repeats the start of a failed test's error in its summary", () => {

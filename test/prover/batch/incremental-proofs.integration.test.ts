@@ -37,8 +37,9 @@ describe('incremental proofs of a custom circuit', () => {
   it('incrementally computed proofs equal the BigInt reference proofs for similar and dissimilar witnesses', async () => {
     const circuit = chainCircuit(6);
     const { zkey } = await cachedSetup(circuit.r1cs);
-    // The sequence includes a repeated value, values that differ by 1, a negated value, zero and large values.
-    const witnesses = [3n, 3n, 4n, R - 4n, 0n, 1n, R - 1n, 2n ** 200n].map((x) =>
+    // The sequence includes a repeated value, values that differ by 1, a negated value, zero and large values. The last
+    // difference is 2^32 - 1 modulo R, so that its lowest word is the largest that does not carry.
+    const witnesses = [3n, 3n, 4n, R - 4n, 0n, 1n, R - 1n, 2n ** 200n, R - 1n, 2n ** 32n - 2n].map((x) =>
       writeWtns(circuit.witness(x, x === 1n ? 0n : 12345n)),
     );
     const fixture = await ProofHarness.create('fma2', zkey, witnesses[0] as Uint8Array);
