@@ -77,6 +77,14 @@ describe('flow control in the probe state', () => {
     assert.deepEqual(formatAppends(sent), ['2: [3 4 5] commit 0']);
   });
 
+  it('a hint of the first term makes the leader skip its entries of later terms', () => {
+    const node = new SingleNode({ log: [1, 2, 2, 2] });
+    node.elect(3);
+    const rejected = { term: 1, index: 3 };
+    const sent = node.receive({ type: 'append-response', from: 2, to: 1, term: 3, index: 4, rejected });
+    assert.deepEqual(formatAppends(sent), ['2: [2 3 4 5] commit 0']);
+  });
+
   it('a delayed rejection does not make the leader resend an acknowledged entry', () => {
     const node = createLeader();
     propose(node);
