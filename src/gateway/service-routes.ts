@@ -123,7 +123,10 @@ export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, ac
 /** Time for which a check result is reused, so that frequent probes do not load the database. */
 const CHECK_CACHE_MS = 250;
 const CHECK_TIMEOUT_MS = 2_000;
-/** A tree change can occupy the embedded database for seconds. The SDK waits 6 s for the whole request. */
+/**
+ * On the embedded database, a check can wait for seconds behind a tree change. The limit must stay below the 6 s after
+ * which the SDK abandons a health request.
+ */
 const EMBEDDED_CHECK_TIMEOUT_MS = 5_000;
 /** The errors of a submission that are not the client's doing, and the time for which the diagnosis shows one. */
 const STORE_ERRORS: ReadonlySet<string> = new Set([

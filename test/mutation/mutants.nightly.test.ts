@@ -20,7 +20,7 @@ const DETECTIONS = ['testCodeFailure', 'uncaughtException', 'unhandledRejection'
 const CONCURRENCY = Math.min(availableParallelism(), 4);
 
 exitOnSignals();
-/** The control runs have their own checkout, so that removing a mutant needs no build. */
+/** The runs without a mutant use this checkout, so the other checkouts are not rebuilt when a mutant is removed. */
 const unmodified = new MutantCheckout();
 const idleCheckouts: MutantCheckout[] = [];
 

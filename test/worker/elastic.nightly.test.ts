@@ -119,7 +119,8 @@ test('1,000 workers join at once, and are forgotten because they never register'
   const stop = new AbortController();
   setMaxListeners(0, stop.signal);
   t.after(() => stop.abort());
-  // This thread makes the TLS handshakes of all workers, which alone can take longer than a worker's usual minute.
+  // By default, a worker gives up after a minute without a response. Here one thread makes the TLS handshakes of all
+  // workers, which can take longer than that.
   const timeoutMs = 300_000;
   const startMs = performance.now();
   const joined = await Promise.all(Array.from({ length: 1_000 }, () => joinWith(token, timeoutMs, stop.signal)));
