@@ -63,7 +63,8 @@ export async function registerFolded(
   if (circuit.built_in) {
     const directory = await mkdtemp(join(tmpdir(), 'zkraft-fold-'));
     try {
-      const [r1cs, out] = [join(directory, 'circuit.r1cs'), join(directory, 'folded.zkey')];
+      const r1cs = join(directory, 'circuit.r1cs');
+      const out = join(directory, 'folded.zkey');
       await writeFile(r1cs, client.circuitFile(id, 'r1cs', version, { signal })).catch((error: unknown) => {
         throw diskFailure(error, r1cs, 'file_invalid');
       });

@@ -74,7 +74,9 @@ export const follow = gatewayCommand(
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;
     if (!rpcUrl) throw usageError('specify --rpc-url, or set ETH_RPC_URL', 'rpc-url');
     const { address, once, preset, group = '', event = '', 'leaf-arg': leafArg = '' } = argv;
-    const [indexArg, rootArg, firstIndex] = [argv['index-arg'], argv['root-arg'], integerFlag(argv, 'first-index')];
+    const indexArg = argv['index-arg'];
+    const rootArg = argv['root-arg'];
+    const firstIndex = integerFlag(argv, 'first-index');
     const source =
       argv.mapping === undefined
         ? preset

@@ -222,7 +222,9 @@ export const writeLines = (out: string, identity: string, linesFrom: (start: num
     const { uid, nlink } = await handle.stat();
     if (uid !== (process.getuid?.() ?? uid) || nlink > 1)
       throw new Error(`${partial} is a link or another user's file`);
-    let [lines, start, offset] = [0, 0, 0];
+    let lines = 0;
+    let start = 0;
+    let offset = 0;
     for await (const chunk of createReadStream(partial, 'latin1') as AsyncIterable<string>) {
       // A crash of the machine can leave zero bytes in place of lines.
       const [intact = ''] = chunk.split('\0', 1);

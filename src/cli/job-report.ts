@@ -16,7 +16,8 @@ export const RESTART_OPTION = {
  */
 export function reportJob(terminal: Terminal, job: JobSummary, fields: object, remedies: readonly string[]): number {
   const { total, proved, provedNow, kept, failed, failures, circuit, trees, warnings } = job;
-  const [results, previous] = [resolve(job.resultsPath), job.previousDir && resolve(job.previousDir)];
+  const results = resolve(job.resultsPath);
+  const previous = job.previousDir && resolve(job.previousDir);
   const origin = kept === 0 ? '' : ` from version ${circuit?.circuit_version.slice(0, 8)}`;
   const lines = [
     `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${total} ${total === 1 ? 'row' : 'rows'} are in ${results}.`,

@@ -32,7 +32,8 @@ export async function describeKey(zkey: string, wasm: string | undefined, contex
     // Only a registration needs the list of the public inputs.
     else if (field !== 'public_inputs') throw thrown;
   }
-  const [fileBytes, ptauBytes] = [key.file.length + calculator.fileBytes, PTAU_ROW_BYTES * domainSize];
+  const fileBytes = key.file.length + calculator.fileBytes;
+  const ptauBytes = PTAU_ROW_BYTES * domainSize;
   const validation = needs?.validationBytes;
   const size = formatBytes;
   context.terminal.result(

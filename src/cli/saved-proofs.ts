@@ -92,7 +92,8 @@ async function* inLines(path: string): AsyncGenerator<SavedProof> {
     throw new ZkraftError('file_not_found', `${path} cannot be read (${code})`, { field: 'directory' });
   });
   const { size } = await file.stat();
-  let [number, offset] = [0, 0];
+  let number = 0;
+  let offset = 0;
   for await (const line of file.readLines()) {
     let result: unknown;
     try {

@@ -152,7 +152,8 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
 
     const wanted = toBytesBE(leaf);
     let found: { index: number; bytes: Uint8Array; position: number } | undefined;
-    let [next, done] = [0, 0];
+    let next = 0;
+    let done = 0;
     async function downloadBlocks(): Promise<void> {
       for (let index = next++; index < head.blocks.length; index = next++) {
         const count = leavesInBlock(size, index);
@@ -194,7 +195,8 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
 
 /** Returns the position of the first of `count` leaves that equals `wanted`, or -1. Reads all of them in either case. */
 function positionIn(leaves: Uint8Array, count: number, wanted: Uint8Array): number {
-  const [all, one] = [viewOf(leaves), viewOf(wanted)];
+  const all = viewOf(leaves);
+  const one = viewOf(wanted);
   let position = -1;
   for (let i = count - 1; i >= 0; i--) {
     let difference = 0;

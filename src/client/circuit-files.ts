@@ -172,7 +172,8 @@ export async function exportCircuit(
       await writeFile(join(staging, file), text, file === SAMPLE ? { mode: 0o600 } : {});
     }
     for (const file of [...OPTIONAL_FILES, 'circuit.sym']) {
-      const [path, test] = [join(out, file), file === SAMPLE ? undefined : replaceable[file]];
+      const path = join(out, file);
+      const test = file === SAMPLE ? undefined : replaceable[file];
       if (files.includes(file) || !existsSync(path)) continue;
       if (earlier && test && (await passes(test, path))) await rm(path);
       else warnings.push(`${path} is not part of the export; remove it if it belongs to another version`);

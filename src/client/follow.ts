@@ -257,7 +257,8 @@ class Follower {
     // The tree has no paths during a sync. If this rollback fails too, the next pass or run repeats it.
     if (syncBase !== undefined && this.#isLoaded) await this.#restore(syncBase).catch(() => {});
     if (!(error instanceof Mismatch)) throw error;
-    [this.#pending, this.#trail] = [[], []];
+    this.#pending = [];
+    this.#trail = [];
     const isSuspect = error.kind === 'root' || (error.kind === 'misfit' && this.#mismatches.length === 1);
     const verified = this.#verified();
     if (isSuspect && verified !== version && verified >= oldest && !isFinal) await this.#restore(verified, true);
@@ -409,7 +410,8 @@ class Follower {
 
   /** Returns the newest block on which the tree depends. */
   #tip(): BlockId | undefined {
-    const [read, applied] = [this.#trail.at(-1), this.#cursor?.block];
+    const read = this.#trail.at(-1);
+    const applied = this.#cursor?.block;
     return read !== undefined && read.number >= (applied?.number ?? 0) ? read : applied;
   }
 
@@ -477,7 +479,10 @@ class Follower {
     }
     await this.#restore(target.version);
     // Write the next event at once. Otherwise a follower on the shorter fork, which has less to read, would always be first.
-    if (isOverruling) [this.#overruledAt, this.#flushDueMs] = [this.#head.hash, 0];
+    if (isOverruling) {
+      this.#overruledAt = this.#head.hash;
+      this.#flushDueMs = 0;
+    }
     this.#settings.onRollback?.(target.version, this.#tree);
     // A version without a cursor has its own preconditions.
     if (this.#cursor === undefined) await this.#load();
@@ -492,7 +497,9 @@ class Follower {
     const verified = isVerified || cursor?.verified === cursor?.version ? undefined : cursor?.verified;
     const options = this.#changeOptions(cursor && { ...cursor, scanned: undefined }, verified);
     this.#adopt(await this.#client.rollbackTree(treeId, version, options), true);
-    [this.#pending, this.#trail, this.#isLoaded] = [[], [], cursor !== undefined];
+    this.#pending = [];
+    this.#trail = [];
+    this.#isLoaded = cursor !== undefined;
   }
 
   /** Rethrows `error`, with a remedy if the node may have dropped the old blocks that were asked for (EIP-4444). */
@@ -505,7 +512,8 @@ class Follower {
   }
 
   async #readBlock(): Promise<void> {
-    const [tip, block] = [this.#tip(), await this.#node.block(this.#nextBlock())];
+    const tip = this.#tip();
+    const block = await this.#node.block(this.#nextBlock());
     if (tip !== undefined && tip.hash !== (tip.number === block.number ? block.hash : block.parentHash)) {
       throw reorganized();
     }
@@ -516,7 +524,8 @@ class Follower {
 
   /** Returns a block that descends from the tree's. While the node still has that block, its ranges continue the tree. */
   async #readAnchor(number: number): Promise<BlockId> {
-    const [anchor, tip] = [await this.#node.block(number), this.#tip()];
+    const anchor = await this.#node.block(number);
+    const tip = this.#tip();
     if (tip !== undefined && !(await this.#node.has(tip))) throw reorganized();
     return anchor;
   }
@@ -524,7 +533,8 @@ class Follower {
   /** Reads ranges of blocks until one has logs, at most up to `anchor`. */
   async #readRanges(anchor: BlockId): Promise<void> {
     const first = this.#nextBlock();
-    let [next, logs] = [first, [] as Log[]];
+    let next = first;
+    let logs = [] as Log[];
     for (let ranges = 0; logs.length === 0 && next <= anchor.number && ranges < READ_RANGES_MAX; ranges++) {
       const blocks = Math.min(anchor.number - next + 1, this.#range.blocks);
       try {
@@ -561,7 +571,8 @@ class Follower {
       } catch (error) {
         // The pending changes include a part of this block, which only a new read can complete.
         await this.#flush().finally(() => {
-          [this.#pending, this.#trail] = [[], []];
+          this.#pending = [];
+          this.#trail = [];
         });
         // If the mapping only appends, the indices have shown that no earlier change is missing.
         const isMisfit = error instanceof RangeError && !this.#mapping.appendOnly;
@@ -697,9 +708,11 @@ class Follower {
     } catch (error) {
       if (!(error instanceof ZkraftError && REFUSALS.includes(error.code))) throw error;
       if (this.#tree.sync_base !== undefined) {
-        const [pending, trail] = [this.#pending, this.#trail];
+        const pending = this.#pending;
+        const trail = this.#trail;
         await this.#restore(this.#tree.sync_base);
-        [this.#pending, this.#trail] = [pending, trail];
+        this.#pending = pending;
+        this.#trail = trail;
       }
       const isRoot = error.code === 'tree_root_mismatch';
       // Find the event that is to blame, and keep the earlier ones.
@@ -749,7 +762,8 @@ class Follower {
    * each such version brings an older one closer to expiry.
    */
   async #checkpoint(): Promise<void> {
-    const [cursor, scanned] = [this.#cursor, this.#trail.at(-1)];
+    const cursor = this.#cursor;
+    const scanned = this.#trail.at(-1);
     if (!cursor || !scanned || this.#mapping.rootCall === undefined || this.#pending.length > 0) return;
     const recorded = (cursor.scanned ?? cursor.block).number;
     if (scanned.number - recorded < Math.max(CHECKPOINT_BLOCKS, recorded - cursor.block.number)) return;
@@ -771,7 +785,8 @@ class Follower {
   }
 
   #progress(): FollowProgress {
-    const [block, head] = [this.#nextBlock() - 1, this.#head.number];
+    const block = this.#nextBlock() - 1;
+    const head = this.#head.number;
     const lag = Math.max(0, head - this.#settings.confirmations - block);
     return { tree: this.#tree, block, head, lag, state: this.#complete?.state ?? 'reading' };
   }
@@ -792,11 +807,9 @@ const EMPTY: Edits = { appends: [], updates: new Map(), entries: new Map() };
 
 /** Merges the changes of a tree with `size` leaves. An update of a leaf that they append becomes part of the append. */
 function merge(steps: readonly Step[], size: number): Edits {
-  const [appends, updates, entries] = [
-    [] as bigint[],
-    new Map<number, bigint>(),
-    new Map<bigint, bigint | undefined>(),
-  ];
+  const appends = [] as bigint[];
+  const updates = new Map<number, bigint>();
+  const entries = new Map<bigint, bigint | undefined>();
   for (const { leaf, index, key, value } of steps) {
     if (key !== undefined) entries.set(key, value);
     else if (leaf === undefined) continue;

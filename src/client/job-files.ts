@@ -199,7 +199,8 @@ export class JobDirectory {
   }
 
   async #moveAside(): Promise<void> {
-    const [dir, moving] = [this.#dir, join(this.#dir, MOVING_DIR)];
+    const dir = this.#dir;
+    const moving = join(this.#dir, MOVING_DIR);
     try {
       await makeDirectory(moving);
       await syncDirectory(dir);
@@ -347,7 +348,8 @@ class Tally {
     const { row } = result;
     this.failed.push(row);
     this.#hash.update(line);
-    const [code, error] = [result.code ?? '', Buffer.from(result.error ?? '', 'latin1').toString()];
+    const code = result.code ?? '';
+    const error = Buffer.from(result.error ?? '', 'latin1').toString();
     const same = this.failures.find((failure) => failure.code === code && failure.error === error);
     if (same === undefined) {
       if (this.failures.length < REASONS_MAX) this.failures.push({ code, error, count: 1, rows: [row] });

@@ -584,7 +584,8 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
    * taken in order, so fewer than `SUBMISSIONS_MAX` batches can overtake one that waits for a quota or has been refused.
    */
   function extendWindow(): void {
-    const [previous, earlier] = [batches.at(-1), batches.at(-SUBMISSIONS_MAX)];
+    const previous = batches.at(-1);
+    const earlier = batches.at(-SUBMISSIONS_MAX);
     const turn = lastTurn.then(async () => {
       // Until a batch has determined the circuit version, submit one at a time.
       await (circuitOf(job) === undefined ? previous : earlier);

@@ -59,7 +59,8 @@ export async function diffLeaves(
   size: number,
   options: CompareOptions,
 ) {
-  const [before, after] = [new Float64Array(tree.size), new Float64Array(size)];
+  const before = new Float64Array(tree.size);
+  const after = new Float64Array(size);
   const updates: LeafUpdate[] = [];
   let kept = Math.min(tree.size, size);
   const pages = download(client.treeLeaves, tree, options);
@@ -90,7 +91,8 @@ export async function diffLeaves(
 /** Counts the changes. An old and a new leaf without a match are one changed row if equally many matches precede them. */
 function classify(before: Float64Array, after: Float64Array): SyncChanges {
   const { changes, count } = changeCounter();
-  const [isGone, isNew] = [unmatched(before, after), unmatched(after, before)];
+  const isGone = unmatched(before, after);
+  const isNew = unmatched(after, before);
   for (let i = 0, j = 0; i < before.length || j < after.length; ) {
     const change = isGone[i] ? (isNew[j] ? 'changed' : 'removed') : isNew[j] ? 'added' : 'moved';
     if (change !== 'moved' || after[j] !== UNCHANGED) count(change, () => `index ${change === 'removed' ? i : j}`);

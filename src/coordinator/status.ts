@@ -129,7 +129,8 @@ export class StatusPublisher {
       const reported = this.#downloadedBytes.get(worker);
       const tasks = reported?.size ? tasksOf(replica.state, worker.id) : [];
       return [...new Set(tasks.map(({ spec }) => spec.circuitDigest))].flatMap((digest) => {
-        const [downloadedBytes, circuit] = [reported?.get(digest), catalog.cached(digest)];
+        const downloadedBytes = reported?.get(digest);
+        const circuit = catalog.cached(digest);
         if (downloadedBytes === undefined || circuit === undefined) return [];
         const totalBytes = provingFiles(circuit.manifest).reduce((sum, { bytes }) => sum + bytes, 0);
         return [[`${worker.id}/${digest}`, { workerId: worker.id, downloadedBytes, totalBytes }] as const];
@@ -294,7 +295,8 @@ export class StatusPublisher {
     const worker = state.workers.get(workerId);
     const identity = identityOf(state, workerId);
     const standing = standingOf(state, identity);
-    const [drained, quarantined] = [isDrained(state, workerId), isQuarantined(state, workerId)];
+    const drained = isDrained(state, workerId);
+    const quarantined = isQuarantined(state, workerId);
     const joined = state.joined.get(workerId);
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
     const reasons = [

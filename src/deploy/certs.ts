@@ -106,7 +106,8 @@ export async function ensureCertificate(
   const isGood = async (): Promise<boolean> => {
     const certificate = new X509Certificate(await readFile(files.certFile));
     const issuer = new X509Certificate(await readFile(ca.certFile));
-    const [fromMs, toMs] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
+    const fromMs = Date.parse(certificate.validFrom);
+    const toMs = Date.parse(certificate.validTo);
     return (
       certificate.checkPrivateKey(createPrivateKey(await readFile(files.keyFile))) &&
       certificate.verify(issuer.publicKey) &&

@@ -39,7 +39,8 @@ export async function reconcileInvitations(
   const current = new Set<string | undefined>();
   for (const chartPool of pools) {
     const { name, secret: secretName, key, threads, memoryMiB, offerMiB, replicasMax, owners } = chartPool;
-    const [stored, description] = [await secrets.read(secretName), JSON.stringify(chartPool)];
+    const stored = await secrets.read(secretName);
+    const description = JSON.stringify(chartPool);
     // The leader takes a pool's size from its newest invitation.
     const newestId = listed.findLast(({ pool }) => pool === name)?.id;
     if (stored?.[key] && stored.pool === description && stored.invitation === newestId) {

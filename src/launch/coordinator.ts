@@ -66,7 +66,8 @@ export async function launchCoordinator(
 /** Throws the error with which `launchCoordinator` would reject the settings, without opening anything. */
 export function checkCoordinatorSettings(config: Config, log: RaftNodeLocation = { dir: '' }): void {
   checkListeners(config);
-  const [tls, workerCa] = [grpcTlsOf(config), workerCaOf(config)];
+  const tls = grpcTlsOf(config);
+  const workerCa = workerCaOf(config);
   if (workerCa !== undefined) new WorkerCa(workerCa, tls);
   configureRaftNode(config, log, () => {});
   checkWorkerToken(config.settings);

@@ -240,7 +240,8 @@ export async function createWorkerProver(
   gpu?: { forceGpu?: boolean; onGpuFailure?: (message: string) => void },
 ): Promise<Prover> {
   requireDeadlines();
-  const [configuredMb, offeredMb] = [config.get('worker.memory_mb'), Math.floor(memoryBytesOf(config) / 2 ** 20)];
+  const configuredMb = config.get('worker.memory_mb');
+  const offeredMb = Math.floor(memoryBytesOf(config) / 2 ** 20);
   if (offeredMb < configuredMb) {
     logger.warn(
       `worker.memory_mb is ${configuredMb}, but the worker offers only the ${offeredMb} MiB that its container or machine has room for; lower the setting or add memory`,

@@ -82,7 +82,8 @@ const invalidInput = (problem: string, remedy?: string): ZkraftError =>
 export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTES_MAX): Promise<EncodedSignals> {
   const limit = Math.min(bytesMax, SIGNALS_BYTES_MAX);
   const signals = new Map<string, EncodedSignals[number]>();
-  let [bytes, converted] = [0, 0];
+  let bytes = 0;
+  let converted = 0;
   for (const { name, length, valueAt } of flattenSignals(input)) {
     if (!INPUT_NAME.test(name)) {
       throw invalidInput('a signal name is malformed', 'use 1 to 256 letters, digits and the characters _ $ . [ ]');
@@ -180,7 +181,8 @@ function bindSignals(
   }
   const bound: BoundSignal[] = [];
   for (let position = 0; position < count; position++) {
-    const [given, wanted] = [inputs.get(position), expected?.[position] ?? null];
+    const given = inputs.get(position);
+    const wanted = expected?.[position] ?? null;
     if (given !== undefined && wanted !== null && fromBytesBE(given) !== wanted) {
       throw signalMismatch(position, manifest.publicSignals);
     }

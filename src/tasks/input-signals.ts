@@ -76,7 +76,8 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
   located.sort((a, b) => a.position - b.position);
 
   const missing: InputSignal[] = [];
-  let [next, end] = [0, 0];
+  let next = 0;
+  let end = 0;
   for (const input of listed) {
     // Extend the range of given values for as long as it has no gap.
     end = Math.max(end, input.position);

@@ -77,7 +77,9 @@ export class BackendTester {
       await sleep(clock, Math.max(GATHER_MS, this.#nextAtMs - clock.nowMs()), signal);
       if (signal.aborted) return;
       this.#isDue = false;
-      const [covered, startMs, isAlone] = [[...this.#waiting], clock.nowMs(), this.isFailing && !isProving()];
+      const covered = [...this.#waiting];
+      const startMs = clock.nowMs();
+      const isAlone = this.isFailing && !isProving();
       const error = await test(signal).then(() => undefined, ZkraftError.from);
       if (signal.aborted) return;
       const nowMs = clock.nowMs();

@@ -53,7 +53,8 @@ export async function download<T>(
 async function* resumingChunks(options: DownloadOptions, offset: number): AsyncGenerator<Uint8Array> {
   const { digest, bytesMax, signal } = options;
   let received = offset;
-  let [failures, denials] = [0, 0];
+  let failures = 0;
+  let denials = 0;
   for (let retries = 0; ; retries++) {
     try {
       let total: number | undefined;

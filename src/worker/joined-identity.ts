@@ -283,8 +283,10 @@ function joinOnce(
 async function joinCluster(first: JoinToken, options: JoinOptions): Promise<StoredIdentity> {
   const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
   const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
-  let [sinceMs, limitMs] = [performance.now(), timeoutMs];
-  let [token, logged] = [first, ''];
+  let sinceMs = performance.now();
+  let limitMs = timeoutMs;
+  let token = first;
+  let logged = '';
   for (let retry = 0; ; retry += 1) {
     const startMs = performance.now();
     try {

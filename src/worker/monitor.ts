@@ -33,7 +33,8 @@ export class Monitor {
 
   /** The rate since the first work in the window, so that the idle time before a job does not lower it. */
   get proofsPerMinute(): number {
-    const [first, last] = [this.#samples[0], this.#samples.at(-1)];
+    const first = this.#samples[0];
+    const last = this.#samples.at(-1);
     if (first === undefined || last === undefined || first.atMs === last.atMs) return 0;
     return Number((((last.completed - first.completed) * 60_000) / (last.atMs - first.atMs)).toPrecision(3));
   }

@@ -25,7 +25,8 @@ const TIMEOUT_MS = 120_000;
 /** A program that prints more is assumed to be in an endless loop. */
 const OUTPUT_MIB_MAX = 16;
 /** Limits on the output that a failure quotes. */
-const [TAIL_BYTES, TAIL_LINES] = [2_048, 20];
+const TAIL_BYTES = 2_048;
+const TAIL_LINES = 20;
 
 /** Kept in memory, because checking the key blocks the main thread. */
 let circuit: CircuitArtifacts | undefined;
@@ -38,7 +39,8 @@ let circuit: CircuitArtifacts | undefined;
 export async function runTestProof(config: ProverConfig, signal: AbortSignal): Promise<void> {
   const stop = new AbortController();
   const abort = (): void => stop.abort();
-  let [tail, outputBytes] = [Buffer.alloc(0), 0];
+  let tail = Buffer.alloc(0);
+  let outputBytes = 0;
   const onOutput = (chunk: Uint8Array): void => {
     tail = Buffer.concat([tail, chunk]).subarray(-TAIL_BYTES);
     outputBytes += chunk.length;

@@ -326,7 +326,8 @@ class RunningWorker implements Worker {
 
   /** Follows the prover's demand for slots. Each change costs a Raft entry, so a small surplus is kept. */
   #resize(): void {
-    const [slots, wanted] = [this.#slots, this.#wantedSlots()];
+    const slots = this.#slots;
+    const wanted = this.#wantedSlots();
     const surplusMax = SLOTS_SURPLUS_MAX * (wanted - this.#concurrency);
     if (slots.now >= wanted && slots.now - wanted <= surplusMax) return;
     slots.now = wanted;

@@ -201,7 +201,8 @@ async function addSource(
       await addFiles({ ...request, ...files, zkey, ptau }, context);
       return;
     }
-    const [r1csDigest, wasmDigest] = [sha256Hex(compiled.r1cs), sha256Hex(compiled.wasm)];
+    const r1csDigest = sha256Hex(compiled.r1cs);
+    const wasmDigest = sha256Hex(compiled.wasm);
     const current = await find();
     const newest =
       current && (await find(current.versions.find(({ status }) => status !== 'retired')?.circuit_version));

@@ -378,7 +378,8 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     }
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
-  const [out, root] = [resolve(argv.out), String(tree.root)];
+  const out = resolve(argv.out);
+  const root = String(tree.root);
   const version = {
     circuit_id: circuit.circuitId,
     circuit_version: circuit.digest,

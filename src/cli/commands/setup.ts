@@ -93,7 +93,8 @@ export const setup = defineCommand(
     const { merkleCircuitId, requireBuiltInCircuit } = await import('../../prover/internal.ts');
     const named = argv.circuit?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuit').circuitId) ?? [];
     const circuitIds = new Set([...depths.map(merkleCircuitId), ...named]);
-    const [dir, local] = [artifactsDir(argv), await localArtifacts(argv)];
+    const dir = artifactsDir(argv);
+    const local = await localArtifacts(argv);
     const setUp = (network?: NetworkKeys) =>
       setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
     if (!argv.publish) return await setUp();

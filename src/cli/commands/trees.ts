@@ -515,7 +515,8 @@ const prove = defineCommand(
     const client = await connect(argv);
     const { signal } = context;
     const { wait = true, out, priority, 'circuit-version': circuitVersion } = argv;
-    const [from, to] = [integerFlag(argv, 'from'), integerFlag(argv, 'to')];
+    const from = integerFlag(argv, 'from');
+    const to = integerFlag(argv, 'to');
     const timeoutMs = parseDurationMs(argv.timeout ?? '1h', 'timeout');
     const collector = new ProofCollector({ ...context, client }, { wait, timeoutMs, out });
     const collect = (work: () => Promise<number>) =>

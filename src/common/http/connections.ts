@@ -43,7 +43,8 @@ export function limitConnections(server: Server, limits: ConnectionLimits, logge
 
   server.prependListener('connection', (socket: Socket) => {
     if (socket.remoteAddress === undefined) return void socket.destroy();
-    const [address, endpoints] = [addressOf(socket), endpointsOf(socket)];
+    const address = addressOf(socket);
+    const endpoints = endpointsOf(socket);
     const connections = open.get(address) ?? new Map<string, Connection>();
     if (!shares.hasRoom(address)) warn({ address, open: shares.used });
     for (const [key, oldest] of connections) {

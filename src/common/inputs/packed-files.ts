@@ -295,7 +295,8 @@ class Unpacker {
         return new ZkraftError('zkey_chunks_mismatch', message, { field: reader.source.field, remedy });
       };
       const otherKey = `is not from the same key as ${this.#sources[1]?.path}`;
-      const [id, header] = [i + 1, await reader.take(20)];
+      const id = i + 1;
+      const header = await reader.take(20);
       const actual = chunkLetterOf(header);
       if (actual !== letter) throw mismatch(`is the chunk NAME.zkey${actual} under another name`);
       const length = await this.#declare(reader, header.subarray(12));
@@ -340,7 +341,8 @@ class Unpacker {
   }
 }
 
-const [HEADER_ID, CONTRIBUTIONS_ID] = [2, 10];
+const HEADER_ID = 2;
+const CONTRIBUTIONS_ID = 10;
 /** Maximum size of a section that is examined in memory. It allows for 30,000 contributions. */
 const SMALL_SECTION_BYTES_MAX = 16 * 1024 * 1024;
 const G1_BYTES = 64;

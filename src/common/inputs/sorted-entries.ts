@@ -34,7 +34,9 @@ export const SPARSE_DEPTH_MAX = 254;
 export const SPARSE_ENTRIES_MAX = 2 ** 22;
 
 /** A record has the key and the value, each in 32 little-endian bytes, and then the place. */
-const [VALUE_AT, PLACE_AT, RECORD_BYTES] = [32, 64, 68];
+const VALUE_AT = 32;
+const PLACE_AT = 64;
+const RECORD_BYTES = 68;
 /** Records are allocated in blocks, because a growing buffer would need twice its size while it is copied. */
 const BLOCK_RECORDS = 4096;
 const REVERSED_BITS = Uint8Array.from({ length: 256 }, (_, byte) =>
@@ -115,7 +117,8 @@ export class SortedEntries {
   }
 
   #element(record: number, offset: number): bigint {
-    const [block, at] = [this.#block(record), offsetOf(record) + offset];
+    const block = this.#block(record);
+    const at = offsetOf(record) + offset;
     let element = 0n;
     for (let i = at + 24; i >= at; i -= 8) element = (element << 64n) | block.getBigUint64(i, true);
     return element;
@@ -131,7 +134,8 @@ export class SortedEntries {
    */
   #sort(records: Float64Array, from: number): void {
     records.forEach((record, i) => {
-      const [block, at] = [this.#block(record), offsetOf(record)];
+      const block = this.#block(record);
+      const at = offsetOf(record);
       let digit = 0;
       for (let byte = from; byte < Math.min(from + 3, VALUE_AT); byte++) {
         digit = 256 * digit + (REVERSED_BITS[block.getUint8(at + byte)] as number);

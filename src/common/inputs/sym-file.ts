@@ -28,7 +28,10 @@ const LINE = /^(\d+),(-?\d+),(\d+),main\.([\w$.[\]]+)\r?$/;
  */
 export async function readDeclarations(file: SymFile, onChunk: () => void, checksOrder = false): Promise<string[]> {
   const declarations: string[] = [];
-  let [lineNumber, wires, main, previous] = [0, 0, '', ''];
+  let lineNumber = 0;
+  let wires = 0;
+  let main = '';
+  let previous = '';
   for await (const lines of readLines(file, onChunk)) {
     for (const line of lines) {
       const [, signal, wire, component = '', element = ''] = LINE.exec(line) ?? [];

@@ -21,7 +21,8 @@ const ENTRY_FORMATS = 'One key per line, or keys and values in CSV, JSON or JSON
 
 const PREVIEW = { rows: 2, columns: 64, chars: 20 };
 /** Values of the lists that denote no column. */
-const [NONE, SPECIAL] = ['none', 'special'];
+const NONE = 'none';
+const SPECIAL = 'special';
 /** Prefix of the values that denote a column. It also keeps numbered columns in their place among an object's keys. */
 const COLUMN = 'column ';
 const listValue = (column: string | number | undefined): string => (column === undefined ? NONE : COLUMN + column);

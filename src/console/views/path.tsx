@@ -161,13 +161,16 @@ const LAYOUT = { width: 330, row: 25, box: 19, siblingX: 100 };
 function Drawing({ root, steps, end }: DrawingProps) {
   const { width, row, siblingX } = LAYOUT;
   const yOf = (level: number): number => (steps.length - level) * row;
-  const [top, bottom] = [-row / 4, yOf(0) + 1.25 * row];
+  const top = -row / 4;
+  const bottom = yOf(0) + 1.25 * row;
   return (
     <svg className="path" viewBox={`${-width / 2} ${-row} ${width} ${bottom + 1.75 * row}`} role="img">
       <title>{`The path from ${end.name} to the root, with ${plural(steps.length, 'sibling')}`}</title>
       <path className="spine" d={`M0 ${top}V${bottom}`} />
       {steps.map(({ sibling, isLeft, label }, level) => {
-        const [side, y, parentY] = [isLeft ? -1 : 1, yOf(level), yOf(level + 1)];
+        const side = isLeft ? -1 : 1;
+        const y = yOf(level);
+        const parentY = yOf(level + 1);
         return (
           <g key={y}>
             <path className="branch" d={`M0 ${parentY}Q${side * 12} ${y} ${side * 44} ${y}`} />

@@ -55,7 +55,8 @@ export class CircuitBreaker {
 
   /** Counts a failure. Returns the length of the ejection that it begins, or 0. */
   recordFailure({ workerId, scope, epoch, index, isCrash, hasHealthyPeer }: BreakerFailure): number {
-    const [all, tally] = [this.#tally(workerId, ALL_OWNERS), this.#tally(workerId, scope ?? ALL_OWNERS)];
+    const all = this.#tally(workerId, ALL_OWNERS);
+    const tally = this.#tally(workerId, scope ?? ALL_OWNERS);
     if (epoch < Math.max(all.index, tally.index)) return 0;
     (isCrash ? all : tally).index = index;
     if (scope === undefined) return 0;

@@ -235,7 +235,8 @@ export class Fleet {
     const { replica, catalog } = this.#options;
     const { id, identity, invitation, slots, memoryBytes } = worker;
     const observed = this.#observed(worker);
-    const [load, loadMax] = [loadOf(replica.state, id), loadMaxOf(replica.state, worker)];
+    const load = loadOf(replica.state, id);
+    const loadMax = loadMaxOf(replica.state, worker);
     const assignments = assignmentsOf(replica.state, id);
     // Chunks that date from a time with fewer slots are longer than `chunkSize` now allows for.
     const freeLeases = WORKER_LEASES_MAX - assignments.reduce((sum, { tasks }) => sum + tasks, 0);

@@ -136,7 +136,8 @@ export function addTasks(worker: WorkerView, circuit: CircuitView, tasks: number
 
 /** Compares by Semantic Versioning precedence. An invalid version sorts lowest, so it never satisfies a minimum. */
 export function compareVersions(a: string, b: string): number {
-  const [left, right] = [valid(a), valid(b)];
+  const left = valid(a);
+  const right = valid(b);
   return left === null || right === null ? Number(left !== null) - Number(right !== null) : compare(left, right);
 }
 

@@ -217,7 +217,8 @@ async function* readRequests(socket: Socket, greeting: Buffer): AsyncGenerator<B
     bytes += next.length;
     if (!'QSH'.includes(typeOf(next))) continue;
     yield request;
-    [request, bytes] = [[], 0];
+    request = [];
+    bytes = 0;
   }
 }
 

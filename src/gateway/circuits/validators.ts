@@ -92,7 +92,8 @@ export class Validators {
 
   /** Returns what a validation can get once the others have ended, and abandoned copies have been removed. */
   async capacity(): Promise<ValidationCapacity> {
-    const [freeBytes, copies] = [await freeTemporaryBytes(), await validationDirectories()];
+    const freeBytes = await freeTemporaryBytes();
+    const copies = await validationDirectories();
     const sizes = await Promise.all(copies.map(directoryBytes));
     const diskBytes = freeBytes === undefined ? undefined : sizes.reduce((sum, bytes) => sum + bytes, freeBytes);
     return { memoryBytes: this.#deps['circuits.validation_memory_bytes_max'], diskBytes };
@@ -238,7 +239,10 @@ export class Validators {
       } catch (thrown) {
         const { code, message: reason } = ZkraftError.from(thrown);
         const bytes = await directoryBytes(directory);
-        if (bytes > copiedBytes) [retry, copiedBytes] = [0, bytes];
+        if (bytes > copiedBytes) {
+          retry = 0;
+          copiedBytes = bytes;
+        }
         // Wait for an outage only if there is a partial copy to keep. If nothing has been copied, the cause may be permanent,
         // such as a wrong S3 setting, so let the attempt fail at once.
         if (!OUTAGES.has(code) || bytes === 0 || retry === COPY_RETRIES.max) throw thrown;

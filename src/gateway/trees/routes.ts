@@ -686,7 +686,8 @@ type OptionFields = Omit<Static<typeof schemas.rollbackBody>, 'to_version' | 'ex
 /** Parses the options of a change. Each may be in the body, in the query, or in both if the values are equal. */
 function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOptions {
   function agreed<T>(field: string, read: (fields: OptionFields) => T | undefined): T | undefined {
-    const [inBody, inQuery] = [read(body), read(query)];
+    const inBody = read(body);
+    const inQuery = read(query);
     if (inQuery === undefined || inBody === undefined || inQuery === inBody) return inBody ?? inQuery;
     const message = `${field} differs between the query and the body`;
     throw new ZkraftError('invalid_request', message, { field, remedy: 'send only one of them' });

@@ -138,7 +138,8 @@ class DirectoryBlobs implements LocalBlobStore {
 
   async resume(file: ManifestFile, rest: (offset: number) => ByteChunks): Promise<void> {
     const path = this.pathOf(file.digest);
-    const [dir, partial] = [dirname(path), path + PARTIAL];
+    const dir = dirname(path);
+    const partial = path + PARTIAL;
     await mkdir(dir, { recursive: true, mode: 0o700 });
     const lockOptions = { file: `${file.digest}.lock`, field: 'data.dir', code: 'storage_unavailable' } as const;
     const lock = await lockDir(dir, lockOptions).catch(() => undefined);
@@ -174,7 +175,8 @@ class DirectoryBlobs implements LocalBlobStore {
     const blobs = [];
     const names = await readdir(join(this.#root, 'blobs'), { recursive: true });
     for (const name of names) {
-      const [digest, isPartial] = [basename(name, PARTIAL), name.endsWith(PARTIAL)];
+      const digest = basename(name, PARTIAL);
+      const isPartial = name.endsWith(PARTIAL);
       if (!DIGEST_HEX.test(digest)) continue;
       const found = await stat(join(this.#root, 'blobs', name)).catch(() => undefined);
       if (found) blobs.push({ digest, bytes: found.size, writtenAtMs: found.mtimeMs, isPartial });

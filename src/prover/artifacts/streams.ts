@@ -81,7 +81,8 @@ export async function completeFile(
   rest: (offset: number) => ByteChunks,
   signal?: AbortSignal,
 ): Promise<void> {
-  let [offset, isStored] = [0, true];
+  let offset = 0;
+  let isStored = true;
   const chunks = async function* () {
     if ((await handle.stat()).size > 0) yield* fileChunks(handle);
     isStored = false;

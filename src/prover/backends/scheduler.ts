@@ -240,7 +240,8 @@ export class Scheduler {
 
   #reserve<Space>(job: Job<Space>): Reservation<Space> | undefined {
     const { circuit, allocate } = job.request;
-    const [limit, wasmBytes] = [calculatorLimit(circuit), circuit.wasm?.byteLength ?? 0];
+    const limit = calculatorLimit(circuit);
+    const wasmBytes = circuit.wasm?.byteLength ?? 0;
     const bytes = limit || estimateWitnessBytes(circuit.key.header.wires, wasmBytes);
     // The estimate for a trusted calculator only limits the number of proofs, and never rejects the first one.
     const room = this.room(this.running === 0 ? limit : bytes, circuit.digest);
@@ -294,7 +295,8 @@ export class Scheduler {
   }
 
   async #replace(): Promise<void> {
-    [this.#isReplacing, this.#isReplacementDue] = [true, false];
+    this.#isReplacing = true;
+    this.#isReplacementDue = false;
     this.memories.clear();
     this.#compiled.clear();
     await this.#executor.replaceThreads();

@@ -73,8 +73,10 @@ export function batchInverse<T>(F: Field<T>, values: readonly T[]): T[] {
  */
 function inverseModulo(a: bigint, modulus: bigint): bigint {
   if (a === 0n) throw new RangeError('zero has no inverse');
-  let [r0, r1] = [modulus, a];
-  let [t0, t1] = [0n, 1n];
+  let r0 = modulus;
+  let r1 = a;
+  let t0 = 0n;
+  let t1 = 1n;
   while (r1 !== 0n) {
     const quotient = r0 / r1;
     // Swapping by destructuring would be several times slower until V8 has optimized this function.

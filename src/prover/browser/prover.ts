@@ -126,7 +126,8 @@ export class PageProver implements BrowserProver {
   async close(): Promise<void> {
     this.#closing.abort(closedError());
     this.#workers.stop(closedError());
-    [this.#keys, this.#lastFiles] = [[], []];
+    this.#keys = [];
+    this.#lastFiles = [];
   }
 
   /** Runs `work` after all earlier calls. */
@@ -252,7 +253,8 @@ export class PageProver implements BrowserProver {
     const bytes = this.#keys.reduce((sum, loaded) => sum + loaded.zkey.blob.size, zkey.blob.size);
     // A WebAssembly memory never shrinks, so only new workers give the memory of the old keys back to the device.
     if (this.#keys.length >= (bytes > KEYS_BYTES_MAX ? 1 : DEFAULT_CIRCUITS_MAX)) this.#replaceWorkers();
-    const [workers, { id }] = [this.#workers, zkey];
+    const workers = this.#workers;
+    const { id } = zkey;
     const isSmall = key.header.domainSize <= SMALL_DOMAIN_MAX;
     const shards = isSmall ? this.#shards.small : this.#shards.large;
     workers.reserve(shards);
@@ -271,7 +273,8 @@ export class PageProver implements BrowserProver {
 
   /** Each worker runs its calls in order, so a call can be sent before the calls that it depends on have finished. */
   async #prove(key: LoadedKey, source: WitnessSource, { allowInsecureKey }: KeyPolicy, job: Job): Promise<ProofClaim> {
-    const [workers, { id }] = [this.#workers, key.zkey];
+    const workers = this.#workers;
+    const { id } = key.zkey;
     const loaded = key.loading.then(() => job.report('prove', 0));
     loaded.catch(() => {});
     // The steps are four MSMs for each shard, and the last one.
@@ -291,7 +294,8 @@ export class PageProver implements BrowserProver {
       workers.call(LEAD, { kind: 'check', id, allowInsecureKey }),
     ]);
     key.isWarm = true;
-    const [parts, { publicSignals }] = [[...overWitness, ...overQuotient], witness];
+    const parts = [...overWitness, ...overQuotient];
+    const { publicSignals } = witness;
     const claim = await workers.call(LEAD, { kind: 'finish', id, parts, publicSignals });
     step();
     return claim;

@@ -102,7 +102,8 @@ export function shardCalls(arithmetic: WorkerKernels) {
 function loadSection({ kernels, regions, verifier }: WorkerKernels, { key, name, shard, shards }: LoadSection) {
   const whole = pointSource(key, name);
   const { stripes, total } = stripesOf(whole.to, shard, shards);
-  const [shape, { fileBytes }] = [plainShape(whole.group), GROUPS[whole.group]];
+  const shape = plainShape(whole.group);
+  const { fileBytes } = GROUPS[whole.group];
   // Points at infinity need no entry, but their number is known only afterwards.
   const capacity = name === 'b1' ? (stripes[0]?.to ?? 0) - (stripes[0]?.from ?? 0) : total;
   const stored = regions.allocate(aligned(4 * capacity) + tableBytes(kernels, shape, capacity));

@@ -74,9 +74,12 @@ interface Operation {
   run(...parameters: string[]): Promise<boolean>;
 }
 
-const [R1CS, PTAU] = ['circuit.r1cs', 'powersoftau.ptau'];
-const [INITIAL_KEY, FINAL_KEY] = ['circuit_0000.zkey', 'circuit_final.zkey'];
-const [PROOF, PUBLIC] = ['proof.json', 'public.json'];
+const R1CS = 'circuit.r1cs';
+const PTAU = 'powersoftau.ptau';
+const INITIAL_KEY = 'circuit_0000.zkey';
+const FINAL_KEY = 'circuit_final.zkey';
+const PROOF = 'proof.json';
+const PUBLIC = 'public.json';
 
 const OPERATIONS: readonly Operation[] = [
   {

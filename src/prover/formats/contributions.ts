@@ -13,7 +13,9 @@ import { ZKEY_FORMAT, ZKEY_SECTION_IDS, type ZkeyFile } from './zkey.ts';
 
 /** Size in bytes of a BLAKE2b-512 hash. */
 const HASH_BYTES = 64;
-const [NAME_TAG, ITERATIONS_TAG, BEACON_TAG] = [1, 2, 3];
+const NAME_TAG = 1;
+const ITERATIONS_TAG = 2;
+const BEACON_TAG = 3;
 /** The length in UTF-16 code units to which names are truncated when a key is written, as in snarkjs. */
 export const NAME_CHARS_MAX = 64;
 
@@ -58,8 +60,12 @@ export function readContributions({ file, ranges }: ZkeyFile): ContributionsSect
   for (const count = reader.u32(); records.length < count; ) {
     // Copy the fields, because posting a view to a thread would copy the whole section.
     const take = (bytes: number): Uint8Array => Uint8Array.from(reader.take(bytes));
-    const [delta, s, sd, rd] = [take(G1_BYTES), take(G1_BYTES), take(G1_BYTES), take(G2_BYTES)];
-    const [challenge, type] = [take(HASH_BYTES), reader.u32()];
+    const delta = take(G1_BYTES);
+    const s = take(G1_BYTES);
+    const sd = take(G1_BYTES);
+    const rd = take(G2_BYTES);
+    const challenge = take(HASH_BYTES);
+    const type = reader.u32();
     const parameters = readParameters(readerOf(take(reader.u32())), type, records.length + 1);
     records.push({ delta, s, sd, rd, challenge, ...parameters });
   }

@@ -63,7 +63,8 @@ export function openPtau(file: BinaryFile, domainSize: number, suitable: string)
   if (header.u32() !== SCALAR_BYTES || readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== Q) {
     unsuitable('curve', `does not use the BN254 curve (bn128 in snarkjs); use a file such as ${suitable}`);
   }
-  const [power, needed] = [header.u32(), Math.log2(domainSize)];
+  const power = header.u32();
+  const needed = Math.log2(domainSize);
   if (power < needed) {
     unsuitable(
       'small',
@@ -92,7 +93,8 @@ export function openPtau(file: BinaryFile, domainSize: number, suitable: string)
     return point;
   };
   secret('tauG1', 1);
-  const [alpha1, beta1] = [secret('alphaTauG1', 0), secret('betaTauG1', 0)];
+  const alpha1 = secret('alphaTauG1', 0);
+  const beta1 = secret('betaTauG1', 0);
   const beta2 = readG2Montgomery(viewAt(offsets.betaG2, G2_BYTES), 0);
   if (!beta2 || !isInG2(beta2)) return damaged('betaG2');
   const powers = Math.floor(requireSection(sections, ARRAYS.tauG1[0], PTAU_FORMAT).length / G1_BYTES);

@@ -65,7 +65,8 @@ export type TermVisitor = (matrix: Matrix, row: number, wire: number, coefficien
 /** Size in bytes of a term: the wire (u32), then the coefficient. A u32 with their number precedes a matrix's terms. */
 export const TERM_BYTES = 4 + SCALAR_BYTES;
 /** A block ends with the row at which it reaches either limit. */
-const [BLOCK_ROWS, BLOCK_TERMS] = [2 ** 14, 2 ** 17];
+const BLOCK_ROWS = 2 ** 14;
+const BLOCK_TERMS = 2 ** 17;
 /** Number of bytes per read from the file. */
 const WINDOW_BYTES = 2 ** 20;
 const MATRICES: readonly Matrix[] = [0, 1, 2];
@@ -133,7 +134,9 @@ function scanRows(
   fail: (reason: string) => never,
 ): Pick<R1csFile, 'terms' | 'blocks' | 'products'> {
   const end = section.offset + section.length;
-  let [at, windowAt, view] = [section.offset, section.offset, viewOf(new Uint8Array())];
+  let at = section.offset;
+  let windowAt = section.offset;
+  let view = viewOf(new Uint8Array());
   /** Consumes `count` bytes and returns their position in `view`. */
   const take = (count: number): number => {
     if (at + count > windowAt + view.byteLength) {
@@ -147,7 +150,8 @@ function scanRows(
   const blocks: RowBlock[] = [];
   let products = 0;
   for (let row = 0; row < constraints; ) {
-    const [offset, firstRow] = [at, row];
+    const offset = at;
+    const firstRow = row;
     const terms: [number, number, number] = [0, 0, 0];
     for (; row < constraints && row - firstRow < BLOCK_ROWS && terms[0] + terms[1] + terms[2] < BLOCK_TERMS; row++) {
       const factorTerms = terms[0] + terms[1];

@@ -53,7 +53,10 @@ function checkPrimeField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, mod
   const { lanes, packBytes, exports } = kernels;
   const view = new DataView(kernels.memory.buffer);
   const slot = (i: number): number => RESERVED_BYTES + 1024 + i * packBytes;
-  const [x, y, z, work] = [slot(0), slot(1), slot(2), slot(4)];
+  const x = slot(0);
+  const y = slot(1);
+  const z = slot(2);
+  const work = slot(4);
   const values = sequence(modulus);
   const loadNext = (at: number): bigint[] => {
     const loaded = Array.from({ length: lanes }, () => values.next().value);
@@ -105,9 +108,13 @@ function checkFq2(kernels: Kernels): string | undefined {
     return Array.from({ length: lanes }, (_, lane) => readInteger(view, RESERVED_BYTES + 32 * lane));
   };
   for (let round = 0; round < ROUNDS; round++) {
-    const [a, b, c, d] = [loadNext(x), loadNext(x + packBytes), loadNext(y), loadNext(y + packBytes)];
+    const a = loadNext(x);
+    const b = loadNext(x + packBytes);
+    const c = loadNext(y);
+    const d = loadNext(y + packBytes);
     exports.fq2_mul(z, x, y);
-    const [real, imaginary] = [read(z), read(z + packBytes)];
+    const real = read(z);
+    const imaginary = read(z + packBytes);
     for (let lane = 0; lane < lanes; lane++) {
       const [al, bl, cl, dl] = [a[lane], b[lane], c[lane], d[lane]] as [bigint, bigint, bigint, bigint];
       if (real[lane] !== Fq.sub(Fq.mul(al, cl), Fq.mul(bl, dl))) return 'fq2_mul';
@@ -123,7 +130,8 @@ function checkPointAddition(kernels: Kernels): string | undefined {
   const view = new DataView(kernels.memory.buffer);
   const pointBytes = 2 * cellBytes;
   const points = RESERVED_BYTES + 2048;
-  const [targets, operands] = [RESERVED_BYTES + 512, RESERVED_BYTES + 640];
+  const targets = RESERVED_BYTES + 512;
+  const operands = RESERVED_BYTES + 640;
   const pack = RESERVED_BYTES + 8192;
   const work = pack + 4 * packBytes;
   if (work + (POINT_SCRATCH_PACKS + 8) * packBytes > RESERVED_BYTES + KNOWN_ANSWER_BYTES)
@@ -147,7 +155,8 @@ function checkPointAddition(kernels: Kernels): string | undefined {
   }
   if (exports.g1_accumulate(targets, operands, lanes, work) !== 0) return 'g1_accumulate';
   for (let lane = 0; lane < lanes; lane++) {
-    const [a, b] = [placed[lane] ?? null, placed[lanes + lane] ?? null];
+    const a = placed[lane] ?? null;
+    const b = placed[lanes + lane] ?? null;
     const expected = G1.add(a, lane % 2 === 1 ? G1.neg(b) : b);
     for (const [c, coordinate] of [expected?.x, expected?.y].entries()) {
       exports.fq_gather(pack, targets, c * cellBytes);

@@ -22,7 +22,8 @@ import { RESERVED_BYTES, WORDS_BYTES } from './layout-constants.ts';
 const SLICE_HASHES = 128;
 const PAGE_BYTES = 65_536;
 /** Addresses of the page that holds the inputs and then the hashes, and of the page of scratch space. */
-const [WORDS_AT, WORK_AT] = [RESERVED_BYTES, RESERVED_BYTES + PAGE_BYTES];
+const WORDS_AT = RESERVED_BYTES;
+const WORK_AT = RESERVED_BYTES + PAGE_BYTES;
 
 /** The known-answer test repeats these inputs to fill four groups, two for each SIMD lane. */
 const KNOWN_INPUTS = [0n, 0n, 1n, R - 1n, R - 1n, 1n << 253n, (1n << 51n) - 1n, 1n << 50n, 2n];
@@ -80,7 +81,8 @@ export class LaneHasher {
     this.#prepare(arity);
     const { exports, lanes, memory } = this.#kernels;
     const words = new Uint8Array(memory.buffer, WORDS_AT, PAGE_BYTES);
-    const [parameters, rounds] = [this.#parameters.get(arity) as number, partialRounds(arity)];
+    const parameters = this.#parameters.get(arity) as number;
+    const rounds = partialRounds(arity);
     for (let from = 0; from < target.length; from += SLICE_HASHES * WORDS_BYTES) {
       const bytes = Math.min(SLICE_HASHES * WORDS_BYTES, target.length - from);
       words.set(source.subarray(arity * from, arity * (from + bytes)));

@@ -54,7 +54,9 @@ export class MemoryRegions {
    * the regions `freed` were freed.
    */
   freeRanges(freed: readonly Region[] = []): { gapBytes: number; tailBytes: number } {
-    let [from, to, gapBytes] = [0, 0, 0];
+    let from = 0;
+    let to = 0;
+    let gapBytes = 0;
     for (const { at, bytes } of [...this.#gaps, ...freed].sort((a, b) => a.at - b.at)) {
       if (at !== to) from = at;
       to = at + bytes;
@@ -150,7 +152,8 @@ export class MemoryRegions {
   }
 
   #coalesce(i: number): void {
-    const [gap, next] = [this.#gaps[i], this.#gaps[i + 1]];
+    const gap = this.#gaps[i];
+    const next = this.#gaps[i + 1];
     if (gap === undefined || next === undefined || gap.at + gap.bytes !== next.at) return;
     gap.bytes += next.bytes;
     this.#gaps.splice(i + 1, 1);

@@ -189,7 +189,9 @@ export class BucketMsm {
    */
   #collect(points: number, bitOffset: number, width: number): void {
     const { spacingBits, stored } = this.#shape;
-    const [batch, queue, output] = [this.#batch, this.#queue, this.#collected];
+    const batch = this.#batch;
+    const queue = this.#queue;
+    const output = this.#collected;
     for (let point = 0; point < points; ) {
       // biome-ignore format: The lines group the arguments as the kernel's documentation does.
       point = this.#kernels.exports.msm_collect(

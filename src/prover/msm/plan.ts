@@ -100,7 +100,10 @@ export function planMsm(table: TableShape & { readonly points: number }, scalars
   for (let passes = Math.ceil(spacingBits / widthMaxOf(table.points)); passes * WIDTH_MIN <= spacingBits; passes++) {
     const shape = { group, spacingBits, stored, passes };
     const cost = costOf(shape, scalars);
-    if (cost < bestCost) [best, bestCost] = [shape, cost];
+    if (cost < bestCost) {
+      best = shape;
+      bestCost = cost;
+    }
   }
   if (best === undefined)
     throw new RangeError(`the MSM table spacing must be at least ${WIDTH_MIN} bits, got ${spacingBits}`);

@@ -161,7 +161,9 @@ function convertChunk(
   const list = new Uint32Array(memory.buffer, listAt, LANES);
   const result = new Uint32Array(memory.buffer, resultAt, 8 * LANES);
   const x = resultAt + SCALAR_BYTES * LANES;
-  const [y, left, right] = [x + parts * packBytes, x + 4 * packBytes, x + 6 * packBytes];
+  const y = x + parts * packBytes;
+  const left = x + 4 * packBytes;
+  const right = x + 6 * packBytes;
   const factor = kernels.element('fq_snarkjs');
   const step = pointBytes(GROUPS[group], cellBytes) / 16;
   const constant = CURVE_CONSTANTS[group];

@@ -219,7 +219,9 @@ export class SlotBatch {
 
   #handleEqualX(): void {
     const { lanes } = this.#kernels;
-    const [targets, operands, equal] = [this.targets, this.operands, this.#equal];
+    const targets = this.targets;
+    const operands = this.operands;
+    const equal = this.#equal;
     const n = this.adds;
     let kept = 0;
     let doubled = 0;
@@ -251,7 +253,8 @@ export class SlotBatch {
   #compare(i: number, coordinate: 'x' | 'y', to: number): void {
     const { exports, lanes, packBytes, cellBytes } = this.#kernels;
     const { parts } = this.#group;
-    const [a, b] = [this.#work, this.#work + packBytes];
+    const a = this.#work;
+    const b = this.#work + packBytes;
     const words = this.#work + 2 * packBytes;
     const gather = coordinate === 'x' ? exports.fq_gather : exports.fq_gather_signed;
     this.#equal.fill(1, to, to + lanes);

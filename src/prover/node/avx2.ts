@@ -100,8 +100,13 @@ export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string 
   const pack = (i: number): number => RESERVED_BYTES + i * packBytes;
   // This many additions fill two steps of the addon and a part of a third.
   const n = 18;
-  const [x, y, w] = [pack(0), pack(2 * n), pack(4 * n)];
-  const [targets, operands, result, work] = [pack(96), pack(97), pack(98), pack(100)];
+  const x = pack(0);
+  const y = pack(2 * n);
+  const w = pack(4 * n);
+  const targets = pack(96);
+  const operands = pack(97);
+  const result = pack(98);
+  const work = pack(100);
   // Any small limbs form field elements and twiddle factors. The addition formulas do not need points on a curve.
   const limbs = Float64Array.from({ length: (targets - x) / 8 }, (_, i) =>
     Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n)),

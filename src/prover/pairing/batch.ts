@@ -102,7 +102,8 @@ function digitsOf({ high, low }: Weight): number[] {
   const half = (word: bigint, bit: number): number => Number((word >> BigInt(bit)) & 0xffff_ffffn);
   const digits: number[] = [];
   for (const from of [WEIGHT_DIGITS / 2, 0]) {
-    const [h, l] = [half(high, from), half(low, from)];
+    const h = half(high, from);
+    const l = half(low, from);
     for (let j = 31; j >= 0; j--) digits.push(2 * ((h >>> j) & 1) + ((l >>> j) & 1));
   }
   return digits;
@@ -114,7 +115,8 @@ function digitsOf({ high, low }: Weight): number[] {
  */
 export function weightModuloR({ high, low }: Weight): bigint {
   const both = high & low;
-  const [one, omega] = [(low ^ both) - both, (high ^ both) - both];
+  const one = (low ^ both) - both;
+  const omega = (high ^ both) - both;
   return (((one + omega * ENDOMORPHISM_SCALAR) % R) + R) % R;
 }
 
@@ -175,8 +177,10 @@ class Batch {
   applyWeight(entry: Candidate, weight: Weight): void {
     const { memory, prepared } = this.#space;
     const { exports: k, packBytes } = memory;
-    const [t, points] = [entry.weighted, this.#digitPoints];
-    const [x, y] = [entry.points.ac, entry.points.ac + packBytes];
+    const t = entry.weighted;
+    const points = this.#digitPoints;
+    const x = entry.points.ac;
+    const y = entry.points.ac + packBytes;
     for (const i of [0, 1, 2]) {
       if (i === 0) memory.copy(points, x, 1);
       else k.f2_scale(points + 2 * i * packBytes, x, prepared.cubeRoots + (i - 1) * packBytes);
@@ -217,7 +221,9 @@ class Batch {
     );
     k.fq_inverse(product, product, this.#work);
     for (const { weighted, before, points } of entries.toReversed()) {
-      const [x, y, z] = [weighted, weighted + packBytes, weighted + 2 * packBytes];
+      const x = weighted;
+      const y = weighted + packBytes;
+      const z = weighted + 2 * packBytes;
       k.fq_mul(inverse, product, before);
       k.fq_mul(product, product, z);
       k.fq_sqr(square, inverse);
@@ -297,7 +303,8 @@ class Batch {
   ): JacobianWords | undefined {
     const { memory } = this.#space;
     const terms = entries.map(({ weighted }) => {
-      const [wx, wy] = [memory.getFq2(weighted).c1, memory.getFq2(weighted + memory.packBytes).c1];
+      const wx = memory.getFq2(weighted).c1;
+      const wy = memory.getFq2(weighted + memory.packBytes).c1;
       return { x: wx, y: wy };
     });
     const sum = terms.reduce<G1Point>((total, term) => G1.add(total, term), null);
@@ -316,7 +323,8 @@ function bisect(
 ): WeightedItem[] {
   if (entries.length === 1) return [...entries];
   const half = Math.ceil(entries.length / 2);
-  const [left, right] = [entries.slice(0, half), entries.slice(half)];
+  const left = entries.slice(0, half);
+  const right = entries.slice(half);
   const inLeft = isValid(left) ? [] : bisect(left, isValid);
   // The set `entries` is known to contain an invalid item. If the left half is valid, bisect the right half without a
   // test, because that half must contain the invalid item.

@@ -75,8 +75,11 @@ export function writeFixedBases(
   const tables = tablesOf(spacing);
   const row = points.length * tables;
   const allocator = memory.allocator(work);
-  const [twice, powers] = [allocator.bytes(row * bytes), allocator.bytes((points.length + 1) * bytes)];
-  const [targets, operands, scratch] = [allocator.bytes(4 * BATCH), allocator.bytes(4 * BATCH), allocator.packs(2)];
+  const twice = allocator.bytes(row * bytes);
+  const powers = allocator.bytes((points.length + 1) * bytes);
+  const targets = allocator.bytes(4 * BATCH);
+  const operands = allocator.bytes(4 * BATCH);
+  const scratch = allocator.packs(2);
   const additions = allocator.end;
 
   /**
@@ -146,12 +149,10 @@ export function fixedBaseMsm(
 ): boolean {
   const { exports: k, packBytes } = memory;
   const allocator = memory.allocator(work);
-  const [list, q, swapped, scratch] = [
-    allocator.packs(1),
-    allocator.packs(2),
-    allocator.packs(JACOBIAN_PACKS),
-    allocator.packs(6),
-  ];
+  const list = allocator.packs(1);
+  const q = allocator.packs(2);
+  const swapped = allocator.packs(JACOBIAN_PACKS);
+  const scratch = allocator.packs(6);
   const digits = allocator.packs(1);
   const tables = tablesOf(bases.spacing);
   const bytes = POINT_CELLS * memory.cellBytes;

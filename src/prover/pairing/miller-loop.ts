@@ -108,7 +108,8 @@ export function writeTwistConstants(memory: LaneMemory, at: number, gamma: reado
 export function preparePair(memory: LaneMemory, pair: VariablePair, constants: number): void {
   const { exports: k, packBytes } = memory;
   const affine = (i: number): number => pair.q + 2 * i * packBytes;
-  const [gamma2, gamma3] = [constants + packBytes, constants + 2 * packBytes];
+  const gamma2 = constants + packBytes;
+  const gamma3 = constants + 2 * packBytes;
   const frobenius = (to: number, from: number): void => {
     k.f2_conjugate(to, from);
     k.f2_mul(to, to, gamma2);
@@ -145,8 +146,10 @@ export function millerLoop(
 ): void {
   const { memory } = tower;
   const { exports: k, packBytes } = memory;
-  const [line, steps] = [work, work + 5 * packBytes];
-  let [current, other] = [f, g];
+  const line = work;
+  const steps = work + 5 * packBytes;
+  let current = f;
+  let other = g;
   const swap = (): void => {
     [current, other] = [other, current];
   };

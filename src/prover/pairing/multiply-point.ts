@@ -34,7 +34,10 @@ export function multiplyPoint(kernels: Kernels, point: G1Point, scalar: bigint, 
   const allocator = new BumpAllocator(at + 2 * WORDS_BYTES, packBytes);
   const jacobian = (): number => allocator.packs(JACOBIAN_PACKS);
   const multiples = Array.from({ length: ODD_MULTIPLES }, jacobian);
-  const [twice, negative, sum, work] = [jacobian(), jacobian(), jacobian(), allocator.packs(WORK_PACKS)];
+  const twice = jacobian();
+  const negative = jacobian();
+  const sum = jacobian();
+  const work = allocator.packs(WORK_PACKS);
 
   const [first] = multiples as [number];
   memory.putFq(first, point.x);
@@ -62,9 +65,12 @@ export function multiplyPoint(kernels: Kernels, point: G1Point, scalar: bigint, 
     started = true;
   }
 
-  const [x, y, z] = [sum, sum + packBytes, sum + 2 * packBytes];
+  const x = sum;
+  const y = sum + packBytes;
+  const z = sum + 2 * packBytes;
   if (k.fq_inverse_all(twice, z, work) !== 0) return G1.multiply(point, scalar);
-  const [inverse, square] = [twice, twice + packBytes];
+  const inverse = twice;
+  const square = twice + packBytes;
   k.fq_sqr(square, inverse);
   k.fq_mul(x, x, square);
   k.fq_mul(square, square, inverse);
@@ -105,7 +111,8 @@ export function combineG2(kernels: Kernels, terms: readonly [G2Term, G2Term], at
   const linePoint = put(Fq2.one, Fq2.one, Fq2.one, Fq2.one);
   // The sum is in homogeneous coordinates. The first addition supplies X and Y.
   const sum = put(Fq2.one, Fq2.one, Fq2.one);
-  const [line, work] = [allocator.packs(5), allocator.packs(7)];
+  const line = allocator.packs(5);
+  const work = allocator.packs(7);
   const operands = terms.flatMap(([point, scalar]) =>
     point === null
       ? []
@@ -124,7 +131,9 @@ export function combineG2(kernels: Kernels, terms: readonly [G2Term, G2Term], at
     }
   }
 
-  const [x, y, z] = [sum, sum + packBytes, sum + 2 * packBytes];
+  const x = sum;
+  const y = sum + packBytes;
+  const z = sum + 2 * packBytes;
   if (!started || memory.isZero(z)) return G2.add(G2.multiply(...terms[0]), G2.multiply(...terms[1]));
   const inverse = Fq2.inverse(memory.getFq2(z));
   return { x: Fq2.mul(memory.getFq2(x), inverse), y: Fq2.mul(memory.getFq2(y), inverse) };

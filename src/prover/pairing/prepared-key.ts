@@ -141,7 +141,9 @@ function writeAlphaBeta(
   work: number,
 ): void {
   const scratch = memory.allocator(work);
-  const [point, f, g] = [scratch.packs(2), scratch.packs(6), scratch.packs(6)];
+  const point = scratch.packs(2);
+  const f = scratch.packs(6);
+  const g = scratch.packs(6);
   const inverseY = Fq.inverse(Fq.neg(alpha.y));
   memory.putFq(point, Fq.mul(alpha.x, inverseY));
   memory.putFq(point + memory.packBytes, inverseY);

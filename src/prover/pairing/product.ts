@@ -24,13 +24,13 @@ import {
 function layOut(kernels: Kernels, count: number, at: number) {
   const memory = new LaneMemory(kernels, at);
   const allocator = memory.allocator(at + 2 * WORDS_BYTES);
-  const [towerConstants, twistConstants] = [
-    allocator.packs(TOWER_CONSTANT_PACKS),
-    allocator.packs(TWIST_CONSTANT_PACKS),
-  ];
+  const towerConstants = allocator.packs(TOWER_CONSTANT_PACKS);
+  const twistConstants = allocator.packs(TWIST_CONSTANT_PACKS);
   const tower = new Fq12Lanes(memory, towerConstants, allocator.packs(TOWER_WORK_PACKS));
   const final = new FinalExponentiation(tower, allocator);
-  const [f, g, work] = [allocator.packs(6), allocator.packs(6), allocator.packs(MILLER_WORK_PACKS)];
+  const f = allocator.packs(6);
+  const g = allocator.packs(6);
+  const work = allocator.packs(MILLER_WORK_PACKS);
   const slots = Array.from({ length: count }, () => variablePairAt(memory, allocator.packs(VARIABLE_PAIR_PACKS)));
   return { memory, towerConstants, twistConstants, tower, final, f, g, work, slots, end: allocator.end };
 }

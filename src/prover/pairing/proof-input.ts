@@ -63,10 +63,12 @@ export function putProofPoints(
   coordinates.forEach((c, i) => {
     memory.putWords(word(i), c);
   });
-  const [x, y] = [points.ac, points.ac + packBytes];
+  const x = points.ac;
+  const y = points.ac + packBytes;
   memory.read(x, word(0), word(6));
   memory.read(y, word(1), word(7));
-  const [left, right] = [work, work + packBytes];
+  const left = work;
+  const right = work + packBytes;
   k.fq_sqr(left, y);
   k.fq_sqr(right, x);
   k.fq_mul(right, right, x);
@@ -76,7 +78,8 @@ export function putProofPoints(
   if (!isA) throw offCurve('pi_a', 'curve');
   if (!isC) throw offCurve('pi_c', 'curve');
 
-  const [bx, by] = [points.pair.q, points.pair.q + packBytes];
+  const bx = points.pair.q;
+  const by = points.pair.q + packBytes;
   memory.read(bx, word(2), word(3));
   memory.read(by, word(4), word(5));
   k.f2_sqr(left, by);

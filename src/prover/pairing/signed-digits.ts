@@ -9,7 +9,8 @@ export const nonAdjacentForm = (n: bigint): number[] => windowForm(n, 2);
  */
 export function windowForm(n: bigint, width: number): number[] {
   const digits: number[] = [];
-  const [modulus, half] = [1n << BigInt(width), 1n << BigInt(width - 1)];
+  const modulus = 1n << BigInt(width);
+  const half = 1n << BigInt(width - 1);
   for (let rest = n; rest > 0n; rest >>= 1n) {
     let digit = 0n;
     if (rest & 1n) {

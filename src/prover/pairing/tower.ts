@@ -91,7 +91,8 @@ export class Fq12Lanes {
   frobenius(z: number, x: number, e: 1 | 2 | 3): void {
     const { f2_conjugate, f2_mul } = this.memory.exports;
     for (const k of SIX) {
-      const [to, from] = [z + k * this.#bytes, x + k * this.#bytes];
+      const to = z + k * this.#bytes;
+      const from = x + k * this.#bytes;
       const factor = this.#factors + (6 * (e - 1) + k) * this.#bytes;
       if (e === 2) {
         f2_mul(to, from, factor);
@@ -110,12 +111,19 @@ export class Fq12Lanes {
     const { exports: k } = this.memory;
     const at = (i: number): number => this.#work + i * this.#bytes;
     // Compute the norm x * conjugate(x). The norm lies in Fq6, so its coefficients of odd powers of w are zero.
-    const [conjugate, norm] = [z, at(18)];
+    const conjugate = z;
+    const norm = at(18);
     this.conjugate(conjugate, x);
     this.mul(norm, x, conjugate);
-    const [n0, n1, n2] = [norm, norm + 2 * this.#bytes, norm + 4 * this.#bytes];
+    const n0 = norm;
+    const n1 = norm + 2 * this.#bytes;
+    const n2 = norm + 4 * this.#bytes;
     // Invert the norm (n0, n1, n2) as the BigInt `Fq6.inverse` does: the inverse is (d0, d1, d2) divided by t.
-    const [d0, d1, d2, t, s] = [at(24), at(26), at(28), at(30), at(31)];
+    const d0 = at(24);
+    const d1 = at(26);
+    const d2 = at(28);
+    const t = at(30);
+    const s = at(31);
     k.f2_sqr(d0, n0);
     k.f2_mul(t, n1, n2);
     k.f2_xi(t, t);
@@ -154,7 +162,8 @@ export class Fq12Lanes {
    */
   inverseFq2(z: number, x: number): void {
     const { exports: k, packBytes } = this.memory;
-    const [norm, work] = [this.#work, this.#work + packBytes];
+    const norm = this.#work;
+    const work = this.#work + packBytes;
     k.f2_norm(norm, x);
     k.fq_inverse(norm, norm, work);
     // Multiply the conjugate by the inverted norm. Use `fq_mul`, because `f2_scale` needs a reduced factor and
@@ -266,7 +275,8 @@ export class FinalExponentiation {
    */
   #easyPart(f: number): number {
     const tower = this.#tower;
-    const [inverse, conjugate] = [this.#element(), this.#element()];
+    const inverse = this.#element();
+    const conjugate = this.#element();
     tower.inverse(inverse, f);
     tower.conjugate(conjugate, f);
     const once = this.#product(conjugate, inverse);

@@ -79,7 +79,8 @@ export function matchesKeyPoint(
   work: number,
 ): boolean {
   if (point === null) return false;
-  const [g1, g2] = [G1.generator as NonNullable<G1Point>, G2.generator as NonNullable<G2Point>];
+  const g1 = G1.generator as NonNullable<G1Point>;
+  const g2 = G2.generator as NonNullable<G2Point>;
   // Check that e(point, g2) * e(g1, -K) = 1, where K is the key's G2 point and g1 and g2 are the generators. `point`,
   // g2 and g1 take the places of a proof's A, B and C.
   const coordinates = [point.x, point.y, g2.x.c0, g2.x.c1, g2.y.c0, g2.y.c1, g1.x, g1.y];
@@ -167,7 +168,8 @@ export class Workspace {
   msmOfBases(slot: 0 | 1, from: number, scalars: readonly bigint[], plusFirst: boolean): JacobianWords | undefined {
     const { memory, prepared } = this;
     const { exports: k, packBytes } = memory;
-    const [t, z] = [this.#jacobian, this.#jacobian + 2 * packBytes];
+    const t = this.#jacobian;
+    const z = this.#jacobian + 2 * packBytes;
     const words = this.#msmResults[slot] as JacobianWords;
     const any = fixedBaseMsm(memory, prepared.bases, from, scalars, t, this.work);
     if (!any && !plusFirst) return undefined;

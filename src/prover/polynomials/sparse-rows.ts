@@ -49,7 +49,9 @@ export type RowLayout = Pick<Domain, 'size' | 'rows' | 'rowSize' | 'rowPacks' | 
 
 const ENTRY_WORDS = COEFFICIENT_BYTES / 4;
 /** Results of `CoefficientCells.indexOf` for the coefficients that need no multiplication. */
-const [ZERO, ONE, MINUS_ONE] = [0, -1, -2];
+const ZERO = 0;
+const ONE = -1;
+const MINUS_ONE = -2;
 
 /**
  * A two-pass builder of row programs: the constructor counts the terms and sorts the rows, and `write` encodes the
@@ -190,7 +192,9 @@ export class SparseRowsBuilder {
    */
   #convert(kernels: Kernels, cells: number, work: number): void {
     const { exports: kernel, packBytes, lanes, memory } = kernels;
-    const [factor, pack, zero] = [work, work + packBytes, work + 2 * packBytes];
+    const factor = work;
+    const pack = work + packBytes;
+    const zero = work + 2 * packBytes;
     // The zkey stores a coefficient v as v * 2^512. The Montgomery product of that stored value with the factor 2^-512
     // * R^2, where R is the Montgomery radix, is v * R, the Montgomery form of v.
     writeWords(memory, pack, Fr.inverse(Fr.pow(2n, 512n)));

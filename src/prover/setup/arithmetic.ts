@@ -82,7 +82,8 @@ export class KeyArithmetic {
     const circuit = await this.#pool.run({ kind: 'read', r1cs: sharedCopy(bytes) });
     const { r1cs, domainSize } = circuit;
     const counts = keyCounts(r1cs, domainSize);
-    const [g1At, g2At] = [this.#pool.allocate(counts.g1 * SCALAR_BYTES), this.#pool.allocate(counts.g2 * SCALAR_BYTES)];
+    const g1At = this.#pool.allocate(counts.g1 * SCALAR_BYTES);
+    const g2At = this.#pool.allocate(counts.g2 * SCALAR_BYTES);
     const table = (group: PointGroup): Promise<FixedBaseTable> => {
       const shape = planFixedBase(group, counts[group]);
       return this.#pool.run({

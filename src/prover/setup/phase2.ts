@@ -37,7 +37,8 @@ export async function phase2Setup(
   });
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-phase2-'));
   try {
-    const [initial, final] = [join(directory, 'initial.zkey'), join(directory, 'final.zkey')];
+    const initial = join(directory, 'initial.zkey');
+    const final = join(directory, 'final.zkey');
     await initCeremony({ r1cs, ptau, out: initial }, during('key'));
     await contributeToKey({ zkey: initial, out: final, name: 'zkraft' }, during('contribution'));
     if (isQuick) await foldKey({ zkey: final, r1cs, out: { replace: final } }, during('folding'));

@@ -88,7 +88,8 @@ export async function recognizePtau(
   { signal, onProgress }: RecognizeOptions = {},
 ): Promise<PtauIdentity> {
   const file = openFile(source, 'ptau');
-  const [blake2b, sha256] = [createHash('blake2b512'), createHash('sha256')];
+  const blake2b = createHash('blake2b512');
+  const sha256 = createHash('sha256');
   let done = 0;
   for (const chunk of readChunks(file, { offset: 0, length: file.length }, CHUNK_BYTES)) {
     if (signal?.aborted) throw new ZkraftError('cancelled', 'the hashing of the .ptau file was cancelled');
@@ -99,7 +100,8 @@ export async function recognizePtau(
     // Yield to the event loop after each chunk, which takes a few milliseconds.
     await setImmediate();
   }
-  const [digest, ptauDigest] = [blake2b.digest('hex'), sha256.digest('hex')];
+  const digest = blake2b.digest('hex');
+  const ptauDigest = sha256.digest('hex');
   const name = FILES.find((hermez) => hermez.blake2b === digest)?.name ?? ppotNameOf(ptauDigest);
   return { ptauFile: name ?? UNRECOGNIZED_PTAU, ptauDigest };
 }

@@ -48,7 +48,8 @@ export function requireSameConstraints(key: ZkeyFile, r1cs: R1csFile): void {
   requireSameHeader(key, r1cs);
   const mix = (value: number): number => Math.imul(value ^ (value >>> 15), 0x9e3779b1);
   const weight = (matrix: number, row: number, wire: number) => BigInt(mix(mix(mix(2 * row + matrix + 1) + wire)));
-  let [inR1cs, inKey] = [0n, 0n];
+  let inR1cs = 0n;
+  let inKey = 0n;
   for (const block of [...r1cs.blocks, publicRows(r1cs)]) {
     visitTerms(block, (matrix, row, wire, coefficient) => {
       if (matrix < 2) inR1cs += coefficient * weight(matrix, row, wire);

@@ -125,9 +125,13 @@ export function assembleKey(r1cs: Uint8Array, prepared: PreparedKey, points: Omi
   const g2 = pointReader(points.g2, G2_BYTES);
   const oneG1 = () => readG1Montgomery(viewOf(g1.take(1)), 0) ?? null;
   const oneG2 = () => readG2Montgomery(viewOf(g2.take(1)), 0) ?? null;
-  const [alpha1, beta1, delta1] = [oneG1(), oneG1(), oneG1()];
+  const alpha1 = oneG1();
+  const beta1 = oneG1();
+  const delta1 = oneG1();
   const deltaBytes = points.g1.subarray(2 * G1_BYTES, 3 * G1_BYTES);
-  const [beta2, gamma2, delta2] = [oneG2(), oneG2(), oneG2()];
+  const beta2 = oneG2();
+  const gamma2 = oneG2();
+  const delta2 = oneG2();
   const sections = {
     ic: g1.take(publics + 1),
     a: g1.take(wires),

@@ -94,7 +94,9 @@ export function drawTrapdoor(into: Uint8Array, randomBytes: RandomBytes, hasTwoP
     const at = TRAPDOOR_FIELDS.indexOf(field) * SCALAR_BYTES;
     return into.subarray(at, at + SCALAR_BYTES);
   };
-  const [tau, gamma, delta] = [of('tau'), of('gamma'), of('delta')];
+  const tau = of('tau');
+  const gamma = of('gamma');
+  const delta = of('delta');
   draw(tau, randomBytes, () => isNontrivial(tau) && !hasTwoPowerOrder());
   for (const field of ['alpha', 'beta', 'gamma'] as const) drawScalar(of(field), randomBytes);
   draw(delta, randomBytes, () => isNontrivial(delta) && !isEqual(delta, gamma) && !isNegation(delta, gamma));

@@ -295,7 +295,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     });
     await this.#stopThreads();
     this.#shared.clear();
-    [this.#sharedId, this.#onDrained] = [undefined, undefined];
+    this.#sharedId = undefined;
+    this.#onDrained = undefined;
     if (this.#closing) return;
     this.#piscina = this.#startThreads();
     this.#dispatch();

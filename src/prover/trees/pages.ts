@@ -89,7 +89,8 @@ function copyReversed(target: DataView, to: number, source: DataView, from: numb
 /** Returns a copy of 32-byte elements in the opposite byte order. The hash kernels use little-endian elements. */
 export function swapByteOrder(elements: Uint8Array): Uint8Array {
   const swapped = new Uint8Array(elements.length);
-  const [target, source] = [viewOf(swapped), viewOf(elements)];
+  const target = viewOf(swapped);
+  const source = viewOf(elements);
   for (let at = 0; at < elements.length; at += ELEMENT_BYTES) copyReversed(target, at, source, at);
   return swapped;
 }

@@ -60,7 +60,8 @@ export function deriveBinding(calculator: WitnessCalculator, publics: number, gi
   );
   const shapes = new Map(declared.map(({ nameHash, length, dimensions }) => [`${nameHash} ${length}`, dimensions]));
   const inputs = (table ?? [...located, ...otherInputs(sample, located, publics)]).map((input): InputSignal => {
-    const [name, dimensions] = [names.get(input.nameHash), shapes.get(`${input.nameHash} ${input.length}`)];
+    const name = names.get(input.nameHash);
+    const dimensions = shapes.get(`${input.nameHash} ${input.length}`);
     if (name === undefined || !SIGNAL_NAME.test(`${name}[${input.length}]`)) return input;
     return { ...input, name, ...(dimensions && { dimensions }) };
   });
@@ -97,7 +98,8 @@ function otherInputs(sample: ReadonlyMap<string, readonly bigint[]>, located: re
   const hashes = new Set(located.map(({ nameHash }) => nameHash));
   let end = publics;
   return [...sample.keys()].sort().flatMap((name): InputSignal[] => {
-    const [nameHash, length] = [signalNameHash(name), sample.get(name)?.length ?? 0];
+    const nameHash = signalNameHash(name);
+    const length = sample.get(name)?.length ?? 0;
     if (hashes.has(nameHash) || length === 0) return [];
     end += length;
     return [{ nameHash, position: end - length, length }];

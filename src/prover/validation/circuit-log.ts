@@ -41,7 +41,10 @@ export async function runWithLog(
   }: { readonly wasm: Uint8Array; readonly input: CircuitInput; readonly rewrite?: boolean },
   report: (line: string) => void,
 ): Promise<void> {
-  let [line, lines, chars, isFull] = ['', 0, 0, false];
+  let line = '';
+  let lines = 0;
+  let chars = 0;
+  let isFull = false;
   const onLog = (text: string): void => {
     if (isFull) return;
     chars += text.length;

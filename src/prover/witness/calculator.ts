@@ -339,7 +339,8 @@ class CalculatorInstance {
 
   image(wires: number): CalculatorImage {
     const { getSharedRWMemoryStart, getInputSize, memory } = this.#exports;
-    const [sharedMemoryAt, inputValues] = [getSharedRWMemoryStart(), getInputSize?.()];
+    const sharedMemoryAt = getSharedRWMemoryStart();
+    const inputValues = getInputSize?.();
     const hasLengths = this.#exports.getInputSignalSize !== undefined;
     return { memory: new DataView(memory.buffer), sharedMemoryAt, hasLengths, inputValues, wires };
   }

@@ -169,7 +169,8 @@ export function inputError(
 
 /** Computes the 64-bit FNV-1a hash (RFC 9923) of an ASCII signal name, as the two halves that circom expects. */
 export function fnv1a64(name: string): { readonly high: number; readonly low: number } {
-  let [high, low] = [0xcbf29ce4, 0x84222325];
+  let high = 0xcbf29ce4;
+  let low = 0x84222325;
   for (let at = 0; at < name.length; at++) {
     low = (low ^ name.charCodeAt(at)) >>> 0;
     // Multiply by the prime 2^40 + 0x1b3.

@@ -36,7 +36,8 @@ export function readSections(wasm: Uint8Array): Sections {
   if (module.take(PREAMBLE.length).join() !== PREAMBLE.join()) throw new Error('it has an unknown version');
   const sections: Sections = new Map();
   while (!module.isAtEnd) {
-    const [id, payload] = [module.byte(), module.sized()];
+    const id = module.byte();
+    const payload = module.sized();
     if (sections.has(id)) throw new Error('it has a duplicate section');
     if (id !== 0) sections.set(id, payload);
   }
@@ -80,7 +81,9 @@ export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModu
   // `TextDecoder` cannot read a view of shared memory in every runtime, so it gets a copy of each name.
   const names = new TextDecoder();
   const exports = section(SECTION.export).vector((entry) => {
-    const [name, kind, index] = [names.decode(entry.sized().slice()), entry.byte(), entry.integer()];
+    const name = names.decode(entry.sized().slice());
+    const kind = entry.byte();
+    const index = entry.integer();
     return [name, kind === FUNCTION_KIND ? index : -1] as const;
   });
   const signatures = section(SECTION.function).vector((entry) => types[entry.integer()] ?? Uint8Array.of());

@@ -36,7 +36,8 @@ export const WIRE_BUFFER = { at: 1024, wires: 28 };
 
 /** The encoded type of a function with one i32 parameter and no result. */
 const READER_SIGNATURE = Uint8Array.of(0x60, 1, 0x7f, 0);
-const [END, I32_CONST] = [0x0b, 0x41];
+const END = 0x0b;
+const I32_CONST = 0x41;
 
 export type Sha256Hex = (bytes: Uint8Array) => string;
 
@@ -66,7 +67,10 @@ function libraryOf({ sections, signatures, bodies }: ParsedModule): Uint8Array {
   const functions = bodies.flatMap((body, i) => [signatures[i] as Uint8Array, body]);
   const memory = new Uint8Array(LIBRARY_MEMORY.to);
   new ModuleReader(sections.get(SECTION.data)).vector((data) => {
-    const [flags, opcode, at, end] = [data.byte(), data.byte(), data.integer(), data.byte()];
+    const flags = data.byte();
+    const opcode = data.byte();
+    const at = data.integer();
+    const end = data.byte();
     if (flags !== 0 || opcode !== I32_CONST || end !== END) throw new Error('a data segment has no constant address');
     const bytes = data.sized();
     if (at < memory.length) memory.set(bytes.subarray(0, memory.length - at), at);

@@ -23,7 +23,9 @@ export interface MemoryPages {
 export function importMemory(sections: Sections): MemoryPages | undefined {
   const type = sections.get(SECTION.memory) ?? Uint8Array.of();
   const section = new ModuleReader(type);
-  const [count, flags, initial] = [section.byte(), section.byte(), section.integer()];
+  const count = section.byte();
+  const flags = section.byte();
+  const initial = section.integer();
   if (count !== 1 || flags > 1 || initial * PAGE_BYTES > SPARE_BYTES_MAX) return undefined;
   const names = ['runtime', 'memory'].flatMap((name) => sized(new TextEncoder().encode(name)));
   appendItems(sections, SECTION.import, [concatBytes([...names, Uint8Array.of(MEMORY_KIND), type.subarray(1)])]);

@@ -125,7 +125,8 @@ export class LevelDisk implements Disk {
   }
 
   async close(): Promise<void> {
-    const [level, mark] = [this.#level, this.#mark];
+    const level = this.#level;
+    const mark = this.#mark;
     this.#level = undefined;
     this.#mark = undefined;
     await mark?.close();

@@ -135,7 +135,8 @@ function* logRecords(log: Buffer): Iterable<Buffer> {
       continue;
     }
     const end = at + LOG_HEADER_BYTES + log.readUInt16LE(at + 4);
-    const [type, payload] = [log[at + 6], log.subarray(at + LOG_HEADER_BYTES, end)];
+    const type = log[at + 6];
+    const payload = log.subarray(at + LOG_HEADER_BYTES, end);
     if (end > log.length || maskedCrc32c(log.subarray(at + 6, end)) !== log.readUInt32LE(at)) return;
     // Record types: 1 = FULL, 2 = FIRST, 3 = MIDDLE, 4 = LAST.
     fragments = type === 1 || type === 2 ? [payload] : [...fragments, payload];
@@ -179,7 +180,8 @@ function* valuesOf(block: Buffer): Iterable<Buffer> {
   const cursor = new Cursor(block.subarray(0, block.length - 4 - 4 * restarts));
   while (!cursor.isAtEnd) {
     cursor.varint(); // Length of the prefix shared with the previous key.
-    const [keyBytes, valueBytes] = [cursor.varint(), cursor.varint()];
+    const keyBytes = cursor.varint();
+    const valueBytes = cursor.varint();
     cursor.slice(keyBytes);
     yield cursor.slice(valueBytes);
   }

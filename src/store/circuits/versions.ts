@@ -143,7 +143,8 @@ export class CircuitStore implements CircuitRegistry {
    * default version. `digest` may be a prefix; rejects with `invalid_request` if several versions have that prefix.
    */
   async findVersion(owner: string | undefined, circuitId: string, digest?: string) {
-    const [condition, values] = [`owner IN ($1, '') AND circuit_id = $2`, [owner ?? BUILT_IN, circuitId]];
+    const condition = `owner IN ($1, '') AND circuit_id = $2`;
+    const values = [owner ?? BUILT_IN, circuitId];
     if (digest !== undefined) return await this.#byPrefix(digest, 'circuit_version', condition, values);
     return (await this.#select(`${condition} AND is_default ORDER BY owner DESC`, values))[0];
   }

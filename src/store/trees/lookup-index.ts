@@ -86,7 +86,8 @@ export class LookupIndex {
       if (page * PAGE_LEAVES >= this.#tree.size) continue;
       const entriesIn = async (read: PageReader) =>
         new Set(this.#entries(await this.#leavesOf(page, read), page * PAGE_LEAVES));
-      const [before, after] = [await entriesIn(this.#pages.read), await entriesIn(async () => pages)];
+      const before = await entriesIn(this.#pages.read);
+      const after = await entriesIn(async () => pages);
       const segment = Math.floor(page / SEGMENT_PAGES);
       const changes = segments.get(segment) ?? { added: [], removed: new Set() };
       for (const entry of after) if (!before.has(entry)) changes.added.push(entry);

@@ -123,7 +123,8 @@ export class VersionPages {
     if (rows.size === 0) return;
     // The driver sends a single buffer in binary, whereas it would send an array of buffers as hexadecimal text.
     const contents = Buffer.concat([...rows.values()].flatMap((row) => (row.length === 0 ? [] : [FORMAT_BYTE, row])));
-    const [ids, lengths] = [[...rows.keys()], [...rows.values()].map(({ length }) => length && 1 + length)];
+    const ids = [...rows.keys()];
+    const lengths = [...rows.values()].map(({ length }) => length && 1 + length);
     let end = 1;
     const starts = lengths.map((length) => {
       end += length;

@@ -87,7 +87,8 @@ const issue = defineCommand(
       role,
       ...writeOptions(argv, role === 'server' ? GATEWAY_DAYS : CA_DAYS),
     });
-    const [caFile, clientCaFile] = [nodeCaFile(argv.dir), caFiles(argv.dir).certFile];
+    const caFile = nodeCaFile(argv.dir);
+    const clientCaFile = caFiles(argv.dir).certFile;
     const outside = await hostsOutside(await readFile(clientCaFile, 'utf8'), hosts);
     if (outside.length > 0)
       terminal.warn(

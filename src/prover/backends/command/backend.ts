@@ -206,7 +206,9 @@ class CommandBackend implements Backend {
 
   async #prove(request: ProofRequest, options: TimedProveOptions, stop: AbortController): Promise<ProveResult> {
     const { threads, scheduler } = this.#context;
-    const [{ circuit }, { timeoutMs, onStage }, { signal }] = [request, options, stop];
+    const { circuit } = request;
+    const { timeoutMs, onStage } = options;
+    const { signal } = stop;
     const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
     const reservation = await scheduler.admit({ circuit, allocate: () => null }, { signal, timeoutMs });
     let hasProgram = false;

@@ -228,7 +228,8 @@ export class WasmHost {
         `the key's folded points do not fit in the prover's memory of ${Math.floor(this.capacityBytes / 2 ** 20)} MiB, so proofs use its standard sections and are slower`,
       );
     }
-    const [users, cancel] = [new Set<User>(), new AbortController()];
+    const users = new Set<User>();
+    const cancel = new AbortController();
     const onProgress = (fraction: number): void => {
       for (const user of users) {
         try {

@@ -59,7 +59,10 @@ export class IncrementalProver {
 
   /** Returns an unverified proof. Throws the same errors as `proveGroth16`. */
   prove(witness: Witness, blinding: BlindingContext): IncrementalProof {
-    const [kernels, circuit, at, cache] = [this.#kernels, this.#circuit, this.#at, this.#cache];
+    const kernels = this.#kernels;
+    const circuit = this.#circuit;
+    const at = this.#at;
+    const cache = this.#cache;
     this.#additions = 0;
     writeWitness(kernels, circuit, witness, at);
     const wiresChanged = this.#updateMsms();
@@ -81,7 +84,9 @@ export class IncrementalProver {
    * no valid cached witness, all wires count as changed.
    */
   #updateMsms(): number {
-    const [{ wires }, at, cache] = [this.#circuit, this.#at, this.#cache];
+    const { wires } = this.#circuit;
+    const at = this.#at;
+    const cache = this.#cache;
     const { buffer } = this.#kernels.memory;
     const wasValid = cache.isValid;
     // Mark the cache invalid during the update, so that a failure cannot leave inconsistent results.

@@ -125,7 +125,8 @@ export class LoadedKey {
     try {
       const reserved = environment.allocate(plan.keyBytes);
       regions.push(reserved);
-      let [usedBytes, neededBytes] = [0, 0];
+      let usedBytes = 0;
+      let neededBytes = 0;
       const allocate = (bytes: number): number => {
         neededBytes += aligned(bytes);
         const at = reserved.at + usedBytes;
@@ -234,7 +235,8 @@ export class LoadedKey {
     const builtAfter = new Map<MsmName, number>();
     let cost = 0;
     for (const name of names) {
-      const [upgrade, source] = [this.#upgradeOf(name), this.#circuit.tables[name]];
+      const upgrade = this.#upgradeOf(name);
+      const source = this.#circuit.tables[name];
       if (upgrade.built === source.points) continue;
       const table = upgrade.table ?? this.#allocateTable(source, upgrade.shape);
       if (table === undefined) continue;

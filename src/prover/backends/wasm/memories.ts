@@ -102,7 +102,8 @@ export class KernelMemories implements Memories {
     const step = aligned(region.bytes / Math.min(threads, Math.ceil(region.bytes / WIPE_SHARE_BYTES)));
     const limits = { timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true };
     const wipeShare = async (_: unknown, i: number): Promise<void> => {
-      const [at, bytes] = [region.at + i * step, Math.min(step, region.bytes - i * step)];
+      const at = region.at + i * step;
+      const bytes = Math.min(step, region.bytes - i * step);
       await runUntilReleased(this.#threads, { kind: 'wipe', memory, at, bytes }, limits).catch(() =>
         wipeMemory(host.kernels.memory, at, bytes),
       );

@@ -187,7 +187,8 @@ function writeOddPointsJoin(
   addresses: AddressCounter,
   work: number,
 ): OddPointsJoin {
-  const [scale, factor] = [addresses.allocate(packBytes), addresses.allocate(packBytes)];
+  const scale = addresses.allocate(packBytes);
+  const factor = addresses.allocate(packBytes);
   const n = BigInt(size);
   writePack(kernels, scale, [n], work);
   writePlainPack(kernels, factor, [Fr.inverse(n * n)], work);
@@ -291,7 +292,8 @@ export function runQuotientStage(
       return;
     case 'rows':
       for (let [i, end] = rangeOf(share, transformed.length * domain.rows); i < end; i++) {
-        const [vector, row] = [transformed[Math.floor(i / domain.rows)] as number, i % domain.rows];
+        const vector = transformed[Math.floor(i / domain.rows)] as number;
+        const row = i % domain.rows;
         const offset = row * rowBytes(domain);
         inverseRow(kernels, domain, vector, row, scratch, isFolded);
         if (isFolded) kernel.fr_mul_n(vector + offset, vector + offset, join.ramp + offset, domain.rowPacks);
@@ -340,7 +342,8 @@ function writeScalars(
 ): void {
   const { rowPacks, rowSize, lanes } = domain;
   for (let [pack, end] = rangeOf(share, domain.rows * rowPacks); pack < end; ) {
-    const [column, offset] = [pack % rowPacks, pack * packBytes];
+    const column = pack % rowPacks;
+    const offset = pack * packBytes;
     const scalars = a + (Math.floor(pack / rowPacks) * rowSize + column) * WORDS_BYTES;
     // The kernels write every SIMD lane. If only lane 0 holds data, write to scratch space and copy the first value.
     const packs = lanes > 1 ? Math.min(rowPacks - column, end - pack) : 1;
@@ -363,7 +366,8 @@ function writeScalars(
 function writeRamp(kernels: Kernels, domain: Domain, at: number, work: number): void {
   const { exports: kernel, packBytes, lanes, memory } = kernels;
   const { size, rows, rowSize, rowPacks } = domain;
-  const [factor, words] = [work, work + packBytes];
+  const factor = work;
+  const words = work + packBytes;
   // `fr_read` multiplies each index k by `factor` and divides by the Montgomery radix R. To obtain k / n^2 in
   // Montgomery form, set `factor` to R^2 / n^2. Then add zero, because `fr_add` applies the modular reduction that
   // `fr_read` requires of its factor.

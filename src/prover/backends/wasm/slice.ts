@@ -53,7 +53,8 @@ export async function proveSlice(
   );
 
   const prove = async (i: number): Promise<ProvedItem> => {
-    const [startedAtMs, cpuBeforeMs] = [performance.now(), threadCpuMs()];
+    const startedAtMs = performance.now();
+    const cpuBeforeMs = threadCpuMs();
     const witness = await (creators[i] as () => Promise<Witness>)();
     try {
       const witnessDoneAtMs = performance.now();
@@ -86,7 +87,8 @@ export async function proveSlice(
       }
     }
     witnesses.wipe();
-    const [startedAtMs, cpuBeforeMs] = [performance.now(), threadCpuMs()];
+    const startedAtMs = performance.now();
+    const cpuBeforeMs = threadCpuMs();
     const claims = proved.map((i) => results.get(i) as ProvedItem);
     const bad = claims.length === 0 ? [] : await thread.verifyBatch(verificationKey, claims);
     const perItemMs = (performance.now() - startedAtMs) / claims.length;

@@ -187,12 +187,14 @@ export class SplitProof {
     for (;;) {
       if (this.#failure) throw this.#failure;
       const name = MSM_NAMES.find((each) => started[each] < costs[each].points);
-      const [threads, hasQuotient] = [this.#threads, this.#quotientThreads === 0];
+      const threads = this.#threads;
+      const hasQuotient = this.#quotientThreads === 0;
       if (name === undefined && hasQuotient && this.#msmThreads === 0) return results;
       if (name && (name !== 'h' || hasQuotient) && this.#quotientThreads + this.#msmThreads < threads) {
         if (planned.length === 0 || threads > plannedThreads) {
           const loads = Array.from({ length: threads }, (_, i) => (i < this.#quotientThreads ? this.#quotientCost : 0));
-          [planned, plannedThreads] = [partitionMsms(costs, started, loads), threads];
+          planned = partitionMsms(costs, started, loads);
+          plannedThreads = threads;
         }
         const part = planned[0] as ScheduledPart;
         const bytes = partWorkBytes(host.kernels, prepared, prepared.tables[name], part.to - part.from);

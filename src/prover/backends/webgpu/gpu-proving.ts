@@ -89,7 +89,8 @@ export async function proveWithGpu(
     // Close the gaps that failed inputs have left at the ends of their slices.
     let end = 0;
     for (const [i, slice] of slices.entries()) {
-      const [start, bytes] = [i * sliceItems * witnessBytes, slice.filter(hasWitness).length * witnessBytes];
+      const start = i * sliceItems * witnessBytes;
+      const bytes = slice.filter(hasWitness).length * witnessBytes;
       if (end < start) witnesses.copyWithin(end, start, start + bytes);
       end += bytes;
     }

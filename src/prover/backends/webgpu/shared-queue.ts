@@ -385,8 +385,14 @@ export class SharedQueue {
     const { request, items } = run;
     const { circuit, options, single, key, isBatch } = request;
     const { signal } = run.stop;
-    const [startedAtMs, sharedAtMs, hadCalls] = [performance.now(), this.#sharedMs(), this.#calls.size > 0];
-    let [read, started, proved, witnessMs, sampleAt] = [0, 0, 0, 0, this.#context.scheduler.threads];
+    const startedAtMs = performance.now();
+    const sharedAtMs = this.#sharedMs();
+    const hadCalls = this.#calls.size > 0;
+    let read = 0;
+    let started = 0;
+    let proved = 0;
+    let witnessMs = 0;
+    let sampleAt = this.#context.scheduler.threads;
     let finished = 0;
     const readMore = (): ProofInput[] => {
       const more = read === 0 ? items : this.#takeForThreads(request);
@@ -434,7 +440,8 @@ export class SharedQueue {
 
   /** Updates and returns the shared clock. Call this before the number of runs changes. */
   #sharedMs(): number {
-    const [{ ms, atMs }, nowMs] = [this.#shared, performance.now()];
+    const { ms, atMs } = this.#shared;
+    const nowMs = performance.now();
     this.#shared = { ms: ms + (nowMs - atMs) / Math.max(1, this.#runs.size), atMs: nowMs };
     return this.#shared.ms;
   }
@@ -495,7 +502,8 @@ export class SharedQueue {
     const { items, stop } = call;
     const { threads, scheduler } = this.#context;
     const startedAtMs = performance.now();
-    let [beforeMs, gpuMs] = [0, 0];
+    let beforeMs = 0;
+    let gpuMs = 0;
     const leaveGpu = (): void => {
       call.gpuMs = undefined;
       this.#gpuFreeAtMs = [...this.#calls].reduce((atMs, other) => atMs + (other.gpuMs ?? 0), performance.now());
@@ -548,7 +556,8 @@ export class SharedQueue {
         });
       }
       for (const [i, item] of items.entries()) {
-        const [{ request, position }, outcome] = [item, outcomes[i]];
+        const { request, position } = item;
+        const outcome = outcomes[i];
         if (outcome) request.settle(position, outcome, startedAtMs);
         else returned.push(Object.assign(item, { isSuspect: true }));
       }

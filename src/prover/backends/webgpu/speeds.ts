@@ -134,12 +134,14 @@ export class Speeds {
 
   /** Forgets what only real calls measure. An outlier could otherwise prevent the calls that would correct it. */
   forgetAssistance(): void {
-    [this.#finishMs, this.#hasFinished] = [new Recent(), false];
+    this.#finishMs = new Recent();
+    this.#hasFinished = false;
   }
 
   /** Returns the time of all threads together for one proof, or 0 if the threads have not been measured. */
   threadsMs(isBatch: boolean): number {
-    const [item, single] = [this.#itemMs.median, this.#singleMs.median];
+    const item = this.#itemMs.median;
+    const single = this.#singleMs.median;
     return (isBatch ? item : single) ?? single ?? this.#loneMs.least ?? item ?? 0;
   }
 
@@ -227,7 +229,8 @@ export class Speeds {
    * `size` proofs. By Little's law, the number is the rate of proofs times the time that each spends in the prover.
    */
   proofsToHold(size: number, isBatch: boolean): number {
-    const [threadsMs, callMs] = [this.threadsMs(isBatch), this.callMs(this.fullCount)];
+    const threadsMs = this.threadsMs(isBatch);
+    const callMs = this.callMs(this.fullCount);
     const heldMsMax = Math.max(HELD_MS_MAX, HELD_PROOFS_MAX * this.#threads * threadsMs);
     if (!this.savesCpuTime(this.fullCount, isBatch) || this.callMs(1) > heldMsMax) return 0;
     // The proofs of one more call must be waiting when a call ends.
@@ -240,7 +243,8 @@ export class Speeds {
 
   /** Returns the number of requests of `size` proofs that keep the GPU busy. */
   slotsBeyondThreads(size: number, isBatch: boolean): number {
-    const [proofs, threadsMs] = [this.proofsToHold(size, isBatch), this.threadsMs(isBatch)];
+    const proofs = this.proofsToHold(size, isBatch);
+    const threadsMs = this.threadsMs(isBatch);
     if (proofs === 0 || size === 1) return proofs;
     // A worker can hold only a limited number of tasks, which is at least `SLOTS_MAX`, so more slots mean shorter
     // chunks. The GPU gets no more of those tasks than its share of the total speed.

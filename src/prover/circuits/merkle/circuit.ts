@@ -166,7 +166,8 @@ export function nodesOnPaths(hash: Hash2, paths: readonly MerkleInputs[]): bigin
   for (let level = 0; level < depth - 1; level++) {
     const pairs: [bigint, bigint][] = [];
     const pairOfPath = paths.map(({ pathBits, siblings }, i) => {
-      const [node, sibling] = [nodes[i]?.[level] as bigint, siblings[level] as bigint];
+      const node = nodes[i]?.[level] as bigint;
+      const sibling = siblings[level] as bigint;
       const [left, right] = pathBits[level] === 1n ? [sibling, node] : [node, sibling];
       const last = pairs.at(-1);
       if (last?.[0] !== left || last[1] !== right) pairs.push([left, right]);

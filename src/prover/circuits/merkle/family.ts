@@ -31,7 +31,8 @@ export const merkleFamily: CircuitFamily<'depth'> = {
  * enough: the leaf is private, so a proof for any other leaf of the tree would also verify.
  */
 function checkStatement(witness: Witness, input: CircuitInput, depth: number): void {
-  const [wires, inputs] = [merkleWires(depth), readMerkleInputs(input, depth)];
+  const wires = merkleWires(depth);
+  const inputs = readMerkleInputs(input, depth);
   invariant(
     inputs !== undefined &&
       (['root', 'externalHash', 'leaf'] as const).every(

@@ -39,7 +39,8 @@ const PACKS = 3 + 6 + 17;
 
 /** Combines a `MerkleWitnessGenerator` with a hasher that computes the nodes on the paths. */
 export async function createMerkleGenerator(module: KernelModule): Promise<WitnessGenerator> {
-  const [hash, generator] = [await createLaneHash(module), await MerkleWitnessGenerator.create(module)];
+  const hash = await createLaneHash(module);
+  const generator = await MerkleWitnessGenerator.create(module);
   return {
     prepare(_circuitId, map, inputs) {
       const paths = inputs.map((input) => readMerkleInputs(input, map.depth));
@@ -162,7 +163,8 @@ export class MerkleWitnessGenerator {
     put(VALUES.externalHash, externalHash);
     put(VALUES.leaf, leaf);
     nodes.forEach((node, level) => {
-      const [sibling, bit] = [siblings[level] as bigint, pathBits[level] as bigint];
+      const sibling = siblings[level] as bigint;
+      const bit = pathBits[level] as bigint;
       const [left, right] = bit === 0n ? [node, sibling] : [sibling, node];
       const has = (value: number, element: bigint): boolean =>
         readInteger(view, this.#at(levelValue(level, value))) === element;
@@ -180,7 +182,9 @@ export class MerkleWitnessGenerator {
   /** Computes the inverse of the leaf and the square of the external hash. */
   #computeGlobals(): void {
     const { exports, element } = this.#kernels;
-    const [x, z, work] = [this.#pack(0), this.#pack(1), this.#pack(PACKS - 17)];
+    const x = this.#pack(0);
+    const z = this.#pack(1);
+    const work = this.#pack(PACKS - 17);
     exports.fr_read(x, this.#at(VALUES.leaf), 0, element('fr_plain'));
     exports.fr_inverse(z, x, work);
     exports.fr_write(this.#at(VALUES.leafInverse), 0, z);
@@ -217,7 +221,8 @@ export class MerkleWitnessGenerator {
   #leadsToRoot(depth: number): boolean {
     const words = new Uint32Array(this.#kernels.memory.buffer);
     const areEqual = (a: number, b: number): boolean => {
-      const [first, second] = [this.#at(a) / 4, this.#at(b) / 4];
+      const first = this.#at(a) / 4;
+      const second = this.#at(b) / 4;
       for (let i = 0; i < WORDS_U32; i++) if (words[first + i] !== words[second + i]) return false;
       return true;
     };

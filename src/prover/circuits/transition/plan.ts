@@ -64,7 +64,8 @@ export function splitTransition(
   checkProvableShape(shape, 'tree');
   const runs: { type: LinkExtent['type']; count: number }[] = [];
   for (const change of changes) {
-    const [type, count] = [change.type, countOf(change)];
+    const type = change.type;
+    const count = countOf(change);
     const last = runs.at(-1);
     if (last?.type === type) last.count += count;
     else if (count > 0) runs.push({ type, count });
@@ -74,7 +75,8 @@ export function splitTransition(
   const updates = updatesOf(changes);
   const isRepeat = (i: number): boolean =>
     updates[i]?.leafIndex === updates[i - 1]?.leafIndex && updates[i]?.leaf === updates[i - 1]?.leaf;
-  let [end, updated] = [size, 0];
+  let end = size;
+  let updated = 0;
   for (const run of runs) {
     const { type } = run;
     const candidates = available.filter((each) => each.type === type && each.depth === shape.depth);
@@ -118,7 +120,8 @@ export async function* planTransition(options: PlanOptions): AsyncGenerator<Plan
   const leaves = Buffer.concat(changes.flatMap((change) => (change.type === 'append' ? [change.leaves] : [])));
   const updates = updatesOf(changes);
   const replay = new Replay(options);
-  let [appended, updated] = [0, 0];
+  let appended = 0;
+  let updated = 0;
   for (const { type, circuitId, count } of extents) {
     if (signal?.aborted) throw new ZkraftError('cancelled', 'the planning of the transition was cancelled');
     const circuit = transitionCircuit(circuitId) as TransitionCircuit;

@@ -50,7 +50,9 @@ const times = <T>(length: number, create: (i: number) => T): T[] => Array.from({
 function evaluateAppend({ depth, capacity: n }: TransitionCircuit, input: Input, sink: SignalSink) {
   const height = Math.log2(n);
   for (const name of APPEND_PUBLIC_SIGNALS) sink.signal(input(name), name);
-  const [start, count, challenge] = [input('start'), input('count'), input('challenge')];
+  const start = input('start');
+  const count = input('count');
+  const challenge = input('challenge');
   const startBits = bits('startBits', start, depth, sink);
   bits('countBits', (count + R - 1n) % R, height, sink);
   const offset = sink.signal(start % BigInt(n), 'isOld.length');
@@ -82,7 +84,8 @@ function evaluateUpdate({ depth, capacity }: TransitionCircuit, input: Input, si
   const derived: Record<string, bigint> = {};
   for (let i = 0; i < capacity; i++) {
     const element = (name: string): bigint => sink.signal(input(name, i), `${name}[${i}]`);
-    const [index, nodes] = [element('indices'), [element('oldLeaves'), element('newLeaves')] as const];
+    const index = element('indices');
+    const nodes = [element('oldLeaves'), element('newLeaves')] as const;
     const pathBits = bits(`indexBits[${i}]`, index, depth, sink);
     const siblings = times(depth, (level) =>
       sink.signal(input('siblings', i * depth + level), `siblings[${i}][${level}]`),

@@ -59,7 +59,8 @@ export function mapTransitionWires(names: readonly string[], circuit: Transition
   const packs = new Set<number>();
   for (const name of names) {
     const dot = name.indexOf('.', name.indexOf('.hash[') + 1);
-    const [first, offset] = [hashes.get(name.slice(0, dot)), offsets.get(name.slice(dot + 1))];
+    const first = hashes.get(name.slice(0, dot));
+    const offset = offsets.get(name.slice(dot + 1));
     const source = first === undefined || offset === undefined ? signals.get(name) : first + offset;
     if (source === undefined) return undefined;
     sources.push(source);
@@ -168,7 +169,8 @@ export class TransitionWitnessGenerator implements WitnessGenerator {
 
   #gather(sources: Uint32Array): Witness {
     const wires = sources.length;
-    const [witnessAt, sourcesAt] = [this.#nextAt, this.#nextAt + wires * VALUE_BYTES];
+    const witnessAt = this.#nextAt;
+    const sourcesAt = this.#nextAt + wires * VALUE_BYTES;
     const { buffer } = this.#reserve(sourcesAt + sources.byteLength);
     new Uint32Array(buffer, sourcesAt, wires).set(sources);
     this.#kernels.exports.words_gather(witnessAt, this.#valuesAt, sourcesAt, wires);
@@ -207,7 +209,8 @@ function sampleInput(circuit: TransitionCircuit): CircuitInput {
   const leaves = elements('leaf', n + 1);
   if (type === 'update') {
     // All updates replace the same leaf, so they have the same siblings.
-    const [indices, siblings] = [Array(n).fill(position), Array(n).fill(elements('sibling', depth))];
+    const indices = Array(n).fill(position);
+    const siblings = Array(n).fill(elements('sibling', depth));
     return { indices, siblings, oldLeaves: leaves.slice(0, n), newLeaves: leaves.slice(1) };
   }
   const offset = position % n;

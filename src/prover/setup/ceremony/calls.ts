@@ -151,7 +151,9 @@ export const ceremonyCalls = (kernels: Kernels) => ({
 
   /** Replaces each of the n scalars a_k with n * a_k - k * b_k, for the check of folded points in fold.ts. */
   'subtract-ramp'({ a, b }: { readonly a: Uint8Array; readonly b: Uint8Array }): void {
-    const [first, second, n] = [viewOf(a), viewOf(b), BigInt(a.length / SCALAR_BYTES)];
+    const first = viewOf(a);
+    const second = viewOf(b);
+    const n = BigInt(a.length / SCALAR_BYTES);
     for (let k = 0n, at = 0; k < n; k++, at += SCALAR_BYTES) {
       writeInteger(first, at, Fr.create(n * readInteger(first, at) - k * readInteger(second, at)));
     }

@@ -89,7 +89,8 @@ export class Sampler {
 
   g1(): G1Point {
     for (;;) {
-      const [x, isUpper] = [this.#element(Fq), this.#bit()];
+      const x = this.#element(Fq);
+      const isUpper = this.#bit();
       const y = squareRoot(Fq.create(x ** 3n + G1.b));
       if (y !== undefined) return { x, y: y > Q / 2n === isUpper ? y : Fq.neg(y) };
     }
@@ -98,7 +99,8 @@ export class Sampler {
   /** `multiply` must be correct for every point of the twisted curve. */
   g2(multiply = G2.multiply): G2Point {
     for (;;) {
-      const [x, isUpper] = [{ c0: this.#element(Fq), c1: this.#element(Fq) }, this.#bit()];
+      const x = { c0: this.#element(Fq), c1: this.#element(Fq) };
+      const isUpper = this.#bit();
       const y = squareRoot2(Fq2.add(Fq2.mul(Fq2.square(x), x), G2.b));
       // The multiplication by the cofactor maps the point into the subgroup.
       if (y) return multiply({ x, y: (y.c1 || y.c0) > Q / 2n === isUpper ? y : Fq2.neg(y) }, 2n * Q - R);

@@ -34,7 +34,8 @@ export async function combine(
     Math.max(MSM_POINTS_MIN, Math.ceil((source.to - source.from) / pool.concurrency)),
   );
   const calls = differencesOf(source, minus, size).map((terms) => {
-    const [from, to] = [terms.source.from - source.from, terms.source.to - source.from];
+    const from = terms.source.from - source.from;
+    const to = terms.source.to - source.from;
     return {
       kind: 'weighted-sum',
       ...terms,

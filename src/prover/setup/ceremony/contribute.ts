@@ -157,7 +157,8 @@ async function contribute(
     'H points': key.header.domainSize,
   });
 
-  const [factorAt, inverseAt] = [pool.allocate(SCALAR_BYTES), pool.allocate(SCALAR_BYTES)];
+  const factorAt = pool.allocate(SCALAR_BYTES);
+  const inverseAt = pool.allocate(SCALAR_BYTES);
   const s = g1ToMontgomery([
     await draw(pool, new Uint8Array(kernels.memory.buffer, factorAt, SCALAR_BYTES), stages.beacon),
   ]);

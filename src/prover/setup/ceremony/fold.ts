@@ -66,7 +66,8 @@ export async function foldKey(
 ): Promise<void> {
   requireObject(files, 'files', '{ zkey, r1cs, out }');
   await using pool = await SetupPool.create(options);
-  const [key, circuit] = [openKey(files.zkey), openCircuit(files.r1cs)];
+  const key = openKey(files.zkey);
+  const circuit = openCircuit(files.r1cs);
   requireSameConstraints(key, circuit);
   checkHeaderPoints(key.header, 'key_refused');
   const names = (Object.keys(ZKEY_SECTION_IDS) as ZkeySectionName[]).filter(
@@ -86,7 +87,9 @@ async function* foldedSection(
   report: Report,
 ): AsyncGenerator<Uint8Array> {
   const { domainSize: n, wires, publics, delta1 } = key.header;
-  const [bits, root, minusInverse] = [Math.log2(n), rootOfUnity(n), Fr.neg(Fr.inverse(BigInt(n)))];
+  const bits = Math.log2(n);
+  const root = rootOfUnity(n);
+  const minusInverse = Fr.neg(Fr.inverse(BigInt(n)));
   const stages = stagesOf(report, {
     'NTT 1 of 3': bits,
     scaling: 4,
@@ -136,7 +139,8 @@ async function transformPoints(
   spare: Uint8Array,
   report: Report,
 ): Promise<void> {
-  const [n, bits] = [input.to, Math.log2(input.to)];
+  const n = input.to;
+  const bits = Math.log2(input.to);
   let source = input;
   for (let stage = 0; stage < bits; stage++) {
     const span = 2 ** stage;
@@ -186,7 +190,8 @@ export async function checkFolded(pool: SetupPool, key: ZkeyFile, circuit: Circu
   const { offset = 0, length } = key.ranges.folded ?? {};
   if (length !== (1 + wires + rows) * G1_BYTES) reject();
   const weights = randomWeights(wires + rows, wires + n);
-  const [ofWires, ofRows] = [weights.subarray(0, wires * SCALAR_BYTES), weights.subarray(wires * SCALAR_BYTES)];
+  const ofWires = weights.subarray(0, wires * SCALAR_BYTES);
+  const ofRows = weights.subarray(wires * SCALAR_BYTES);
   const source = { ...keyPoints(key, 'c'), offset, from: 1, to: 1 + wires + rows, name: 'folded points' };
   const actual = await combine(pool, { source }, weights, (fraction) => report(fraction / 2));
   const ofC = await combine(pool, { source: keyPoints(key, 'c') }, ofWires.subarray((publics + 1) * SCALAR_BYTES));

@@ -115,7 +115,9 @@ export class InitialKey {
   constructor(pool: SetupPool, circuit: Circuit, ptau: PtauFile, report: Report, { withLegacyHash = false } = {}) {
     const { wires, publics, domainSize, terms } = circuit;
     const { alpha1, beta1, beta2 } = ptau;
-    const [gamma2, delta1, delta2] = [G2.generator, G1.generator, G2.generator];
+    const gamma2 = G2.generator;
+    const delta1 = G1.generator;
+    const delta2 = G2.generator;
     this.header = { wires, publics, domainSize, alpha1, beta1, beta2, gamma2, delta1, delta2 };
     this.#pool = pool;
     this.#ptau = ptau;
@@ -144,7 +146,8 @@ export class InitialKey {
       return { name, length, chunks: this.#hashed(0, length, only.points.group, [only], stage) };
     };
     const combined = [factor(0, 'betaLagrangeG1'), factor(1, 'alphaLagrangeG1'), factor(2, 'lagrangeG1')];
-    const [icEnd, cEnd] = [(publics + 1) * G1_BYTES, wires * G1_BYTES];
+    const icEnd = (publics + 1) * G1_BYTES;
+    const cEnd = wires * G1_BYTES;
     this.sections = [
       {
         name: 'coefficients',
@@ -199,7 +202,9 @@ export class InitialKey {
 
   /** Yields the odd-numbered points of the Lagrange basis of size 2n. */
   async *#hPoints(report: Report): AsyncGenerator<Uint8Array> {
-    const [pool, ptau, n] = [this.#pool, this.#ptau, this.header.domainSize];
+    const pool = this.#pool;
+    const ptau = this.#ptau;
+    const n = this.header.domainSize;
     const parts = partsOf(ptauPoints(ptau, 'lagrangeG1', 2 * n - 1, 2 * n), PART_POINTS);
     const calls = parts.map((source) => ({ kind: 'odd-points', source }) as const);
     yield* pool.stream(calls, pointWorkBytes(pool.kernels, 'g1', PART_POINTS), report);

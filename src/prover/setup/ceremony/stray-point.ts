@@ -26,11 +26,15 @@ const multiply = (a: bigint, b: bigint): bigint => reduceOnce((a * b + wrap(a * 
  * whose order of operations determines where the overflows occur.
  */
 export function strayDifference(stray: Uint8Array, point: Uint8Array): Uint8Array {
-  const [x1, y1] = [readInteger(viewOf(stray), 0), readInteger(viewOf(stray), SCALAR_BYTES)];
-  const [x2, y2] = [readInteger(viewOf(point), 0), Fq.neg(readInteger(viewOf(point), SCALAR_BYTES))];
+  const x1 = readInteger(viewOf(stray), 0);
+  const y1 = readInteger(viewOf(stray), SCALAR_BYTES);
+  const x2 = readInteger(viewOf(point), 0);
+  const y2 = Fq.neg(readInteger(viewOf(point), SCALAR_BYTES));
   const h = subtract(x2, x1);
   const i = twice(twice(multiply(h, h)));
-  const [j, v, r] = [multiply(h, i), multiply(x1, i), twice(subtract(y2, y1))];
+  const j = multiply(h, i);
+  const v = multiply(x1, i);
+  const r = twice(subtract(y2, y1));
   const x = subtract(subtract(multiply(r, r), j), twice(v));
   const y = subtract(multiply(subtract(v, x), r), twice(multiply(y1, j)));
   const plain = (value: bigint): bigint => Fq.mul(value, RADIX_INVERSE);

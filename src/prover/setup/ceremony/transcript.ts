@@ -88,11 +88,9 @@ export async function checkTranscript(pool: SetupPool, section: ContributionsSec
   const history = new History({ circuitHash, records: [] });
   const calls = records.map((record, i) => {
     const [s, sd] = [record.s, record.sd].map((point) => readG1Montgomery(viewOf(point), 0));
-    const [before, delta, rd] = [
-      deltaAfter(section, i),
-      deltaAfter(section, i + 1),
-      readG2Montgomery(viewOf(record.rd), 0),
-    ];
+    const before = deltaAfter(section, i);
+    const delta = deltaAfter(section, i + 1);
+    const rd = readG2Montgomery(viewOf(record.rd), 0);
     return { kind: 'check-contribution', before, delta, s, sd, rd, challenge: record.challenge } as const;
   });
   const stages = stagesOf(report, { contributions: 1, beacon: 1 });

@@ -119,7 +119,8 @@ function termsOfC(r1cs: R1cs): CoefficientChunks {
   const stored = new Map<bigint, bigint>();
   return function* () {
     const chunk = new Uint8Array(CHUNK_ENTRIES * COEFFICIENT_BYTES);
-    const [rows, entries] = [viewOf(r1cs.rows), viewOf(chunk)];
+    const rows = viewOf(r1cs.rows);
+    const entries = viewOf(chunk);
     let to = 0;
     for (let row = 0, at = 0; row < r1cs.constraints; row++) {
       for (const _ of ['a', 'b']) at += 4 + rows.getUint32(at, true) * TERM_BYTES;

@@ -208,7 +208,8 @@ function addWindow(
   const half = digitsOf(table);
   const mask = 2 * half - 1;
   const bit = window * windowBits;
-  const [first, shift] = [bit >>> 5, bit & 31];
+  const first = bit >>> 5;
+  const shift = bit & 31;
   const step = bytes / 16;
   // The window's entries start at digit 1. Compute the reference (address / 16) that an entry for digit 0 would have.
   const reference = table.at / 16 + (window * half - 1) * step;

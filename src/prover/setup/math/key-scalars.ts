@@ -193,7 +193,8 @@ class KeyScalarBuilder {
   #foldRows(lagrange: number, inverseDelta: number, target: number): number {
     const { exports: kernel, lanes, packBytes } = this.#kernels;
     const { domainSize } = this.#circuit;
-    const [factor, subtrahend] = [this.#packs(1), this.#vanishing(domainSize)];
+    const factor = this.#packs(1);
+    const subtrahend = this.#vanishing(domainSize);
     writePack(this.#kernels, factor, [BigInt(domainSize)], this.#work);
     kernel.fr_mul(factor, factor, subtrahend);
     kernel.fr_mul(factor, factor, inverseDelta);
@@ -222,7 +223,8 @@ class KeyScalarBuilder {
   #combine({ a, b, c }: Readonly<Record<Column, number>>): number {
     const { exports: kernel, packBytes } = this.#kernels;
     const { alpha, beta } = this.#secrets;
-    const [first, second] = [this.#work, this.#work + packBytes];
+    const first = this.#work;
+    const second = this.#work + packBytes;
     const end = this.#wirePacks * packBytes;
     for (let at = 0; at < end; at += packBytes) {
       kernel.fr_mul(first, a + at, beta);

@@ -52,7 +52,8 @@ export function scalePoints(kernels: Kernels, source: PointSource, scalars: Uint
   const { fileBytes } = GROUPS[source.group];
   const out = new Uint8Array(lengthOf(source) * fileBytes);
   for (const part of partsOf(source, BATCH)) {
-    const [done, count] = [part.from - source.from, lengthOf(part)];
+    const done = part.from - source.from;
+    const count = lengthOf(part);
     multiplier.slots.load(0, part);
     multiplier.multiply(count, scalarsFor(scalars, done, count));
     out.set(multiplier.slots.encode(0, count), done * fileBytes);
@@ -74,10 +75,12 @@ export function butterflies(
 ): void {
   const multiplier = new VariableBase(kernels, 'g1', 2 * BATCH, workAt);
   const { slots } = multiplier;
-  const [low, high] = [VARIABLE_BASE_SLOTS, VARIABLE_BASE_SLOTS + BATCH];
+  const low = VARIABLE_BASE_SLOTS;
+  const high = VARIABLE_BASE_SLOTS + BATCH;
   const { fileBytes } = GROUPS.g1;
   for (const part of partsOf(source, BATCH)) {
-    const [done, count] = [part.from - source.from, lengthOf(part)];
+    const done = part.from - source.from;
+    const count = lengthOf(part);
     slots.load(low, part);
     slots.load(high, { ...part, from: part.from + distance, to: part.to + distance });
     slots.copyRange(0, low, count);
@@ -125,7 +128,8 @@ export function weightedSum(
   workAt: number,
 ): PlainPoint | null {
   const { buffer } = kernels.memory;
-  const [group, count] = [terms.source.group, lengthOf(terms.source)];
+  const group = terms.source.group;
+  const count = lengthOf(terms.source);
   const slots = loadTerms(kernels, terms, workAt);
   const scalarsAt = workAt + pointSlotsBytes(kernels, group, 2 * count);
   const weights = new Uint8Array(buffer, scalarsAt, count * WORDS_BYTES);
@@ -144,7 +148,8 @@ export function weightedSum(
 
 /** Returns whether all points of a G2 source are in the subgroup of order r. */
 export function areInG2(kernels: Kernels, source: PointSource, workAt: number): boolean {
-  const [shape, points] = [plainShape('g2'), countFinitePoints(source)];
+  const shape = plainShape('g2');
+  const points = countFinitePoints(source);
   const at = workAt + readWorkBytes(kernels);
   const table = { ...shape, points, at, indicesAt: at + tableBytes(kernels, shape, points) };
   readPoints(kernels, source, table, workAt);
@@ -157,7 +162,8 @@ export function areInG2(kernels: Kernels, source: PointSource, workAt: number): 
  */
 export function toHashEncoding(kernels: Kernels, points: Uint8Array, group: GroupName, workAt: number): Uint8Array {
   const { exports: kernel, lanes, packBytes, memory } = kernels;
-  const [at, factor] = [workAt + packBytes, kernels.element('fq_snarkjs')];
+  const at = workAt + packBytes;
+  const factor = kernels.element('fq_snarkjs');
   new Uint8Array(memory.buffer, at, points.length).set(points);
   for (let offset = 0; offset < points.length; offset += lanes * WORDS_BYTES) {
     kernel.fq_read(workAt, at + offset, WORDS_BYTES, factor);

@@ -50,7 +50,8 @@ export class PointSlots extends SlotBatch {
     const indices = this.#indices;
     for (let from = source.from; from < source.to; from += PIECE) {
       const piece = { ...source, from, to: Math.min(from + PIECE, source.to) };
-      const [slot, count] = [first + from - source.from, piece.to - from];
+      const slot = first + from - source.from;
+      const count = piece.to - from;
       const points = source.allowsInfinity ? countFinitePoints(piece) : count;
       const at = 16 * this.reference(slot);
       const table = { ...plainShape(this.group), points, at, indicesAt: indices.byteOffset };

@@ -48,7 +48,8 @@ export function transformScalars(
   const tablesAt = workAt + aligned((WORK_PACKS + 1) * packBytes);
   const { domain, bytes } = layOutDomain(kernels, size, tablesAt);
   const { rows, rowSize, rowPacks } = domain;
-  const [at, bits] = [tablesAt + bytes, Math.log2(size)];
+  const at = tablesAt + bytes;
+  const bits = Math.log2(size);
   const words = new Uint32Array(scalars.buffer, scalars.byteOffset, 8 * size);
   const staging = new Uint32Array(memory.buffer, workAt, 8 * kernels.lanes);
   const indexOf = (pack: number, lane: number, isReversed: boolean): number => {

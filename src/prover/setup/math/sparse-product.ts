@@ -93,7 +93,11 @@ export function addSparseProduct(kernels: Kernels, product: SparseProduct, workA
  * - BUCKET: the first bucket of the wire, or 0 if the term uses narrow digits.
  * - CARRY: 1 if the previous digit was negative, so that 1 must be added to the remaining bits.
  */
-const [ROW, SLOT, BUCKET, CARRY, RECORD_WORDS] = [9, 10, 11, 12, 16];
+const ROW = 9;
+const SLOT = 10;
+const BUCKET = 11;
+const CARRY = 12;
+const RECORD_WORDS = 16;
 
 /** The terms of one matrix in a block, which are converted to signed digits on demand. A term is its record's index. */
 class Terms {
@@ -119,7 +123,8 @@ class Terms {
   /** Returns the odd signed digit of a term's magnitude at `bit`, and advances the term to its next digit. */
   takeDigit(term: number, bit: number): number {
     const width = this.words[term + BUCKET] === 0 ? 2 : WIDE_BITS;
-    const [word, shift] = [term + (bit >> 5), bit & 31];
+    const word = term + (bit >> 5);
+    const shift = bit & 31;
     const window = ((this.words[word] as number) >>> shift) | (((this.words[word + 1] as number) << 1) << (31 - shift));
     const value = (window & ((1 << width) - 1)) + (this.words[term + CARRY] as number);
     const carry = value >> (width - 1);
@@ -192,7 +197,8 @@ class BlockSums {
         const end = at + 4 + view.getUint32(at, true) * TERM_BYTES;
         for (at += 4; current === matrix && at < end; at += TERM_BYTES, term += RECORD_WORDS) {
           const isNegative = view.getUint32(at + 4 + 28, true) > HALF_TOP_WORD;
-          let [nonzero, top] = [0, 0];
+          let nonzero = 0;
+          let top = 0;
           for (let i = 0, borrow = 0; i < 8; i++) {
             let word = view.getUint32(at + 4 + 4 * i, true);
             if (isNegative) {

@@ -16,8 +16,10 @@ import type { GroupName } from '../../msm/groups.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 
 /** A short basis (A1, B1), (A2, B2) of the pairs (a, b) with a + b * lambda = 0 in Fr. Its determinant is r. */
-const [A1, B1] = [2n * BN_X + 1n, -(6n * BN_X * BN_X + 2n * BN_X)];
-const [A2, B2] = [A1 - B1, A1];
+const A1 = 2n * BN_X + 1n;
+const B1 = -(6n * BN_X * BN_X + 2n * BN_X);
+const A2 = A1 - B1;
+const B2 = A1;
 
 let cubeRoot: bigint | undefined;
 /** Returns the factor of x that multiplies a point of `group` by lambda. */

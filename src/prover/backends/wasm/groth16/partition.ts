@@ -91,7 +91,8 @@ export function partitionMsms(
     (costs[name].cumulative.at(-1) as number) - costBefore(costs[name], from);
   const loads = initialCosts.toSorted((a, b) => a - b);
   // Find the load at which the threads finish. A thread whose other work exceeds that load gets no part.
-  let [work, level] = [sum(names.map((name) => costFrom(name, started[name]))), Number.POSITIVE_INFINITY];
+  let work = sum(names.map((name) => costFrom(name, started[name])));
+  let level = Number.POSITIVE_INFINITY;
   for (const [i, load] of loads.entries()) {
     work += load;
     level = Math.min(level, work / (i + 1));
@@ -100,7 +101,8 @@ export function partitionMsms(
   for (const name of names) {
     const msm = costs[name];
     for (let from = started[name]; from < msm.points; ) {
-      const [load, remaining] = [Math.min(...loads), costFrom(name, from)];
+      const load = Math.min(...loads);
+      const remaining = costFrom(name, from);
       const room = Math.max(PART_COST_MIN, level - load);
       const share = remaining <= room + Math.max(OVERHANG * level, PART_COST_MIN / 2) ? remaining : room;
       const cost = share / Math.ceil(share / (PART_ADDITIONS_MAX * additionCost(name)));
@@ -115,7 +117,8 @@ export function partitionMsms(
 
 /** Returns the start of a block, the cost of the entries before it, and the cost of each of its entries. */
 function blockOf({ points, blockPoints, cumulative }: MsmCost, block: number) {
-  const [from, before] = [block * blockPoints, cumulative[block] as number];
+  const from = block * blockPoints;
+  const before = cumulative[block] as number;
   return {
     from,
     before,

@@ -154,7 +154,8 @@ export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }
     sampleScalar(scalar, random);
     return readInteger(viewOf(scalar), 0);
   };
-  const [r, s] = [sample(), sample()];
+  const r = sample();
+  const s = sample();
   scalar.fill(0);
   invariant(r !== 0n, 'a working random source does not produce the blinding factor 0');
   const inverse = Fr.inverse(r);

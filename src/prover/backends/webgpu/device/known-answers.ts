@@ -158,7 +158,8 @@ function fq2Operands(random: number): Fq2Operands[] {
 /** Describes each product that is incorrect, or is not partially reduced. */
 async function wrongFq2Products(gpu: Gpu, bits: LimbBits, operands: readonly Fq2Operands[]): Promise<string[]> {
   const kernel = await gpu.kernel(fq2ProductsShader(bits));
-  const [given, results] = [gpu.buffer(wordsOf(operands.flat())), gpu.buffer(64 * operands.length)];
+  const given = gpu.buffer(wordsOf(operands.flat()));
+  const results = gpu.buffer(64 * operands.length);
   await gpu.run([{ kernel, buffers: [given, results], threads: operands.length, numbers: [operands.length] }]);
   const found = integersOf(await gpu.read(results));
   for (const buffer of [given, results]) buffer.destroy();

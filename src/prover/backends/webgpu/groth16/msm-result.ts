@@ -12,7 +12,8 @@ import type { WitnessMsms } from '../../wasm/index.ts';
 export function readMsmResult(bytes: Uint8Array): WitnessMsms | undefined {
   const view = viewOf(bytes);
   const g1 = (at: number): PlainPoint | null | undefined => plainG1(readG1Montgomery(view, at));
-  const [a, c] = [g1(0), g1(G1_BYTES + G2_BYTES)];
+  const a = g1(0);
+  const c = g1(G1_BYTES + G2_BYTES);
   const b2 = plainG2(readG2Montgomery(view, G1_BYTES));
   if (a === undefined || b2 === undefined || c === undefined) return undefined;
   return { a, b2, c };

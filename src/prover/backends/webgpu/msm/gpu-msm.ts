@@ -131,7 +131,8 @@ export class GpuMsm {
     proofs: number,
     signal: AbortSignal | undefined,
   ): Promise<PassSums> {
-    const [gpu, { plan }] = [this.#gpu, table];
+    const gpu = this.#gpu;
+    const { plan } = table;
     const { kernels, productsMax, bindingBytesMax } = this.#state;
     const { passes, width, group } = plan;
     const chunkSize = Math.min(

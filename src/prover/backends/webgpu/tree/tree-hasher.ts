@@ -76,7 +76,8 @@ export class GpuTreeHasher {
     let budget = this.#hashesPerRun;
     for (let height = 1; height <= heights; height++) {
       const nodeCount = count / 2 ** height;
-      const [below, above] = [levelAt(count, height - 1), levelAt(count, height)];
+      const below = levelAt(count, height - 1);
+      const above = levelAt(count, height);
       for (let done = 0; done < nodeCount; ) {
         const chunk = Math.min(budget, nodeCount - done);
         dispatches.push(this.#hashes(nodes, chunk, below + 2 * done, above + done));

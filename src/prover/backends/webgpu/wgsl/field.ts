@@ -75,7 +75,8 @@ const literalOf = (form: LimbForm, value: bigint): string => `F(${limbsOf(form, 
 
 function limbFromWords({ bits }: LimbForm, i: number): string {
   if (bits === 32) return `w[${i}]`;
-  const [word, shift] = [(bits * i) >> 5, (bits * i) & 31];
+  const word = (bits * i) >> 5;
+  const shift = (bits * i) & 31;
   const mask = hex(2 ** bits - 1);
   if (word > 7) return '0u';
   const low = `(w[${word}] >> ${shift}u)`;

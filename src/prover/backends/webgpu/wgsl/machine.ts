@@ -29,7 +29,10 @@ export interface Machine {
 }
 
 /** Bit offsets of an instruction's four 4-bit operands. The operation flags and one bit per jump follow them. */
-const [FIRST, FACTOR, TERM, TARGET] = [0, 4, 8, 12];
+const FIRST = 0;
+const FACTOR = 4;
+const TERM = 8;
+const TARGET = 12;
 const FLAGS = { product: 1 << 16, add: 1 << 17, subtract: 1 << 18, load: 1 << 19, store: 1 << 20 } as const;
 const JUMPS = 21;
 const LINE = /^(\w+|\[\d+\]) = (\w+|\[\d+\])(?: \* (\w+))?(?: ([+-]) (\w+))?(?: \? (\w+))?$/;

@@ -149,7 +149,8 @@ export function passNumbers(
   count: number,
 ): { readonly numbers: readonly number[]; readonly threads: number; readonly steps: number } {
   const columnBits = Math.min(TILE_BITS - bits, low);
-  const [firstStep, endStep] = [phase === 'up' ? bits : 0, phase === 'down' ? bits : 2 * bits];
+  const firstStep = phase === 'up' ? bits : 0;
+  const endStep = phase === 'down' ? bits : 2 * bits;
   // Each span of 2^spanBits elements is covered by 2^(low - columnBits) tiles.
   const spanBits = low + TILE_BITS - columnBits;
   const groups = Math.ceil(count / 2 ** spanBits) * 2 ** (low - columnBits);
