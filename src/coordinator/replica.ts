@@ -86,11 +86,6 @@ export class Replica {
     await this.log.start(machine);
   }
 
-  /** Returns whether the cluster's state version has a command. */
-  allows(kind: CommandBody['kind']): boolean {
-    return this.#versions.since(kind) <= this.#state.version;
-  }
-
   /**
    * Commits a command. Rejects with the Raft log's errors, or with `upgrade_pending` if the command needs a newer state
    * version than the cluster uses.

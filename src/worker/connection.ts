@@ -31,12 +31,12 @@ import {
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
   RemoteError,
-  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
   type SendHeartbeatResponse,
   type SendReportsRequest,
   type SendReportsResponse,
+  type TaskProof,
   type WatchLeaderRequest,
   type WatchLeaderResponse,
   WORKER_KEY_HEADER,
@@ -83,8 +83,6 @@ export class Connection {
   readonly ended: Promise<RemoteError>;
   /** Session ID from the registration response. The caller of `register` sets this field. */
   sessionId = 0n;
-  /** Size limit of a report of several proofs, or 0 if the leader accepts none. It is set with `sessionId`. */
-  completionsBytesMax = 0;
   readonly #workerId: string;
   readonly #token: string | undefined;
   readonly #key: string;
@@ -160,16 +158,17 @@ export class Connection {
     await this.#report({ $case: 'start', value: { lease } }, NOTICE_MS);
   }
 
-  async reportCompletion(report: ReportCompletionRequest): Promise<void> {
-    await this.#report({ $case: 'completion', value: report }, REPORT_MS);
-  }
-
-  /** Reports several proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
-  async reportCompletions(completions: ReportCompletionRequest[]): Promise<Map<number, RemoteError>> {
-    const { rejected } = await this.#report({ $case: 'completions', value: { completions } }, REPORT_MS);
-    return new Map(
-      rejected.flatMap(({ position, error }) => (error ? [[position, this.#handleError(fromErrorDetail(error))]] : [])),
-    );
+  /**
+   * Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. The leader receives the
+   * report in `createReportStreams` in src/coordinator/service/report-streams.ts.
+   */
+  async reportCompletion(proofs: TaskProof[]): Promise<Map<number, RemoteError>> {
+    const { rejected } = await this.#report({ $case: 'completion', value: { proofs } }, REPORT_MS);
+    const errors = new Map<number, RemoteError>();
+    for (const { position, error } of rejected) {
+      if (error !== undefined) errors.set(position, this.#handleError(fromErrorDetail(error)));
+    }
+    return errors;
   }
 
   async reportFailure(report: ReportFailureRequest): Promise<void> {

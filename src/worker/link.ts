@@ -391,7 +391,6 @@ export class Link {
     this.#enterTerm(response);
     this.#watchFollowers(connection, response);
     connection.sessionId = response.sessionId;
-    connection.completionsBytesMax = response.completionsBytesMax ?? 0;
     this.#failures = 0;
     this.#registered = true;
     this.#everRegistered = true;

@@ -9,7 +9,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../common/index.ts';
-import { type Lease, RemoteError } from '../common/rpc/index.ts';
+import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../common/rpc/index.ts';
 import { type Clock, sleep } from './clock.ts';
 import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
@@ -21,7 +21,7 @@ import { leaseKey, taskLogFields } from './report.ts';
  * resending many waiting proofs does not flood a new leader.
  */
 const SENDING_MAX = 32;
-/** Number of proofs in flight at which further groups wait. A single report, perhaps another owner's, can overtake them. */
+/** Number of proofs in flight at which further messages of several proofs wait. A single report, perhaps another owner's, can overtake them. */
 const PROOFS_SENDING_MAX = 240;
 /** Maximum time for which a proof waits for the next proofs of its assignment. */
 const GATHER_MS_MAX = 1_000;
@@ -29,7 +29,7 @@ const GATHER_MS_MAX = 1_000;
 const COMPLETION_BYTES = 350;
 
 /** One failure, or proofs of one assignment, that are sent together. */
-interface Group {
+interface Message {
   readonly reports: Report[];
   readonly addedMs: number;
   readonly retries: number;
@@ -44,7 +44,7 @@ export interface OutboxOptions {
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
-  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since its group began. */
+  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since the first report of its message was added. */
   readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;
 }
 
@@ -52,9 +52,9 @@ export class Outbox {
   readonly #options: OutboxOptions;
   readonly #pending = new Map<string, Report>();
   readonly #stop = new AbortController();
-  /** The groups that await further proofs, by lease epoch. */
-  readonly #gathering = new Map<bigint, { readonly group: Group; readonly cancelTimer: () => void }>();
-  readonly #queue = new Set<Group>();
+  /** The messages that await further proofs, by lease epoch. */
+  readonly #gathering = new Map<bigint, { readonly message: Message; readonly cancelTimer: () => void }>();
+  readonly #queue = new Set<Message>();
   readonly #sending = { messages: 0, reports: 0 };
   #drainWaiters: (() => void)[] = [];
 
@@ -89,11 +89,18 @@ export class Outbox {
     const key = leaseKey(lease);
     if (this.#pending.has(key)) return;
     this.#pending.set(key, report);
+    const message = { reports: [report], addedMs: clock.nowMs(), retries: 0 };
+    if (report.kind === 'failure') {
+      this.#enqueue(message);
+      return;
+    }
     const gathering = this.#gathering.get(lease.epoch);
-    const group = { reports: [report], addedMs: clock.nowMs(), retries: 0 };
-    if (report.kind === 'failure') this.#enqueue(group);
-    else if (gathering !== undefined) gathering.group.reports.push(report);
-    else this.#gathering.set(lease.epoch, { group, cancelTimer: clock.after(GATHER_MS_MAX, () => this.flush(lease)) });
+    if (gathering !== undefined) {
+      gathering.message.reports.push(report);
+      return;
+    }
+    const cancelTimer = clock.after(GATHER_MS_MAX, () => this.flush(lease));
+    this.#gathering.set(lease.epoch, { message, cancelTimer });
   }
 
   /** Sends the waiting proofs of the assignment to which a lease belongs. */
@@ -102,7 +109,10 @@ export class Outbox {
     if (gathering === undefined) return;
     this.#gathering.delete(epoch);
     gathering.cancelTimer();
-    this.#enqueue(gathering.group);
+    const { reports } = gathering.message;
+    const size = proofsPerMessage(reports);
+    for (let at = 0; at < reports.length; at += size)
+      this.#enqueue({ ...gathering.message, reports: reports.slice(at, at + size) });
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -121,33 +131,30 @@ export class Outbox {
     for (const { cancelTimer } of this.#gathering.values()) cancelTimer();
   }
 
-  #enqueue(group: Group): void {
-    this.#queue.add(group);
+  #enqueue(message: Message): void {
+    this.#queue.add(message);
     this.#sendQueued();
   }
 
   #sendQueued(): void {
     const sending = this.#sending;
-    for (const group of this.#queue) {
+    for (const message of this.#queue) {
       if (sending.messages >= SENDING_MAX || this.#stop.signal.aborted) return;
-      if (group.reports.length > 1 && sending.reports >= PROOFS_SENDING_MAX) continue;
-      this.#queue.delete(group);
-      void this.#send(group);
+      const isSingleReport = message.reports.length === 1;
+      if (sending.reports >= PROOFS_SENDING_MAX && !isSingleReport) continue;
+      this.#queue.delete(message);
+      void this.#send(message);
     }
   }
 
-  /** Sends one message. The reports that do not fit in it return to the queue. */
-  async #send(group: Group): Promise<void> {
-    const { reports } = group;
+  async #send(message: Message): Promise<void> {
+    const { reports } = message;
     const sending = this.#sending;
     sending.messages += 1;
     sending.reports += reports.length;
     let errors: ReadonlyMap<number, unknown>;
     try {
       const connection = await this.#options.connected(this.#stop.signal);
-      const rest = reports.splice(countThatFits(reports, connection.completionsBytesMax));
-      sending.reports -= rest.length;
-      if (rest.length > 0) this.#enqueue({ ...group, reports: rest });
       errors = await sendMessage(connection, reports);
     } catch (thrown) {
       errors = new Map(reports.map((_, position) => [position, thrown]));
@@ -155,10 +162,10 @@ export class Outbox {
     sending.messages -= 1;
     sending.reports -= reports.length;
     this.#sendQueued();
-    if (!this.#stop.signal.aborted) await this.#settleOrRetry(group, errors);
+    if (!this.#stop.signal.aborted) await this.#settleOrRetry(message, errors);
   }
 
-  async #settleOrRetry({ reports, addedMs, retries }: Group, errors: ReadonlyMap<number, unknown>): Promise<void> {
+  async #settleOrRetry({ reports, addedMs, retries }: Message, errors: ReadonlyMap<number, unknown>): Promise<void> {
     const { backoff, clock, random, logger, onSettled } = this.#options;
     const unsettled: Report[] = [];
     for (const [position, report] of reports.entries()) {
@@ -171,27 +178,32 @@ export class Outbox {
         logger.warn({ code, ...fields }, 'the coordinator permanently rejected the task result; discarding the result');
         settlement = code === 'stale_lease' ? 'stale' : 'refused';
       } else {
-        const message = 'the coordinator did not acknowledge the task result; sending the result again';
-        if (unsettled.push(report) === 1) logger.warn({ code, tries: retries + 1, ...fields }, message);
+        const warning = 'the coordinator did not acknowledge the task result; sending the result again';
+        // One warning stands for all the reports of a message.
+        if (unsettled.length === 0) logger.warn({ code, tries: retries + 1, ...fields }, warning);
+        unsettled.push(report);
         continue;
       }
       this.#pending.delete(leaseKey(report.lease));
       onSettled(report, settlement, clock.nowMs() - addedMs);
     }
-    if (this.#pending.size === 0) for (const resolve of this.#drainWaiters.splice(0)) resolve();
+    if (this.#pending.size === 0) {
+      for (const resolve of this.#drainWaiters) resolve();
+      this.#drainWaiters = [];
+    }
     if (unsettled.length === 0) return;
     await sleep(clock, backoffMs(retries, backoff, random()), this.#stop.signal);
     this.#enqueue({ reports: unsettled, addedMs, retries: retries + 1 });
   }
 }
 
-/** Returns how many of a group's reports fit in one message. A single report has no size limit. */
-function countThatFits(reports: readonly Report[], bytesMax: number): number {
+/** Returns how many of an assignment's proofs fit in one message. A single proof has no size limit. */
+function proofsPerMessage(reports: readonly Report[]): number {
   const sizes = proofsOf(reports).map(
     ({ lease, backend, publicSignals }) =>
       COMPLETION_BYTES + lease.workerId.length + backend.length + (ELEMENT_BYTES + 2) * publicSignals.length,
   );
-  return Math.max(1, Math.floor(bytesMax / Math.max(COMPLETION_BYTES, ...sizes)));
+  return Math.max(1, Math.floor(REPORT_BYTES_MAX / Math.max(...sizes)));
 }
 
 const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
@@ -199,9 +211,9 @@ const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
 
 /** Resolves with the errors of individual proofs by position, and rejects with an error of the whole message. */
 async function sendMessage(connection: Connection, reports: readonly Report[]): Promise<ReadonlyMap<number, unknown>> {
-  if (reports.length > 1) return await connection.reportCompletions(proofsOf(reports));
-  const [report] = reports as [Report];
-  if (report.kind === 'completion') await connection.reportCompletion(report);
-  else await connection.reportFailure({ ...report, location: report.location && { callers: [], ...report.location } });
+  const [first] = reports as [Report];
+  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports));
+  const location = first.location && { callers: [], ...first.location };
+  await connection.reportFailure({ ...first, location });
   return new Map();
 }

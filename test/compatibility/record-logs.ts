@@ -128,10 +128,6 @@ function randomLog(seed: number): StateLog {
         }));
         return { ...body, items, owner: rarely() ? 'bob' : 'alice', isDedicated: rarely() };
       }
-      case 'task_completed':
-        return { ...body, ...(one(true, false) && { provingMs: 30_000 }) };
-      case 'chunk_completed':
-        return { ...body, results: body.results.map((result) => ({ ...result, provingMs: one(undefined, 45) })) };
       case 'task_failed':
         return { ...body, fault: one(...FAULTS), badProof: rarely(), message: body.message.repeat(one(1, 60)) };
       case 'tasks_preempted':

@@ -7,6 +7,7 @@
 
 import { type CommandBody, type CoordinatorState, type LeaseRef, loadOf } from '../../src/coordinator/state/index.ts';
 import { fc } from '../support/fast-check.ts';
+import { completionOf } from './completion.ts';
 
 const uuid = (n: number): string => `00000000-0000-4000-8000-${String(n).padStart(12, '0')}`;
 export const TASK_IDS = [1, 2, 3, 4, 5, 6].map(uuid);
@@ -146,14 +147,18 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       const { workerId: holder, epoch } = lease;
       // The first task occurs twice, and is stale the second time.
       const ids = [lease.taskId, ...(state.leases.get(holder)?.get(epoch) ?? [])];
-      const results = ids.map((id) => ({ taskId: id, attempt: lease.attempt, proof: 'cHJvb2Y=', publicSignals: '' }));
-      return state.version < 2
-        ? { kind: 'version_raised', to: 2 }
-        : { kind: 'chunk_completed', workerId: holder, epoch, results };
+      const results = ids.map((id) => ({
+        taskId: id,
+        attempt: lease.attempt,
+        proof: 'cHJvb2Y=',
+        publicSignals: '',
+        provingMs: 45,
+      }));
+      return { kind: 'task_completed', workerId: holder, epoch, results };
     }
     case 9:
     case 10:
-      return { kind: 'task_completed', lease, proof: 'cHJvb2Y=', publicSignals: 'c2lnbmFscw==' };
+      return completionOf(lease);
     case 11: {
       const code = CODES[step.pick % CODES.length] ?? 'internal';
       const badProof = step.pick === 9;

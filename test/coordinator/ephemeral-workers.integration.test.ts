@@ -14,6 +14,7 @@ import {
   encodeState,
   isObsolete,
 } from '../../src/coordinator/state/index.ts';
+import { completionOf } from './completion.ts';
 
 const TIMEOUT_MS = 30_000;
 const DAY_MS = 86_400_000;
@@ -86,11 +87,7 @@ class Group {
     assert.ok(event?.kind === 'assigned');
     const { lease } = event;
     const failure = { code: 'invalid_proof', message: '', fault: 'worker', retryable: true, badProof: true } as const;
-    this.commit(
-      isValid
-        ? { kind: 'task_completed', lease, proof: '', publicSignals: '' }
-        : { kind: 'task_failed', lease, ...failure },
-    );
+    this.commit(isValid ? completionOf(lease) : { kind: 'task_failed', lease, ...failure });
     this.commit({ kind: 'projected', upto: this.state.index });
   }
 

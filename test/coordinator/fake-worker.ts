@@ -230,7 +230,9 @@ export class FakeWorker {
   complete(lease: Lease, proof: Uint8Array, publicSignals: Uint8Array[]): Promise<unknown> {
     const request = { lease, proof, publicSignals, backend: 'snarkjs' };
     if (lease.workerId === this.id) this.#reporting.add(lease);
-    return this.#report({ $case: 'completion', value: request }).finally(() => this.#reporting.delete(lease));
+    return this.#report({ $case: 'completion', value: { proofs: [request] } }).finally(() =>
+      this.#reporting.delete(lease),
+    );
   }
 
   async fail(lease: Lease, code: string): Promise<{ willRetry: boolean }> {
@@ -250,8 +252,9 @@ export class FakeWorker {
         .on('error', done)
         .end({ number: 1n, report }),
     );
-    if (response.error === undefined) return response;
-    const { code, message, ...details } = response.error;
+    const error = response.error ?? response.rejected[0]?.error;
+    if (error === undefined) return response;
+    const { code, message, ...details } = error;
     throw new RemoteError(code as ErrorCode, message, details);
   }
 

@@ -12,6 +12,7 @@ import { systemRuntime } from '../../src/raft/node/index.ts';
 import { DiskStallWatch } from '../../src/raft/storage/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
 import { createTestNode, MemoryNodeStorage } from '../raft/node/memory-node.ts';
+import { completionOf } from './completion.ts';
 
 /** The limit that SECURITY.md states. */
 const ENTRY_BYTES_MAX = 176 * 1024;
@@ -52,10 +53,7 @@ function largestAssignment(failedWorkers: number, signals = 1): Uint8Array {
 const lease = { taskId: randomUUID(), workerId: NAME, attempt: 25, epoch: 1e12 };
 const base64 = (bytes: number): string => Buffer.alloc(bytes).toString('base64');
 const completion = (signals: number): Uint8Array =>
-  encodeCommand(
-    { kind: 'task_completed', lease, proof: base64(256), publicSignals: base64(signals * ELEMENT_BYTES) },
-    NOW_MS,
-  );
+  encodeCommand(completionOf(lease, base64(256), base64(signals * ELEMENT_BYTES)), NOW_MS);
 
 test("the largest entries that an owner's tasks can cause are within the limit [mutant:log-entries-unbounded]", () => {
   const entries = [

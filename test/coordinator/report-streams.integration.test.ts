@@ -6,15 +6,24 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
-import { STATE_VERSION, STATE_VERSIONS } from '../../src/coordinator/state/index.ts';
 import { Connection } from '../../src/worker/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { leasesOf } from './fake-worker.ts';
 import type { CoordinatorFixture } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
-const proved = (lease: Lease, proof = proofs.proof) =>
-  [{ lease, proof, publicSignals: proofs.signals, backend: 'wasm' }] as const;
+const proved = (lease: Lease, proof = proofs.proof) => ({
+  lease,
+  proof,
+  publicSignals: proofs.signals,
+  backend: 'wasm',
+});
+
+/** Reports one proof, and rejects if the leader does not accept it. */
+async function complete(connection: Connection, lease: Lease): Promise<void> {
+  const rejected = await connection.reportCompletion([proved(lease)]);
+  if (rejected.has(0)) throw rejected.get(0);
+}
 
 /** Creates a connection. After `register` is called, `leases` collects the lease of each assignment received. */
 async function connect(
@@ -53,14 +62,13 @@ async function connect(
 }
 
 /** Connects a worker, and lets it obtain a chunk of four tasks. */
-async function holdChunk(fixture: CoordinatorFixture, stateVersion = STATE_VERSION) {
+async function holdChunk(fixture: CoordinatorFixture) {
   const { connection, leases, register } = await connect(fixture, { slots: 1, chunkMax: 4 });
-  await fixture.until(() => fixture.coordinator.status().stateVersion === stateVersion);
   const rows = Array.from({ length: 5 }, () => fixture.submit({ groupKey: 'job' }));
   await register();
   await fixture.until(() => leases.length > 0);
   const [first] = leases as [Lease];
-  await connection.reportCompletion(...proved(first));
+  await complete(connection, first);
   await fixture.until(() => leases.at(-1)?.epoch !== first.epoch);
   const chunk = leases.slice(-4) as [Lease, Lease, Lease, Lease];
   await connection.acknowledge(chunk[0]);
@@ -93,48 +101,47 @@ async function countHandled(report: object): Promise<number> {
 }
 
 describe('SendReports', () => {
-  for (const supported of [1, STATE_VERSION])
-    coordinatorTest(
-      `at state version ${supported}, an invalid or stale proof in a chunk's report completes no task, and fails no other`,
-      async (fixture) => {
-        const { connection, chunk, completed } = await holdChunk(fixture, supported);
-        // Exchanging A and C leaves both points on the curve.
-        const forged = Buffer.concat(
-          [
-            [192, 256],
-            [64, 192],
-            [0, 64],
-          ].map(([from, to]) => proofs.proof.subarray(from, to)),
-        );
-        const rejected = await connection.reportCompletions([
-          ...proved(chunk[0]),
-          ...proved(chunk[1], forged),
-          ...proved({ ...chunk[2], attempt: 2 }),
-          ...proved(chunk[3]),
-        ]);
-        assert.deepEqual([...rejected].map(([position, { code }]) => `${position} ${code}`).sort(), [
-          '1 proof_invalid',
-          '2 stale_lease',
-        ]);
-        await fixture.until(() => completed()[0] === true && completed()[3] === true);
-        assert.deepEqual(completed(), [true, false, false, true]);
-        connection.end(new RemoteError('shutting_down', 'over'));
-      },
-      { versions: { ...STATE_VERSIONS, supported } },
-    );
+  coordinatorTest(
+    "an invalid or stale proof in a chunk's report completes no task, and fails no other",
+    async (fixture) => {
+      const { connection, chunk, completed } = await holdChunk(fixture);
+      // Exchanging A and C leaves both points on the curve.
+      const forged = Buffer.concat(
+        [
+          [192, 256],
+          [64, 192],
+          [0, 64],
+        ].map(([from, to]) => proofs.proof.subarray(from, to)),
+      );
+      const rejected = await connection.reportCompletion([
+        proved(chunk[0]),
+        proved(chunk[1], forged),
+        proved({ ...chunk[2], attempt: 2 }),
+        proved(chunk[3]),
+      ]);
+      assert.deepEqual([...rejected].map(([position, { code }]) => `${position} ${code}`).sort(), [
+        '1 proof_invalid',
+        '2 stale_lease',
+      ]);
+      await fixture.until(() => completed()[0] === true && completed()[3] === true);
+      assert.deepEqual(completed(), [true, false, false, true]);
+      connection.end(new RemoteError('shutting_down', 'over'));
+    },
+  );
 
   coordinatorTest(
-    "a chunk's report is rejected if it names another worker, or would hold too much memory",
+    "a chunk's report is rejected if it is empty, names another worker, or would hold too much memory",
     async (fixture) => {
       const { connection, chunk } = await holdChunk(fixture);
-      const [valid] = proved(chunk[0]);
+      const valid = proved(chunk[0]);
+      await assert.rejects(connection.reportCompletion([]), /proofs\[0\].lease is missing/);
       for (const [change, message] of [
         [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
         [{ lease: chunk[0] }, /repeat a task/],
         [{ publicSignals: [new Uint8Array()] }, /32 bytes each/],
         [{ proof: new Uint8Array(20_000) }, /deserializing/],
       ] as [object, RegExp][])
-        await assert.rejects(connection.reportCompletions([valid, { ...valid, lease: chunk[1], ...change }]), message);
+        await assert.rejects(connection.reportCompletion([valid, { ...valid, lease: chunk[1], ...change }]), message);
       connection.end(new RemoteError('shutting_down', 'over'));
     },
   );
@@ -151,9 +158,9 @@ describe('SendReports', () => {
       await connection.acknowledge(third);
       const outcomes = await Promise.allSettled([
         connection.start(first),
-        connection.reportCompletion(...proved(first)),
-        connection.reportCompletion(...proved({ ...second, epoch: second.epoch - 1n })),
-        connection.reportCompletion(...proved(second)),
+        complete(connection, first),
+        complete(connection, { ...second, epoch: second.epoch - 1n }),
+        complete(connection, second),
         connection.reportFailure({ lease: third, code: 'wrong_path', location: undefined }),
       ]);
       assert.deepEqual(
@@ -175,8 +182,8 @@ describe('SendReports', () => {
       await fixture.until(() => leases.length > 0);
       const impostor = (await connect(fixture, { key: 'b'.repeat(64) })).connection;
       const [lease] = leases as [Lease];
-      await assert.rejects(impostor.reportCompletion(...proved(lease)), isCodedError('stale_lease'));
-      await connection.reportCompletion(...proved(lease));
+      await assert.rejects(complete(impostor, lease), isCodedError('stale_lease'));
+      await complete(connection, lease);
       for (const client of [connection, impostor]) client.end(new RemoteError('shutting_down', 'over'));
     },
   );
@@ -202,7 +209,7 @@ describe('SendReports', () => {
 
   test('reports of chunks pause a stream by their proofs, so that about a thousand await a response', async () => {
     const completions = Array.from({ length: 30 }, (_, i) => ({ lease: { taskId: `${i}` }, publicSignals: [] }));
-    const handled = completions.length * (await countHandled({ $case: 'completions', value: { completions } }));
+    const handled = completions.length * (await countHandled({ $case: 'completion', value: { proofs: completions } }));
     assert.ok(handled > 900 && handled < 1_100, `${handled} proofs were handled`);
   });
 });

@@ -20,6 +20,7 @@ import {
   type WorkerLimits,
 } from '../../src/coordinator/state/index.ts';
 import type { ReadyKey, ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
+import { completionOf } from './completion.ts';
 
 export interface SimulatedOwner {
   readonly name: string;
@@ -184,7 +185,7 @@ export class Simulation {
     this.nowMs = endsMs;
     queue.provingMs += endsMs - startedMs;
     for (const lease of leases) {
-      this.#apply({ kind: 'task_completed', lease, proof: '', publicSignals: '' });
+      this.#apply(completionOf(lease, '', ''));
       this.#scheduler.settle(lease.taskId, this.#speeds.meter(lease, endsMs));
       this.#speeds.completed(lease, queue.name, lease === leases.at(-1), endsMs - startedMs, endsMs);
       this.#fleet.recordSuccess(lease.workerId, queue.name);

@@ -13,8 +13,8 @@ import {
   ERROR_DETAIL_KEY,
   fromServiceError,
   RemoteError,
-  type ReportCompletionRequest,
   SendReportsRequest,
+  type TaskProof,
   toServiceError,
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
@@ -152,7 +152,7 @@ describe('client certificate name check', () => {
   });
 });
 
-const reportWith = (backend: string): ReportCompletionRequest => ({
+const reportWith = (backend: string): TaskProof => ({
   lease: undefined,
   proof: new Uint8Array(256).fill(1),
   publicSignals: [new Uint8Array(32).fill(2)],
@@ -162,14 +162,18 @@ const reportWith = (backend: string): ReportCompletionRequest => ({
 describe('report decoding', () => {
   it('the report decoder copies the proof and public signals out of a large message, so that the message buffer can be freed', () => {
     const large = reportWith('x'.repeat(1_000_000));
-    const bytes = SendReportsRequest.encode({ number: 7n, report: { $case: 'completion', value: large } }).finish();
+    const bytes = SendReportsRequest.encode({
+      number: 7n,
+      report: { $case: 'completion', value: { proofs: [large] } },
+    }).finish();
     const { report } = WorkerServiceDefinition.sendReports.requestDeserialize(Buffer.from(bytes));
     assert.equal(report?.$case, 'completion');
+    const [decoded] = report.value.proofs as [TaskProof];
     assert.deepEqual(
-      [report.value.proof, ...report.value.publicSignals].map(({ buffer }) => buffer.byteLength),
+      [decoded.proof, ...decoded.publicSignals].map(({ buffer }) => buffer.byteLength),
       [256, 32],
     );
-    assert.deepEqual(report.value, { ...large, backend: 'other' });
+    assert.deepEqual(decoded, { ...large, backend: 'other' });
   });
 });
 

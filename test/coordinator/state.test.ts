@@ -24,6 +24,7 @@ import {
   standingOf,
 } from '../../src/coordinator/state/index.ts';
 import { chunkOf, TASK_IDS } from './commands-arbitrary.ts';
+import { completionOf } from './completion.ts';
 import { checkInvariants } from './state-invariants.ts';
 
 const [T1 = '', T2 = '', T3 = ''] = TASK_IDS;
@@ -79,7 +80,7 @@ class StateFixture {
   }
 
   complete(lease: LeaseRef): StateEvent[] {
-    return this.do({ kind: 'task_completed', lease, proof: 'cA==', publicSignals: 'cw==' });
+    return this.do(completionOf(lease));
   }
 
   fail(lease: LeaseRef, code = 'internal', retryable = true, badProof = false): StateEvent[] {
@@ -468,14 +469,6 @@ describe('state version', () => {
     for (const text of ['\u0001binary', 'null', '[]', `{"version":${STATE_VERSION}}`]) {
       assert.throws(() => decodeState(Buffer.from(text)), { code: 'upgrade_needed', message: /snapshot/ }, text);
     }
-  });
-
-  test('chunk_completed needs state version 2', () => {
-    const state = createState();
-    const entry = entryOf({ kind: 'chunk_completed', workerId: 'w1', epoch: 1, results: [] });
-    assert.throws(() => applyEntry(state, entry, 1), { code: 'upgrade_needed' });
-    applyEntry(state, entryOf({ kind: 'version_raised', to: 2 }), 1);
-    assert.deepEqual(applyEntry(state, entry, 2), []);
   });
 
   test('the state version only increases, and is stored in snapshots', () => {

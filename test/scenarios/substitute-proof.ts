@@ -8,13 +8,13 @@
 import '../support/unbundled.ts';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { toBytesBE } from '../../src/common/index.ts';
-import { ReportCompletionRequest } from '../../src/common/rpc/index.ts';
+import { TaskProof } from '../../src/common/rpc/index.ts';
 import { proofToBytes } from '../../src/prover/formats/index.ts';
 
 const file = process.env.SCENARIO_FAILPOINT ?? '';
-const { encode } = ReportCompletionRequest;
+const { encode } = TaskProof;
 
-ReportCompletionRequest.encode = (report, writer) => {
+TaskProof.encode = (report, writer) => {
   if (existsSync(file)) {
     const { proof, publicSignals } = JSON.parse(readFileSync(file, 'utf8'));
     rmSync(file);

@@ -24,12 +24,12 @@ import {
   ReceiveTasksResponse,
   type RegisterWorkerRequest,
   RemoteError,
-  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendHeartbeatRequest,
   type SendReportsRequest,
   type SendReportsResponse,
   type TaskAssignment,
+  type TaskProof,
   toErrorDetail,
   toServiceError,
   type WorkerCondition,
@@ -54,7 +54,6 @@ type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 const REPORTS = {
   acknowledgement: 'acknowledgeTask',
   start: 'startTask',
-  completion: 'reportCompletion',
   failure: 'reportFailure',
 } as const satisfies Record<string, CallName>;
 
@@ -74,10 +73,8 @@ const DEFAULT_CHUNK_BYTES = 64 * 1024;
 
 export class FakeCoordinator {
   readonly calls: RecordedCall[] = [];
-  /** The number of proofs in each report that had several. `calls` lists those proofs separately. */
-  readonly groupSizes: number[] = [];
-  /** Undefined for a leader of 1.0.0-rc.1. */
-  completionsBytesMax: number | undefined = 16_384;
+  /** The number of proofs in each completion report. `calls` lists those proofs separately. */
+  readonly reportSizes: number[] = [];
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
@@ -139,7 +136,6 @@ export class FakeCoordinator {
           term: this.term,
           heartbeatIntervalMs: BigInt(this.heartbeatIntervalMs),
           clusterId: this.clusterId,
-          completionsBytesMax: this.completionsBytesMax,
           condition: this.condition,
           keep: this.keep?.(request.heldLeases) ?? request.heldLeases,
           followerAddresses: this.followerAddresses,
@@ -196,7 +192,7 @@ export class FakeCoordinator {
     return this.calls.filter((call) => call.name === name).map(({ request }) => request as Request);
   }
 
-  get completions(): ReportCompletionRequest[] {
+  get completions(): TaskProof[] {
     return this.of('reportCompletion');
   }
 
@@ -247,16 +243,16 @@ export class FakeCoordinator {
     call.on('end', () => call.end());
     call.on('data', ({ number, report }: SendReportsRequest) => {
       if (report === undefined) return;
-      const isGroup = report.$case === 'completions';
-      if (isGroup) this.groupSizes.push(report.value.completions.length);
-      const faults = isGroup
-        ? report.value.completions.map((proof) => this.#record('reportCompletion', proof, call.metadata))
+      const isCompletion = report.$case === 'completion';
+      if (isCompletion) this.reportSizes.push(report.value.proofs.length);
+      const faults = isCompletion
+        ? report.value.proofs.map((proof) => this.#record('reportCompletion', proof, call.metadata))
         : [this.#record(REPORTS[report.$case], report.value, call.metadata)];
       if (faults.includes('hang')) return;
       const [fault] = faults;
       const rejected = faults.flatMap((error, position) => (error ? { position, error: toErrorDetail(error) } : []));
       if (fault instanceof Error && !(fault instanceof ZkraftError)) call.emit('error', fault);
-      else if (isGroup) call.write({ number, error: undefined, willRetry: false, rejected });
+      else if (isCompletion) call.write({ number, error: undefined, willRetry: false, rejected });
       else call.write({ number, error: rejected[0]?.error, willRetry: false, rejected: [] });
     });
   }

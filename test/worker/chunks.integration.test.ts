@@ -53,7 +53,9 @@ async function setUp(overrides: Partial<StartOverrides> = {}): Promise<Fixture> 
 function chunkOf(size: number): { assignment: TaskAssignment; leases: Lease[] } {
   const { lease, ...assignment } = assignmentFor('w1', circuit);
   const leases = Array.from({ length: size }, (_, i) => ({ ...lease, taskId: randomUUID(), attempt: i + 1 }));
-  const items = leases.map((next, i) => itemFor(next, { ...fakeStatement(circuit.depth, i), externalHash: BigInt(i) }));
+  const items = leases.map((next, i) =>
+    itemFor(next, { ...fakeStatement(circuit.depth, i % 2 ** circuit.depth), externalHash: BigInt(i) }),
+  );
   return { assignment: { ...assignment, items }, leases };
 }
 
@@ -87,17 +89,16 @@ describe('chunks', () => {
     assert.equal(leader.of('startTask').length, 1);
   });
 
-  for (const [title, bytesMax, groupSizes] of [
-    ['quick proofs share a report', 16_384, [7]],
-    ["a report stays within the leader's size limit", 1_500, [3, 3]],
-    ['a leader of 1.0.0-rc.1 receives each proof by itself', undefined, []],
+  for (const [title, proofs, reportSizes] of [
+    ['quick proofs share a report', 7, [7]],
+    ['a report stays within the size limit', 50, [38, 12]],
   ] as const) {
     it(title, async () => {
-      const leader = Object.assign(await coordinatorWithCircuit(), { completionsBytesMax: bytesMax });
+      const leader = await coordinatorWithCircuit();
       await registeredWorker(leader, { prover: fakeProver(), clock: new FakeClock() });
-      leader.assign(chunkOf(7).assignment);
-      await leader.until(() => leader.completions.length === 7, 'all proofs are reported');
-      assert.deepEqual(leader.groupSizes, groupSizes);
+      leader.assign(chunkOf(proofs).assignment);
+      await leader.until(() => leader.completions.length === proofs, 'all proofs are reported');
+      assert.deepEqual(leader.reportSizes, reportSizes);
     });
   }
 

@@ -16,5 +16,11 @@ export {
 export * from './gen/zkraft/v1/worker.ts';
 export * from './worker-key.ts';
 
+/**
+ * Size limit of a report of several proofs, which is enough for about 30 Merkle proofs. The whole message stays in the
+ * leader's memory until its last proof is verified. A report of one proof can be larger.
+ */
+export const REPORT_BYTES_MAX = 16 * 1024;
+
 /** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
 export const WORKER_PROTOCOL = 1;

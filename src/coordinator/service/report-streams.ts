@@ -9,18 +9,19 @@ import {
   type AcknowledgeTaskRequest,
   CoordinatorServiceService,
   type ErrorDetail,
+  REPORT_BYTES_MAX,
   type RejectedProof,
-  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendReportsRequest,
   type SendReportsResponse,
   type StartTaskRequest,
+  type TaskProof,
   toErrorDetail,
 } from '../../common/rpc/index.ts';
 import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
 import type { Rejections } from './reports.ts';
-import { checkCompletions } from './requests.ts';
+import { checkCompletion } from './requests.ts';
 
 export interface Handler<Request, Response> {
   /** Value of the `method` label in metrics and logs. */
@@ -28,10 +29,11 @@ export interface Handler<Request, Response> {
   readonly respond: (caller: Caller, request: Request) => Promise<Response>;
 }
 
+/** The handlers are defined by `createWorkerService` in src/coordinator/service/worker-service.ts. */
 export interface ReportHandlers {
   readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
   readonly start: Handler<StartTaskRequest, object>;
-  readonly completion: Handler<readonly ReportCompletionRequest[], Rejections>;
+  readonly completion: Handler<readonly TaskProof[], Rejections>;
   readonly failure: Handler<ReportFailureRequest, { readonly willRetry: boolean }>;
 }
 
@@ -58,9 +60,11 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     return toErrorDetail(thrown);
   }
 
-  async function complete(caller: Caller, proofs: readonly ReportCompletionRequest[]): Promise<RejectedProof[]> {
+  async function complete(caller: Caller, proofs: readonly TaskProof[]): Promise<RejectedProof[]> {
     const taskIds = proofs.map(({ lease }) => lease?.taskId);
-    return [...(await reports.completion.respond(caller, proofs))].map(([taskId, thrown]) => ({
+    // The handler authorises the caller, and calls `Reports.complete` in src/coordinator/service/reports.ts.
+    const rejections = await reports.completion.respond(caller, proofs);
+    return [...rejections].map(([taskId, thrown]) => ({
       position: taskIds.indexOf(taskId),
       error: detailOf('completion', thrown),
     }));
@@ -79,14 +83,12 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
           await reports.start.respond(caller, report.value);
           return done;
         case 'completion':
-          return { ...done, error: (await complete(caller, [report.value]))[0]?.error };
-        case 'completions':
-          return { ...done, rejected: await complete(caller, checkCompletions(report.value)) };
+          return { ...done, rejected: await complete(caller, checkCompletion(report.value)) };
         case 'failure':
           return { ...done, ...(await reports.failure.respond(caller, report.value)) };
       }
     } catch (thrown) {
-      return { ...done, error: detailOf(report.$case === 'completions' ? 'completion' : report.$case, thrown) };
+      return { ...done, error: detailOf(report.$case, thrown) };
     }
   }
 
@@ -102,7 +104,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     let inFlight = 0;
     let isEnded = false;
     call.on('data', (request: SendReportsRequest) => {
-      const proofs = request.report?.$case === 'completions' ? request.report.value.completions.length : 0;
+      const proofs = request.report?.$case === 'completion' ? request.report.value.proofs.length : 0;
       const weight = Math.max(1, Math.ceil(proofs / PROOFS_PER_REPORT));
       const onWritten = (): void => {
         inFlight -= weight;
@@ -123,11 +125,6 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
   };
 }
 
-/**
- * Size of the largest message that a proof may retain while it awaits verification. It limits a report of several
- * proofs, to about 30 Merkle proofs. A single proof is copied out of a larger message.
- */
-export const MESSAGE_BYTES_MAX = 16 * 1024;
 const BACKEND_CHARS_MAX = 32;
 
 const { sendReports } = CoordinatorServiceService;
@@ -145,10 +142,10 @@ export const WorkerServiceDefinition = {
     requestDeserialize(bytes: Buffer): SendReportsRequest {
       const request = sendReports.requestDeserialize(bytes);
       const { number, report } = request;
-      if (bytes.length <= MESSAGE_BYTES_MAX) return request;
-      if (report?.$case === 'completions') throw new RangeError(`completions exceeds ${MESSAGE_BYTES_MAX} bytes`);
-      if (report?.$case !== 'completion') return request;
-      return { number, report: { ...report, value: detach(report.value) } };
+      if (bytes.length <= REPORT_BYTES_MAX || report?.$case !== 'completion') return request;
+      const { proofs } = report.value;
+      if (proofs.length > 1) throw new RangeError(`a report of several proofs exceeds ${REPORT_BYTES_MAX} bytes`);
+      return { number, report: { $case: 'completion', value: { proofs: proofs.map(detach) } } };
     },
   },
 };
@@ -157,7 +154,7 @@ export const WorkerServiceDefinition = {
  * Copies a report's fields out of the message buffer. The copies need no size limit, because `ProofValidator` rejects
  * oversized proofs and signals before it queues them.
  */
-const detach = (report: ReportCompletionRequest): ReportCompletionRequest => ({
+const detach = (report: TaskProof): TaskProof => ({
   ...report,
   proof: new Uint8Array(report.proof),
   publicSignals: report.publicSignals.map((signal) => new Uint8Array(signal)),

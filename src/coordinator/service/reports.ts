@@ -10,7 +10,7 @@
  * the newest leases, so the leader confirms its leadership before returning the error.
  */
 import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../common/index.ts';
-import { RemoteError, type ReportCompletionRequest, type ReportFailureRequest } from '../../common/rpc/index.ts';
+import { RemoteError, type ReportFailureRequest, type TaskProof } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
 import { type Failure, kindOf } from '../../tasks/index.ts';
@@ -104,7 +104,7 @@ export class Reports {
    * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
    * not affect the others.
    */
-  complete(proofs: readonly ReportCompletionRequest[], keyHash: string): Promise<Rejections> {
+  complete(proofs: readonly TaskProof[], keyHash: string): Promise<Rejections> {
     const { replica } = this.#options;
     const rejections = new Map<string, unknown>();
     const tasks: LiveTask[] = [];
@@ -162,24 +162,24 @@ export class Reports {
     });
   }
 
-  /** Returns one event for each proof. Until all coordinators have state version 2, each proof needs its own command. */
+  /**
+   * Proposes the completion, and returns one event for each proof. Every coordinator applies the command with `complete` in
+   * src/coordinator/state/apply.ts. The `completed` events then reach `Leader.#onEvent` in src/coordinator/leader.ts,
+   * which has the results written to the database.
+   */
   async #commit(verified: readonly VerifiedProof[]): Promise<readonly StateEvent[]> {
-    const { replica } = this.#options;
-    if (verified.length > 1 && replica.allows('chunk_completed')) {
-      const { workerId, epoch } = (verified[0] as VerifiedProof).lease;
-      const results = verified.map(({ lease: { taskId, attempt }, claim: { proof, publicSignals }, provingMs }) => ({
-        taskId,
-        attempt,
-        proof,
-        publicSignals,
-        provingMs,
-      }));
-      return (await replica.propose({ kind: 'chunk_completed', workerId, epoch, results })).events;
-    }
-    const proposals = verified.map(({ lease, claim, provingMs }) =>
-      replica.propose({ kind: 'task_completed', lease, provingMs, ...claim }),
-    );
-    return (await Promise.all(proposals)).flatMap(({ events }) => events);
+    const [first] = verified;
+    if (first === undefined) return [];
+    const { workerId, epoch } = first.lease;
+    const results = verified.map(({ lease, claim, provingMs }) => ({
+      taskId: lease.taskId,
+      attempt: lease.attempt,
+      proof: claim.proof,
+      publicSignals: claim.publicSignals,
+      provingMs,
+    }));
+    const { events } = await this.#options.replica.propose({ kind: 'task_completed', workerId, epoch, results });
+    return events;
   }
 
   /** Counts and logs proofs. Consecutive proofs of one request and backend share a log line. */
@@ -270,12 +270,7 @@ export class Reports {
    * Verifies the proof of a leased task. Rejects if the proof is invalid, or if its lease ends while it waits.
    * `remaining` counts this proof and those after it in the report.
    */
-  #verify(
-    lease: LeaseRef,
-    task: LiveTask,
-    request: ReportCompletionRequest,
-    remaining: number,
-  ): Promise<VerifiedProof> {
+  #verify(lease: LeaseRef, task: LiveTask, request: TaskProof, remaining: number): Promise<VerifiedProof> {
     const { replica, validator, leases, speeds, now } = this.#options;
     const nowMs = now();
     leases.renew(lease, nowMs);

@@ -13,7 +13,7 @@ import {
   type RegisterWorkerRequest,
   RemoteError,
   type ReportCompletionRequest,
-  type ReportCompletionsRequest,
+  type TaskProof,
   type WorkerUsage,
 } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
@@ -78,19 +78,22 @@ export function checkLeases(leases: readonly Lease[], workerId: string): LeaseRe
   });
 }
 
-/** Checks a report of several proofs. The caller is authorised once, for the worker that the first lease names. */
-export function checkCompletions({ completions }: ReportCompletionsRequest): ReportCompletionRequest[] {
-  const first = completions[0]?.lease ?? rejectField('completions[0].lease', 'is missing');
+/** Checks a completion report. The caller is authorised once, for the worker that the first lease names. */
+export function checkCompletion({ proofs }: ReportCompletionRequest): TaskProof[] {
+  const first = proofs[0]?.lease;
+  if (first === undefined) rejectField('proofs[0].lease', 'is missing');
   const taskIds = new Set<string>();
-  for (const [i, { lease, publicSignals }] of completions.entries()) {
-    if (lease?.workerId !== first.workerId || lease.epoch !== first.epoch)
-      rejectField(`completions[${i}].lease`, 'must belong to the same assignment as the first lease');
-    if (taskIds.add(lease.taskId).size <= i) rejectField(`completions[${i}].lease`, 'must not repeat a task');
+  for (const [i, { lease, publicSignals }] of proofs.entries()) {
+    const isSameAssignment = lease?.workerId === first.workerId && lease.epoch === first.epoch;
+    if (!isSameAssignment) rejectField(`proofs[${i}].lease`, 'must belong to the same assignment as the first lease');
+    if (taskIds.has(lease.taskId)) rejectField(`proofs[${i}].lease`, 'must not repeat a task');
+    taskIds.add(lease.taskId);
     // Thousands of empty signals would stay in memory until the report's other proofs are verified.
-    if (publicSignals.some(({ length }) => length !== ELEMENT_BYTES))
-      rejectField(`completions[${i}].public_signals`, `must have ${ELEMENT_BYTES} bytes each`);
+    const waitsForOthers = proofs.length > 1;
+    if (waitsForOthers && publicSignals.some(({ length }) => length !== ELEMENT_BYTES))
+      rejectField(`proofs[${i}].public_signals`, `must have ${ELEMENT_BYTES} bytes each`);
   }
-  return completions;
+  return proofs;
 }
 
 export function checkSlots(slots: number): number {

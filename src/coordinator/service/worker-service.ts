@@ -42,7 +42,7 @@ import {
 import type { ArtifactCall, ArtifactSender } from './artifact-sender.ts';
 import { type Caller, certificateName, identify, requireWorkerId, type TlsAuthContext, workerKeyHash } from './auth.ts';
 import type { CallLimits } from './call-limits.ts';
-import { createReportStreams, type Handler, MESSAGE_BYTES_MAX, type ReportHandlers } from './report-streams.ts';
+import { createReportStreams, type Handler, type ReportHandlers } from './report-streams.ts';
 import type { Reports } from './reports.ts';
 import { asRetryable } from './reports.ts';
 import {
@@ -284,7 +284,6 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       keep: kept.map(toWire),
       notice: noticeFor(leader, command.worker),
       condition: conditionFor(leader, id),
-      completionsBytesMax: MESSAGE_BYTES_MAX,
       followerAddresses: followerAddresses(replica),
     };
   }

@@ -125,9 +125,7 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return assignChunk(state, command, index);
     case 'task_started':
       return start(state, command.lease, index);
-    case 'task_completed':
-      return [complete(state, command.lease, command, index)];
-    case 'chunk_completed': {
+    case 'task_completed': {
       const { workerId, epoch, results } = command;
       return results.map((result) =>
         complete(state, { taskId: result.taskId, workerId, attempt: result.attempt, epoch }, result, index),
@@ -320,7 +318,7 @@ function start(state: CoordinatorState, lease: LeaseRef, index: number): StateEv
 function complete(
   state: CoordinatorState,
   lease: LeaseRef,
-  { proof, publicSignals, provingMs }: Omit<ChunkResult, keyof LeaseRef>,
+  { proof, publicSignals, provingMs }: ChunkResult,
   index: number,
 ): StateEvent {
   const task = taskUnder(state, lease);
@@ -331,7 +329,7 @@ function complete(
   task.completedAtMs = state.nowMs;
   task.proof = proof;
   task.publicSignals = publicSignals;
-  if (provingMs !== undefined) task.provingMs = provingMs;
+  task.provingMs = provingMs;
   task.error = null;
   touch(state, lease.taskId, index);
   return { kind: 'completed', lease, circuitDigest: task.spec.circuitDigest };

@@ -24,7 +24,7 @@ export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
   readonly proof: string;
   readonly publicSignals: string;
   /** Time that the worker spent on the task, as measured by the leader. Counts towards the owner's usage. */
-  readonly provingMs?: number;
+  readonly provingMs: number;
 }
 
 export type CommandBody =
@@ -91,10 +91,9 @@ export type CommandBody =
     }
   /** Start of proving, for the task of `lease` and all tasks that were assigned together with that task. */
   | { readonly kind: 'task_started'; readonly lease: LeaseRef }
-  | ({ readonly kind: 'task_completed'; readonly lease: LeaseRef } & Omit<ChunkResult, keyof LeaseRef>)
-  /** Completion of several tasks of one assignment. Each result produces one event, as `task_completed` would. */
+  /** Completion of one or more tasks of one assignment. Each result produces one event: `completed` or `stale`. */
   | {
-      readonly kind: 'chunk_completed';
+      readonly kind: 'task_completed';
       readonly workerId: string;
       readonly epoch: number;
       readonly results: readonly ChunkResult[];
@@ -203,11 +202,13 @@ const isChunkItem = (value: unknown): boolean =>
   (value.failures === undefined || isFailureHistory(value.failures)) &&
   isCount(value.attempt);
 
-const hasProof = ({ proof, publicSignals, provingMs = 0 }: Fields): boolean =>
-  isString(proof) && isString(publicSignals) && isCount(provingMs);
-
 const isChunkResult = (value: unknown): boolean =>
-  isRecord(value) && isString(value.taskId) && isCount(value.attempt) && hasProof(value);
+  isRecord(value) &&
+  isString(value.taskId) &&
+  isCount(value.attempt) &&
+  isString(value.proof) &&
+  isString(value.publicSignals) &&
+  isCount(value.provingMs);
 
 const isRule = (value: unknown): boolean =>
   isRecord(value) && isCount(value.attemptsMax) && isCount(value.backoffBaseMs) && isCount(value.backoffCapMs);
@@ -265,8 +266,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) &&
     isCount(sessionId),
   task_started: ({ lease }) => isLease(lease),
-  task_completed: (command) => isLease(command.lease) && hasProof(command),
-  chunk_completed: ({ workerId, epoch, results }) =>
+  task_completed: ({ workerId, epoch, results }) =>
     isString(workerId) && isCount(epoch) && Array.isArray(results) && results.every(isChunkResult),
   task_failed: ({ lease, code, message, fault, retryable, badProof }) =>
     isFault(fault) &&

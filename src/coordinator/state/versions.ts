@@ -16,7 +16,7 @@ import { FIRST_STATE_VERSION } from './model.ts';
 export const STATE_VERSION = 2;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
-const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = { chunk_completed: 2 };
+const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};
 
 export interface StateVersions {
   readonly supported: number;

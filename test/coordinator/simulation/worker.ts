@@ -149,7 +149,7 @@ export class SimulatedWorker {
   finishChunks(): void {
     this.update(() => {
       for (const { attempts } of this.#runs) {
-        this.#send('completions', { completions: attempts.map(({ lease }) => ({ lease, ...PROOF })) });
+        this.#send('completion', { proofs: attempts.map(({ lease }) => ({ lease, ...PROOF })) });
         for (const attempt of [...attempts]) this.#discard(attempt, 'proof');
       }
     });
@@ -288,19 +288,21 @@ export class SimulatedWorker {
     });
   }
 
-  #send($case: 'acknowledgement' | 'start' | 'completion' | 'completions' | 'failure', value: object): void {
+  #send($case: 'acknowledgement' | 'start' | 'completion' | 'failure', value: object): void {
     this.#reports += 1;
     this.#session?.reports.emit('data', { number: BigInt(this.#reports), report: { $case, value } });
   }
 
   #report(attempt: Attempt): void {
     const { lease, outcome } = attempt;
-    if (outcome === 'proof') this.#send('completion', { lease, ...PROOF });
+    if (outcome === 'proof') this.#send('completion', { proofs: [{ lease, ...PROOF }] });
     else this.#send('failure', { lease, code: outcome });
     this.#session?.unanswered.set(this.#reports, attempt);
   }
 
-  #onResponse({ number, error }: SendReportsResponse): void {
+  #onResponse(response: SendReportsResponse): void {
+    const { number } = response;
+    const error = response.error ?? response.rejected[0]?.error;
     const attempt = this.#session?.unanswered.get(Number(number));
     if (attempt === undefined) return;
     this.#session?.unanswered.delete(Number(number));

@@ -141,14 +141,7 @@ export interface RegisterWorkerResponse {
   notice: string;
   /** host:port of every other coordinator */
   followerAddresses: string[];
-  condition?:
-    | WorkerCondition
-    | undefined;
-  /**
-   * Maximum size of a SendReportsRequest with `completions`. If it is absent, the worker must not send such a report,
-   * which the leader would acknowledge and ignore.
-   */
-  completionsBytesMax?: number | undefined;
+  condition?: WorkerCondition | undefined;
 }
 
 export interface SendHeartbeatRequest {
@@ -278,8 +271,15 @@ export interface StartTaskRequest {
   lease: Lease | undefined;
 }
 
-/** Submits a proof. The leader responds after it has verified the proof and committed the result. */
+/**
+ * Submits one or more proofs of one assignment. The leader accepts or rejects each proof by itself, commits the accepted
+ * ones, and then responds once. A SendReportsRequest with several proofs must not exceed 16,384 bytes.
+ */
 export interface ReportCompletionRequest {
+  proofs: TaskProof[];
+}
+
+export interface TaskProof {
   lease:
     | Lease
     | undefined;
@@ -287,11 +287,6 @@ export interface ReportCompletionRequest {
   proof: Uint8Array;
   publicSignals: Uint8Array[];
   backend: string;
-}
-
-/** Submits several proofs of one assignment. The leader accepts or rejects each by itself, and then responds once. */
-export interface ReportCompletionsRequest {
-  completions: ReportCompletionRequest[];
 }
 
 /**
@@ -355,7 +350,6 @@ export interface SendReportsRequest {
     | { $case: "start"; value: StartTaskRequest }
     | { $case: "completion"; value: ReportCompletionRequest }
     | { $case: "failure"; value: ReportFailureRequest }
-    | { $case: "completions"; value: ReportCompletionsRequest }
     | undefined;
 }
 
@@ -367,7 +361,7 @@ export interface SendReportsResponse {
     | undefined;
   /** for a failure report: whether the task will be retried */
   willRetry: boolean;
-  /** for `completions`: unless `error` is set, all other proofs were accepted */
+  /** for a completion: unless `error` is set, all other proofs were accepted */
   rejected: RejectedProof[];
 }
 
@@ -1031,7 +1025,6 @@ function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
     notice: "",
     followerAddresses: [],
     condition: undefined,
-    completionsBytesMax: undefined,
   };
 }
 
@@ -1069,9 +1062,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     if (message.condition !== undefined) {
       WorkerCondition.encode(message.condition, writer.uint32(74).fork()).join();
-    }
-    if (message.completionsBytesMax !== undefined) {
-      writer.uint32(80).uint32(message.completionsBytesMax);
     }
     return writer;
   },
@@ -1151,14 +1141,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             }
 
             message.condition = WorkerCondition.decode(reader, reader.uint32());
-            continue;
-          }
-          case 10: {
-            if (tag !== 80) {
-              break;
-            }
-
-            message.completionsBytesMax = reader.uint32();
             continue;
           }
         }
@@ -2227,22 +2209,13 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { lease: undefined, proof: new Uint8Array(0), publicSignals: [], backend: "" };
+  return { proofs: [] };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
   encode(message: ReportCompletionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.lease !== undefined) {
-      Lease.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.proof.length !== 0) {
-      writer.uint32(26).bytes(message.proof);
-    }
-    for (const v of message.publicSignals) {
-      writer.uint32(34).bytes(v!);
-    }
-    if (message.backend !== "") {
-      writer.uint32(42).string(message.backend);
+    for (const v of message.proofs) {
+      TaskProof.encode(v!, writer.uint32(10).fork()).join();
     }
     return writer;
   },
@@ -2265,31 +2238,7 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
               break;
             }
 
-            message.lease = Lease.decode(reader, reader.uint32());
-            continue;
-          }
-          case 3: {
-            if (tag !== 26) {
-              break;
-            }
-
-            message.proof = reader.bytes();
-            continue;
-          }
-          case 4: {
-            if (tag !== 34) {
-              break;
-            }
-
-            message.publicSignals.push(reader.bytes());
-            continue;
-          }
-          case 5: {
-            if (tag !== 42) {
-              break;
-            }
-
-            message.backend = reader.string();
+            message.proofs.push(TaskProof.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -2305,19 +2254,28 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
   },
 };
 
-function createBaseReportCompletionsRequest(): ReportCompletionsRequest {
-  return { completions: [] };
+function createBaseTaskProof(): TaskProof {
+  return { lease: undefined, proof: new Uint8Array(0), publicSignals: [], backend: "" };
 }
 
-export const ReportCompletionsRequest: MessageFns<ReportCompletionsRequest> = {
-  encode(message: ReportCompletionsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    for (const v of message.completions) {
-      ReportCompletionRequest.encode(v!, writer.uint32(10).fork()).join();
+export const TaskProof: MessageFns<TaskProof> = {
+  encode(message: TaskProof, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lease !== undefined) {
+      Lease.encode(message.lease, writer.uint32(10).fork()).join();
+    }
+    if (message.proof.length !== 0) {
+      writer.uint32(18).bytes(message.proof);
+    }
+    for (const v of message.publicSignals) {
+      writer.uint32(26).bytes(v!);
+    }
+    if (message.backend !== "") {
+      writer.uint32(34).string(message.backend);
     }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): ReportCompletionsRequest {
+  decode(input: BinaryReader | Uint8Array, length?: number): TaskProof {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -2326,7 +2284,7 @@ export const ReportCompletionsRequest: MessageFns<ReportCompletionsRequest> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseReportCompletionsRequest();
+      const message = createBaseTaskProof();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -2335,7 +2293,31 @@ export const ReportCompletionsRequest: MessageFns<ReportCompletionsRequest> = {
               break;
             }
 
-            message.completions.push(ReportCompletionRequest.decode(reader, reader.uint32()));
+            message.lease = Lease.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.proof = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.publicSignals.push(reader.bytes());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.backend = reader.string();
             continue;
           }
         }
@@ -2683,9 +2665,6 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
       case "failure":
         ReportFailureRequest.encode(message.report.value, writer.uint32(42).fork()).join();
         break;
-      case "completions":
-        ReportCompletionsRequest.encode(message.report.value, writer.uint32(50).fork()).join();
-        break;
     }
     return writer;
   },
@@ -2744,14 +2723,6 @@ export const SendReportsRequest: MessageFns<SendReportsRequest> = {
             }
 
             message.report = { $case: "failure", value: ReportFailureRequest.decode(reader, reader.uint32()) };
-            continue;
-          }
-          case 6: {
-            if (tag !== 50) {
-              break;
-            }
-
-            message.report = { $case: "completions", value: ReportCompletionsRequest.decode(reader, reader.uint32()) };
             continue;
           }
         }
