@@ -126,7 +126,8 @@ export class Reporter {
     if (code === 'internal')
       logger.error({ ...fields, ...originOf(error) }, 'the task failed with an unexpected exception');
     else if (code === 'shutting_down') logger.debug(fields, error.message);
-    else logger[kindOf(task.payload).faultOf(code) === 'input' ? 'warn' : 'error'](fields, error.message);
+    else if (kindOf(task.payload).faultOf(code) === 'input') logger.warn(fields, error.message);
+    else logger.error(fields, error.message);
     const details = { location: locationOf(error), cacheSpace: cacheSpaceOf(error) };
     this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, ...details }, outcome);
   }

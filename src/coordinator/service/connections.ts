@@ -42,12 +42,18 @@ export class Connections {
     if (socket === undefined) return;
     this.#remove(key);
     const sockets = this.#byIdentity.get(identity) ?? new Set();
-    this.#byIdentity.set(identity, sockets.add(socket));
+    sockets.add(socket);
+    this.#byIdentity.set(identity, sockets);
     socket.once('close', () => {
-      if (sockets.delete(socket) && sockets.size === 0) this.#byIdentity.delete(identity);
+      if (!sockets.has(socket)) return;
+      sockets.delete(socket);
+      if (sockets.size === 0) this.#byIdentity.delete(identity);
     });
     const [oldest = socket] = sockets;
-    if (sockets.size > max && sockets.delete(oldest)) oldest.destroy();
+    if (sockets.size > max) {
+      sockets.delete(oldest);
+      oldest.destroy();
+    }
   }
 
   closeUnauthenticated(): void {

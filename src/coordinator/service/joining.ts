@@ -258,9 +258,12 @@ export class Joining {
   #track(workerId: string, call: ServerInterceptingCallInterface): () => void {
     const calls = this.#calls.get(workerId) ?? new Set();
     this.#options.limits.check('open calls', workerId, calls.size);
-    this.#calls.set(workerId, calls.add(call));
+    calls.add(call);
+    this.#calls.set(workerId, calls);
     return () => {
-      if (calls.delete(call) && calls.size === 0) this.#calls.delete(workerId);
+      if (!calls.has(call)) return;
+      calls.delete(call);
+      if (calls.size === 0) this.#calls.delete(workerId);
     };
   }
 

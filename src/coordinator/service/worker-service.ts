@@ -247,13 +247,16 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const { id, identity } = command.worker;
     requireNotQuarantined(replica, id, identity);
     requireKey(replica.state.workers.get(id), keyHash);
-    if (replica.state.workers.size >= WORKERS_MAX && !replica.state.workers.has(id)) {
+    const exceedsFleetLimit = replica.state.workers.size >= WORKERS_MAX && !replica.state.workers.has(id);
+    if (exceedsFleetLimit) {
       throw new ZkraftError('overloaded', `the limit of ${WORKERS_MAX} registered workers is reached`, {
         remedy: 'retry later',
       });
     }
     const siblings = replica.state.identities.get(identity);
-    if (siblings !== undefined && siblings.size >= options.identityWorkersMax && !siblings.has(id)) {
+    const exceedsIdentityLimit =
+      siblings !== undefined && siblings.size >= options.identityWorkersMax && !siblings.has(id);
+    if (exceedsIdentityLimit) {
       throw new ZkraftError(
         'overloaded',
         `the limit of ${options.identityWorkersMax} registered workers with the certificate ${identity} is reached`,
@@ -326,8 +329,11 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     }
     const slots = allowedSlots(replica.state, worker, checkSlots(request.slots || worker.slots));
     // A change beyond the rate limit must not fail the heartbeat. The next one repeats it.
-    if (slots !== worker.slots && limits.trySpend('changes of slots', account))
-      await replica.propose({ kind: 'worker_resized', workerId: worker.id, sessionId: worker.sessionId, slots });
+    if (slots !== worker.slots) {
+      const isAllowed = limits.trySpend('changes of slots', account);
+      if (isAllowed)
+        await replica.propose({ kind: 'worker_resized', workerId: worker.id, sessionId: worker.sessionId, slots });
+    }
     // Confirm leadership before telling the worker to discard leases, because a deposed leader may not know about
     // leases that its successor granted.
     if (drop.length > 0) await replica.log.readIndex();

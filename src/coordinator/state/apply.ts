@@ -4,6 +4,8 @@
  * The function is deterministic and uses no clock, randomness or I/O. It throws only for a malformed or unsupported
  * entry (see versions.ts). A valid command whose preconditions do not hold, such as a report on a stale lease, changes
  * no task or worker. `state.nowMs` is the timestamp of the last applied command, so a wrong clock leaves no trace in it.
+ *
+ * An event has no effect here. `Leader.#onEvent` in src/coordinator/leader.ts acts on it.
  */
 
 import { backoffMs } from '../../common/core/index.ts';
@@ -94,8 +96,8 @@ function decide(state: CoordinatorState, command: Command, index: number): State
     case 'worker_removed': {
       const { workerId, sessionId } = command;
       const isCurrent = sessionId === (state.workers.get(workerId)?.sessionId ?? 0);
-      if (isCurrent && !command.keepsPlace && isForgettable(state, workerId))
-        return revoke(state, workerId, command.reason, index);
+      const losesPlace = isCurrent && !command.keepsPlace && isForgettable(state, workerId);
+      if (losesPlace) return revoke(state, workerId, command.reason, index);
       return removeWorker(state, command, index);
     }
     case 'worker_resized': {
@@ -108,17 +110,20 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return changeWorker(state, command, index);
     case 'invitation_created':
       return createInvitation(state, command);
-    case 'invitation_cancelled':
-      return cancelInvitation(state, command.secretHash).flatMap((id) => revoke(state, id, 'revoked', index));
+    case 'invitation_cancelled': {
+      const workerIds = cancelInvitation(state, command.secretHash);
+      return workerIds.flatMap((id) => revoke(state, id, 'revoked', index));
+    }
     case 'worker_joined':
       return joinWorker(state, command);
     case 'certificate_renewed':
       return extendCertificate(state, command.workerId, command.expiresAtMs);
     case 'worker_revoked': {
-      const { secretHash } = state.joined.get(command.workerId) ?? {};
+      const secretHash = state.joined.get(command.workerId)?.secretHash;
       if (secretHash === undefined) return [];
       // The worker knows the invitation's secret, and could otherwise join again with another key.
-      const ids = new Set([command.workerId, ...cancelInvitation(state, secretHash)]);
+      const invited = cancelInvitation(state, secretHash);
+      const ids = new Set([command.workerId, ...invited]);
       return [...ids].flatMap((id) => revoke(state, id, 'revoked', index));
     }
     case 'chunk_assigned':
@@ -180,7 +185,8 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   for (const task of tasksOf(state, worker.id)) {
     const lease = liveLease(task);
     const holds = lease !== undefined && held.has(task);
-    if (holds && (epochs.size < loadMaxOf(state, worker) || epochs.has(lease.epoch))) {
+    const hasSlot = holds && (epochs.size < loadMaxOf(state, worker) || epochs.has(lease.epoch));
+    if (hasSlot) {
       kept.push(lease);
       epochs.add(lease.epoch);
     } else {
@@ -204,7 +210,7 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
 
 /** Ends a joined worker's session, if it has one, and deletes every record of the worker. */
 function revoke(state: CoordinatorState, workerId: string, reason: string, index: number): StateEvent[] {
-  const { sessionId = 0 } = state.workers.get(workerId) ?? {};
+  const sessionId = state.workers.get(workerId)?.sessionId ?? 0;
   const removed = removeWorker(
     state,
     { kind: 'worker_removed', workerId, sessionId, reason, nowMs: state.nowMs },
@@ -257,7 +263,7 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
   const reject = (taskId: string, reason: RejectReason): StateEvent[] => [{ kind: 'rejected', taskId, reason }];
   const reason = rejectionFor(state, command);
   if (reason !== undefined) return reject(first.id, reason);
-  const { chunkMax = 1 } = state.workers.get(workerId) ?? {};
+  const { chunkMax } = state.workers.get(workerId) as Worker;
   if (items.length > chunkMax) return reject(first.id, 'chunk_too_large');
   const seen = new Set<string>();
   for (const { id, attempt } of items) {
@@ -351,8 +357,11 @@ function fail(state: CoordinatorState, command: CommandOf<'task_failed'>, index:
   const standing = ensureStanding(state, identityOf(state, lease.workerId));
   standing.badProofs += 1;
   events.push({ kind: 'bad_proof', workerId: lease.workerId, badProofs: standing.badProofs });
-  const invitation = standing.badProofs === 1 ? countBadWorker(state, lease.workerId) : undefined;
-  if (invitation !== undefined) events.push(...quarantine(state, invitation, 'invitation quarantined', index));
+  const isFirstBadProof = standing.badProofs === 1;
+  if (isFirstBadProof) {
+    const invitation = countBadWorker(state, lease.workerId);
+    if (invitation !== undefined) events.push(...quarantine(state, invitation, 'invitation quarantined', index));
+  }
   if (standing.badProofs >= BAD_PROOFS_MAX && !standing.quarantined) {
     events.push(
       ...quarantine(state, lease.workerId, 'the worker was quarantined for submitting invalid proofs', index),
@@ -387,7 +396,8 @@ function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
 function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, index: number): StateEvent[] {
   const { taskId, requestId, attempt, reason } = command;
   const held = state.tasks.get(taskId);
-  if (held !== undefined && !isLive(held) && held.phase !== 'pending') return [stale(state, taskId)];
+  const isFinished = held !== undefined && !isLive(held) && held.phase !== 'pending';
+  if (isFinished) return [stale(state, taskId)];
   const events: StateEvent[] = [];
   const lease = liveLease(held);
   if (held !== undefined && lease !== undefined) {
@@ -516,7 +526,7 @@ const stale = (state: CoordinatorState, taskId: string): StateEvent => ({
 
 /**
  * Records in the outbox that the log entry at `index` changed a task. Any earlier outbox entry for the task is deleted
- * first, so that the outbox stays in log order.
+ * first, so that the outbox stays in log order. `Projector.#collect` in src/coordinator/projection/projector.ts reads it.
  */
 function touch(state: CoordinatorState, taskId: string, index: number): void {
   state.outbox.delete(taskId);
@@ -525,7 +535,10 @@ function touch(state: CoordinatorState, taskId: string, index: number): void {
 
 export function holdLease(state: CoordinatorState, workerId: string, taskId: string, epoch: number): void {
   const held = state.leases.get(workerId) ?? new Map<number, Set<string>>();
-  state.leases.set(workerId, held.set(epoch, (held.get(epoch) ?? new Set<string>()).add(taskId)));
+  const chunk = held.get(epoch) ?? new Set<string>();
+  chunk.add(taskId);
+  held.set(epoch, chunk);
+  state.leases.set(workerId, held);
 }
 
 function dropLease(state: CoordinatorState, task: Task): void {
@@ -567,7 +580,8 @@ function settleFailure(task: Task, cause: Cause, { nowMs, index }: CoordinatorSt
   const excused = recordFailure(task, cause, index, worker);
   task.epoch = null;
   task.assignedAtMs = null;
-  if (cause.retryable && attempt - excused < task.retry.attemptsMax) {
+  const hasAttemptsLeft = attempt - excused < task.retry.attemptsMax;
+  if (cause.retryable && hasAttemptsLeft) {
     task.phase = 'pending';
     task.workerId = null;
     task.startedAtMs = null;
@@ -593,7 +607,8 @@ function settleFailure(task: Task, cause: Cause, { nowMs, index }: CoordinatorSt
  */
 function recordFailure(task: Task, { fault, code }: Cause, index: number, worker: Worker | undefined): number {
   const { workerId, epoch, failures = { excused: 0, recent: [] } } = task;
-  const excused = Math.min(EXCUSED_ATTEMPTS_MAX, failures.excused + Number(fault !== 'worker'));
+  const isExcused = fault !== 'worker';
+  const excused = Math.min(EXCUSED_ATTEMPTS_MAX, failures.excused + (isExcused ? 1 : 0));
   const others = failures.recent.filter((failure) => failure.workerId !== workerId);
   const holder = worker && { identity: worker.identity, invitation: worker.invitation };
   const failure = {

@@ -128,7 +128,8 @@ export function countBadWorker(state: CoordinatorState, workerId: string): strin
   const { ephemeral } = state.invitations.get(secretHash) ?? {};
   if (ephemeral === undefined) return undefined;
   const recent = ephemeral.badWorkersAtMs.filter((atMs) => Math.abs(state.nowMs - atMs) < BAD_WORKERS.windowMs);
-  const isAtLimit = recent.push(state.nowMs) >= BAD_WORKERS.max;
+  recent.push(state.nowMs);
+  const isAtLimit = recent.length >= BAD_WORKERS.max;
   ephemeral.badWorkersAtMs = isAtLimit ? [] : recent;
   return isAtLimit ? invitationName(secretHash) : undefined;
 }

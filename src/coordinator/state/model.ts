@@ -260,10 +260,16 @@ export const loadMaxOf = (
 export function setWorker(state: CoordinatorState, workerId: string, worker?: Worker): void {
   const before = identityOf(state, workerId);
   const siblings = state.identities.get(before);
-  if (siblings?.delete(workerId) && siblings.size === 0) state.identities.delete(before);
-  if (worker === undefined) return void state.workers.delete(workerId);
+  siblings?.delete(workerId);
+  if (siblings?.size === 0) state.identities.delete(before);
+  if (worker === undefined) {
+    state.workers.delete(workerId);
+    return;
+  }
   state.workers.set(workerId, worker);
-  state.identities.set(worker.identity, (state.identities.get(worker.identity) ?? new Set<string>()).add(workerId));
+  const workerIds = state.identities.get(worker.identity) ?? new Set<string>();
+  workerIds.add(workerId);
+  state.identities.set(worker.identity, workerIds);
 }
 
 /** Returns the identity of a registered worker. Any other name is taken to be an identity. */
