@@ -507,9 +507,9 @@ class CoordinatorNode implements Coordinator {
     this.#metrics.set('coordinator_verify_waiting', this.#validator?.waiting ?? 0);
     // Set the leader-only gauges to 0 on a non-leader. Otherwise a former leader would keep its last values, and a sum
     // over all coordinators would count the workers twice.
-    const gauges = this.#leader?.gauges();
+    const gauges = this.#leader?.gauges.ofLeader();
     for (const gauge of LEADER_GAUGES) this.#metrics.set(gauge, gauges?.[gauge] ?? 0);
-    const queue = this.#leader?.queueGauges();
+    const queue = this.#leader?.gauges.ofQueue();
     for (const gauge of QUEUE_GAUGES) {
       this.#metrics.clear(gauge);
       for (const { value, labels } of queue?.[gauge] ?? []) this.#metrics.set(gauge, value, labels);

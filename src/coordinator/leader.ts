@@ -7,20 +7,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
 import { quarantineError } from '../common/rpc/index.ts';
-import {
-  capacityKey,
-  type DatabaseClock,
-  type PendingCount,
-  type ScheduledVersion,
-  type SchedulingStore,
-} from '../store/index.ts';
+import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
 import { TASK_KINDS } from '../tasks/index.ts';
-import { Backlog } from './backlog.ts';
 import type { CircuitCatalog } from './circuits.ts';
-import type { CoordinatorMetrics, LeaderGauges, QueueGauges } from './metrics.ts';
+import { Gauges } from './gauges.ts';
+import type { CoordinatorMetrics } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
 import { ProgressMonitor } from './progress.ts';
 import { DatabaseOwnership } from './projection/index.ts';
+import { QueueCounter } from './queue-counter.ts';
 import type { Replica } from './replica.ts';
 import { SAMPLE_INTERVAL_MS, SaturationMonitor } from './saturation.ts';
 import {
@@ -34,15 +29,12 @@ import {
   EncryptionKeyCheck,
   EvictedTasks,
   type Expectation,
-  estimateDemand,
   Fleet,
   HeartbeatTable,
   LeaseTable,
   LivenessMonitor,
-  NO_POOL,
   PREEMPTION_INTERVAL_MS,
   Preemptor,
-  type QueuedWork,
   Scheduler,
   type SchedulingPolicy,
   scopeOf,
@@ -56,14 +48,11 @@ import {
   type TaskStreams,
 } from './service/index.ts';
 import {
-  assignmentsOf,
   claimsUnprovable,
   identityOf,
-  invitationOf,
   type LeaseRef,
   type LiveTask,
   type StateEvent,
-  slotsUsed,
   type TaskSpec,
   tasksOf,
   tasksSharingEpoch,
@@ -92,17 +81,12 @@ export interface LeaderOptions {
 }
 
 const DATABASE_GRACE_MS = 800;
-/**
- * Bounds of the interval for counting pending tasks, unless `coordinator.cleanup_interval` is shorter. Between them, the
- * interval is `pauseFactor` times the duration of a count. The Kubernetes autoscaler reads its metrics every 15 s.
- */
-const QUEUE_COUNT = { msMin: 3_000, msMax: 15_000, pauseFactor: 100 };
-const QUEUE_WARNING_INTERVAL_MS = 600_000;
 
 type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 type Completion = Extract<StateEvent, { kind: 'completed' }>;
 
 const isCompletion = (event: StateEvent): event is Completion => event.kind === 'completed';
+const isLeaseEnded = (event: StateEvent): event is LeaseEnded => event.kind === 'lease_ended';
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -115,6 +99,8 @@ export class Leader {
   readonly suspender: CircuitSuspender;
   readonly status: StatusPublisher;
   readonly progress: ProgressMonitor;
+  readonly gauges: Gauges;
+  readonly #queue: QueueCounter;
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
   readonly #monitor: LivenessMonitor;
@@ -128,11 +114,6 @@ export class Leader {
   readonly #subscriptions: (() => void)[] = [];
   readonly #timers: NodeJS.Timeout[] = [];
   #closed = false;
-  #queueDepth = 0;
-  #queuedWork: QueuedWork[] = [];
-  /** Undefined before the first count of the pending tasks, and null if the latest count failed. */
-  #backlog: Backlog | null | undefined;
-  #nextQueueWarningMs = Number.NEGATIVE_INFINITY;
   #isRaising = false;
   #isPublishing = false;
   /** The JSON of the last value that `#publishCapacity` wrote. */
@@ -204,7 +185,6 @@ export class Leader {
       fleet: this.fleet,
       evicted: this.#evicted,
       speeds: this.speeds,
-      seemsReady: (id) => this.#database.projector.isUnwritten(id) && replica.state.tasks.get(id)?.phase !== 'pending',
       unverifiedOf: (owner) => options.validator.waitingOf(owner),
       retry,
       pollIntervalMs: limits['coordinator.poll_interval'],
@@ -250,6 +230,15 @@ export class Leader {
         this.#cancellations.wake();
       },
     });
+    this.#queue = new QueueCounter({ ...options, speeds, progress: this.progress });
+    this.gauges = new Gauges({
+      ...options,
+      fleet,
+      heartbeats: this.heartbeats,
+      queue: this.#queue,
+      saturation: this.#saturation,
+      database: this.#database,
+    });
     this.status = new StatusPublisher({
       replica,
       store: store.leaderStatus,
@@ -258,7 +247,7 @@ export class Leader {
       heartbeats: this.heartbeats,
       policy: this.policy,
       breaker: fleet.breaker,
-      backlog: () => this.#backlog,
+      backlog: () => (this.#queue.latest === null ? null : this.#queue.latest?.backlog),
       progress: this.progress,
       speeds: this.speeds,
       ownsDatabase,
@@ -315,12 +304,7 @@ export class Leader {
     // Stop if `close` was called while the database was being claimed. Otherwise nothing would release the timers and
     // subscriptions created below.
     if (this.#closed) return;
-    this.#subscriptions.push(
-      store.onInserted((owners) => {
-        if (owners === undefined) this.scheduler.rescan();
-        for (const owner of owners ?? []) this.scheduler.inserted(owner);
-      }),
-    );
+    this.#subscriptions.push(store.onInserted((owners) => this.#onInserted(owners)));
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
     this.scheduler.start();
     this.#cancellations.start();
@@ -328,9 +312,11 @@ export class Leader {
     this.#admin.start();
     this.#every(this.#monitor.intervalMs, () => this.#tick());
     this.#every(SAMPLE_INTERVAL_MS, () => this.#saturation.sample());
-    this.#every(PREEMPTION_INTERVAL_MS, () => this.#database.isOwned && void this.#preemptor.run());
+    this.#every(PREEMPTION_INTERVAL_MS, () => {
+      if (this.#database.isOwned) void this.#preemptor.run();
+    });
     this.#every(limits['coordinator.cleanup_interval'], () => void this.#cleanUp());
-    void this.#countQueueUntilClosed();
+    void this.#queue.run();
   }
 
   /**
@@ -345,6 +331,7 @@ export class Leader {
 
   async close(): Promise<void> {
     this.#closed = true;
+    this.#queue.close();
     this.status.close();
     this.#admin.close();
     for (const timer of this.#timers) clearInterval(timer);
@@ -375,11 +362,22 @@ export class Leader {
     } else {
       void this.#raiseVersion();
       void this.#publishCapacity();
-      if (this.#database.projector.hasDueLeases) this.#database.projector.wake();
       this.#monitor.sweep();
     }
   }
 
+  /** Handles PostgreSQL's notification of new tasks. `owners` is undefined if notifications may have been lost. */
+  #onInserted(owners: Iterable<string> | undefined): void {
+    if (owners === undefined) this.scheduler.rescan();
+    else for (const owner of owners) this.scheduler.inserted(owner);
+  }
+
+  /**
+   * Acts on one event of a committed log entry. `entry` has all the events of that entry. The caller is `Replica.#apply` in
+   * src/coordinator/replica.ts.
+   *
+   * A case that ends with `break` wakes the projector, which writes the changed tasks to the database.
+   */
   #onEvent(event: StateEvent, entry: readonly StateEvent[]): void {
     const { replica, streams, metrics, logger, now } = this.#options;
     if ('workerId' in event) this.fleet.touch(event.workerId);
@@ -436,31 +434,39 @@ export class Leader {
         }
         this.scheduler.wake();
         break;
-      case 'assigned':
+      // Proposed by `Scheduler.#lease` in src/coordinator/scheduler/scheduler.ts.
+      case 'assigned': {
         this.leases.grant(event.lease, now());
         this.progress.recordAssignment(event.lease);
         // The leases of one entry form one assignment.
-        if (event !== entry.at(-1)) return;
+        const isLastLease = event === entry.at(-1);
+        if (!isLastLease) return;
         this.speeds.leased(event.lease, now());
         this.deliveries.send(event.lease);
         break;
+      }
       case 'started':
         this.leases.started(event.lease, now());
         this.speeds.started(event.lease, now());
         break;
-      case 'completed':
-        if (event !== entry.find(isCompletion)) return;
+      // Proposed by `Reports.#commit` in src/coordinator/service/reports.ts.
+      case 'completed': {
+        const isFirstCompletion = event === entry.find(isCompletion);
+        if (!isFirstCompletion) return;
         this.#onCompleted(entry.filter(isCompletion));
         break;
-      case 'lease_ended':
+      }
+      case 'lease_ended': {
         this.#accountForFailure(event);
         // The leases that one entry ends have one cause.
-        if (event === entry.find(({ kind }) => kind === 'lease_ended')) this.#attributeFailure(event, entry);
+        const isFirstLease = event === entry.find(isLeaseEnded);
+        if (isFirstLease) this.#attributeFailure(event, entry);
         this.leases.end(event.lease);
         if (!event.reported) this.deliveries.cancel(event.lease, event.code);
         if (event.code === 'preempted') metrics.add('coordinator_preemptions_total');
         this.scheduler.wake();
         break;
+      }
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
@@ -488,9 +494,14 @@ export class Leader {
         logger.info(this.#logFields(event.taskId), 'task cancelled');
         this.scheduler.ended(event.taskId);
         break;
+      // Proposed by `Projector.#projectBatch` in src/coordinator/projection/projector.ts.
       case 'projected':
         this.#evicted.record(event.evicted);
-        for (const taskId of event.evicted) if (this.#dueRetries.delete(taskId)) this.scheduler.rescan();
+        for (const taskId of event.evicted) {
+          if (!this.#dueRetries.has(taskId)) continue;
+          this.#dueRetries.delete(taskId);
+          this.scheduler.rescan();
+        }
         // Evicting results may have brought the replicated state back under its limits.
         if (this.scheduler.isThrottled) this.scheduler.wake();
         return;
@@ -540,6 +551,8 @@ export class Leader {
     // A task that has missed a deadline is assigned alone.
     const { attempt = 1, failures } = tasks[0] ?? {};
     const isCached = this.fleet.index.get(lease.workerId)?.cachedCircuits.has(circuit.digest) === true;
+    const hasTimedOut = failures?.recent.some(({ code }) => code === 'prover_timeout');
+    const countedRetries = attempt - 1 - (failures?.excused ?? 0);
     return {
       tasks: tasks.length,
       hasCircuit: isCached && failures === undefined,
@@ -547,7 +560,7 @@ export class Leader {
       fleetMs: this.speeds.estimateMs(circuit),
       missedMs: this.speeds.missedMsOf(lease.workerId, circuit.digest),
       confirmsTimeout: failures?.recent.some(({ code }) => code === 'witness_timeout'),
-      retries: failures?.recent.some(({ code }) => code === 'prover_timeout') ? attempt - 1 - failures.excused : 0,
+      retries: hasTimedOut ? countedRetries : 0,
     };
   }
 
@@ -566,24 +579,24 @@ export class Leader {
     if (fault !== 'worker' && fault !== 'infrastructure') return;
     // A crash is attributed to the registered circuits that were running, if they have one owner.
     const isCrash = CRASH_CODES.has(code) || code === 'delivery_failed';
-    const ended = entry.flatMap((event) => (event.kind === 'lease_ended' ? this.#taskOf(event.lease) : []));
-    const suspects = code === 'shutting_down' ? [] : [...ended, ...(isCrash ? tasksOf(replica.state, workerId) : [])];
+    const isReturned = code === 'shutting_down';
+    const suspects = isReturned ? [] : entry.filter(isLeaseEnded).map((event) => this.#taskOf(event.lease));
+    if (isCrash) suspects.push(...tasksOf(replica.state, workerId));
     const owners = new Set(suspects.map((task) => scopeOf(this.fleet.taskViewOf(task.spec))));
     owners.delete(ALL_OWNERS);
-    if (code !== 'shutting_down' && code !== 'task_skipped')
-      this.progress.recordFailure(lease, spec.circuitDigest, code, isCrash || fault === 'worker' ? owners : new Set());
-    if (fault === 'infrastructure' && !reported) return;
-    const [scope = ALL_OWNERS] = owners;
+    const wasAttempted = !isReturned && code !== 'task_skipped';
+    const mayBeOwnersFault = isCrash || fault === 'worker';
+    if (wasAttempted)
+      this.progress.recordFailure(lease, spec.circuitDigest, code, mayBeOwnersFault ? owners : new Set());
+    const isLeadersFault = fault === 'infrastructure' && !reported;
+    if (isLeadersFault) return;
     // A task that fails everywhere must not eject one worker after another.
     const isRepeat = failures?.recent.some((other) => other.workerId !== workerId && other.code === code);
-    if (isCrash || !isRepeat)
-      this.#countFailure(spec, code, {
-        workerId,
-        epoch,
-        index: replica.state.index,
-        isCrash,
-        scope: owners.size > 1 || isRepeat ? undefined : scope,
-      });
+    if (isRepeat && !isCrash) return;
+    const [suspect = ALL_OWNERS] = owners;
+    const isCauseUnclear = owners.size > 1 || isRepeat;
+    const scope = isCauseUnclear ? undefined : suspect;
+    this.#countFailure(spec, code, { workerId, epoch, index: replica.state.index, isCrash, scope });
   }
 
   #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'hasHealthyPeer'>): void {
@@ -603,14 +616,12 @@ export class Leader {
   /** Counts a circuit fault if a failed task crashed or stalled at least two identities. */
   #checkForCrashes(taskId: string): void {
     const circuit = this.#circuitOf(taskId);
-    const { failures, error } = this.#options.replica.state.tasks.get(taskId) ?? {};
-    const crashes = failures?.recent.filter((failure) => mayBeCircuitCrash(failure, circuit)) ?? [];
-    if (
-      circuit !== undefined &&
-      error?.code === 'attempts_exhausted' &&
-      new Set(crashes.map(({ identity }) => identity)).size >= 2
-    )
-      void this.suspender.recordFault(circuit.digest, 'prover_crashed');
+    const task = this.#options.replica.state.tasks.get(taskId);
+    if (circuit === undefined || task?.error?.code !== 'attempts_exhausted') return;
+    const crashes = task.failures?.recent.filter((failure) => mayBeCircuitCrash(failure, circuit)) ?? [];
+    const identities = new Set(crashes.map(({ identity }) => identity));
+    const isConfirmed = identities.size >= 2;
+    if (isConfirmed) void this.suspender.recordFault(circuit.digest, 'prover_crashed');
   }
 
   /** Handles the proofs of one log entry, which belong to one assignment. */
@@ -619,7 +630,7 @@ export class Leader {
     const { lease: last, circuitDigest } = completions.at(-1) as Completion;
     const nowMs = now();
     const elapsedMs = this.leases.ageMs(last, nowMs);
-    const isOver = replica.state.leases.get(last.workerId)?.has(last.epoch) !== true;
+    const isAssignmentOver = replica.state.leases.get(last.workerId)?.has(last.epoch) !== true;
     const circuitOwner = catalog.cached(circuitDigest)?.owner;
     const scope = scopeOf(this.fleet.taskViewOf(this.#taskOf(last).spec));
     metrics.add('coordinator_tasks_total', { outcome: 'completed' }, completions.length);
@@ -629,13 +640,16 @@ export class Leader {
     this.progress.recordProof(last.workerId, circuitDigest);
     for (const { lease } of completions) {
       const { spec, provingMs, failures } = this.#taskOf(lease);
-      this.speeds.completed(lease, circuitDigest, isOver && lease === last, elapsedMs, nowMs, circuitOwner);
+      const endsAssignment = isAssignmentOver && lease === last;
+      this.speeds.completed(lease, circuitDigest, endsAssignment, elapsedMs, nowMs, circuitOwner);
       metrics.time('coordinator_task_seconds', elapsedMs);
       this.leases.end(lease);
       // The proof refutes the faults that other workers reported.
-      for (const { workerId, code, epoch = 0, index = 0 } of failures?.recent.filter(claimsUnprovable) ?? [])
-        if (workerId !== null && workerId !== lease.workerId)
-          this.#countFailure(spec, code, { workerId, scope, epoch, index });
+      const refuted = failures?.recent.filter(claimsUnprovable) ?? [];
+      for (const { workerId, code, epoch = 0, index = 0 } of refuted) {
+        const isOtherWorker = workerId !== null && workerId !== lease.workerId;
+        if (isOtherWorker) this.#countFailure(spec, code, { workerId, scope, epoch, index });
+      }
       this.scheduler.settle(lease.taskId, provingMs);
     }
     this.scheduler.slotFreed();
@@ -697,111 +711,6 @@ export class Leader {
     // Make the next `#publishCapacity` call write again, in case the database was restored from a backup.
     this.#publishedCapacity = undefined;
     await this.#database.recheck();
-  }
-
-  async #countQueueUntilClosed(): Promise<void> {
-    const { limits, now } = this.#options;
-    const { msMin, msMax, pauseFactor } = QUEUE_COUNT;
-    while (!this.#closed) {
-      const startMs = now();
-      await this.#countQueue(startMs);
-      await delay(
-        Math.min(msMax, limits['coordinator.cleanup_interval'], Math.max(msMin, pauseFactor * (now() - startMs))),
-      );
-    }
-  }
-
-  async #countQueue(startMs: number): Promise<void> {
-    const { store, catalog } = this.#options;
-    try {
-      const pending = this.#withoutDeferred(await store.countPending());
-      await catalog.refresh([...new Set(pending.map(({ circuitDigest }) => circuitDigest))]);
-      this.#backlog = new Backlog(pending, catalog, startMs);
-      this.#queueDepth = 0;
-      this.#queuedWork = [];
-      for (const { circuitDigest, tasks, owner, isDedicated } of pending) {
-        const circuit = catalog.cached(circuitDigest);
-        this.#queueDepth += tasks;
-        // More workers would not help a circuit that is suspended.
-        if (circuit?.isSuspended !== false) continue;
-        this.#queuedWork.push({
-          owner,
-          isDedicated,
-          tasks,
-          cost: circuit.cost,
-          proofMs: this.speeds.estimateMs(circuit),
-        });
-      }
-      this.progress.recordStep('queue', await this.progress.check(pending).catch(ZkraftError.from));
-    } catch (error) {
-      this.progress.recordStep('queue', error);
-      this.#backlog = null;
-      if (this.#closed || startMs < this.#nextQueueWarningMs) return;
-      this.#nextQueueWarningMs = startMs + QUEUE_WARNING_INTERVAL_MS;
-      this.#options.logger.warn(
-        { err: error },
-        'could not count the pending tasks; the queue and autoscaling metrics are absent until a count succeeds',
-      );
-    }
-  }
-
-  #withoutDeferred(pending: readonly PendingCount[]): PendingCount[] {
-    const deferred = new Map<string, number>();
-    const keyOf = ({ circuitDigest, owner }: PendingCount | TaskSpec): string => `${circuitDigest}/${owner}`;
-    for (const key of this.#database.projector.deferredTasks().map(({ spec }) => keyOf(spec)))
-      deferred.set(key, (deferred.get(key) ?? 0) + 1);
-    return pending
-      .map((count) => ({ ...count, tasks: count.tasks - (deferred.get(keyOf(count)) ?? 0) }))
-      .filter(({ tasks }) => tasks > 0);
-  }
-
-  /** Returns undefined unless the latest count of the pending tasks succeeded. */
-  queueGauges(): QueueGauges | undefined {
-    if (!this.#backlog) return undefined;
-    const { state } = this.#options.replica;
-    const pools = [...state.invitations.values()].flatMap(({ pool, limits }) =>
-      pool === undefined ? [] : [[pool.name, { ...pool, owners: limits?.owners }] as const],
-    );
-    const eligible = new Set(this.fleet.eligible().map(({ id }) => id));
-    const present = [...state.workers.values()].flatMap(({ id, slots, memoryBytes, owners, draining }) => {
-      const pool = invitationOf(state, id)?.pool?.name ?? NO_POOL;
-      // An autoscaler of shared workers cannot replace a worker that is limited to owners.
-      if (draining || (pool === NO_POOL && (owners !== undefined || !eligible.has(id)))) return [];
-      const assignments = assignmentsOf(state, id).map(({ spec }) => this.fleet.taskViewOf(spec).cost);
-      return [{ pool, slots, memoryBytes, assignments, isEligible: eligible.has(id) }];
-    });
-    const isSaturated = this.#saturation.stage !== undefined;
-    const { workers, queuedMs } = estimateDemand(this.#queuedWork, [...new Map(pools).values()], present, isSaturated);
-    return {
-      coordinator_queue_depth: [{ value: this.#queueDepth }],
-      coordinator_queue_seconds: [{ value: queuedMs / 1_000 }],
-      coordinator_workers_wanted: [...workers].map(([pool, value]) => ({ value, labels: { pool } })),
-    };
-  }
-
-  gauges(): LeaderGauges {
-    const { replica, now } = this.#options;
-    const { state } = replica;
-    const count = { active: 0, suspect: 0, dead: 0 };
-    let slots = 0;
-    let ejected = 0;
-    for (const worker of state.workers.values()) {
-      if (this.fleet.breaker.stateOf(worker.id) === 'ejected') ejected += 1;
-      count[this.heartbeats.liveness(worker.id, now())] += 1;
-      slots += worker.slots;
-    }
-    return {
-      coordinator_workers_total: state.workers.size,
-      coordinator_workers_active: count.active,
-      coordinator_workers_suspect: count.suspect,
-      coordinator_workers_dead: count.dead,
-      coordinator_workers_ejected: ejected,
-      coordinator_capacity_total: slots,
-      coordinator_capacity_used: slotsUsed(state),
-      coordinator_clock_skew_seconds: this.#options.clock.skewMs / 1_000,
-      coordinator_outbox_size: state.outbox.size,
-      coordinator_database_ready: Number(this.#database.isOwned && this.#database.projector.isHealthy),
-    };
   }
 }
 

@@ -168,13 +168,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
       const next = await fixture.leader([first.name]);
       const reconnected = fixture.worker(next, 'w1');
       await whenServing(() => reconnected.register({ heldLeases: [lease] }));
-      // The new leader writes the lease that it has inherited.
-      await eventually(() => fixture.store.projections > projections);
-      assert.deepEqual(
-        [fixture.store.projections, row.status],
-        [projections + 1, 'assigned'],
-        'the partitioned leader wrote nothing',
-      );
+      assert.equal(fixture.store.projections, projections, 'the partitioned leader wrote nothing');
       // Block database writes, so that the completed task stays in the replicated state until the old leader catches
       // up.
       fixture.store.readOnly = true;

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Replica } from '../../src/coordinator/replica.ts';
 import { MINUTE, Network, SECOND } from './simulation/network.ts';
-import type { SimulatedTask } from './simulation/store.ts';
 
 /** Starts hosts of 64 slots, and lets the leader measure them. `chunks` returns the sizes of their later assignments. */
 async function fleetOf(network: Network, hosts: number, proofMs = 45) {
@@ -16,8 +15,6 @@ async function fleetOf(network: Network, hosts: number, proofMs = 45) {
   chunks();
   return { workers, submit, chunks };
 }
-
-const countWritten = (tasks: readonly SimulatedTask[]): number => tasks.filter(({ written }) => written).length;
 
 for (const [what, proofMs, tasks, chunks] of [
   ['a short queue is spread over idle slots', 45, 60, 60],
@@ -33,10 +30,10 @@ for (const [what, proofMs, tasks, chunks] of [
   );
 }
 
-test('most items of a large job are written once, and are not read again while they are leased', (t) =>
+test('the items of a large job are not read again while they are leased', (t) =>
   Network.run(async (network) => {
     const { submit } = await fleetOf(network, 1);
-    const [writes, reads] = [t.mock.method(network.store, 'project'), t.mock.method(network.store, 'readyTasks')];
+    const reads = t.mock.method(network.store, 'readyTasks');
     const tasks = submit(480);
     await network.clock.sleep(100);
     // Each insert makes the scheduler look back at the rows that it has just leased.
@@ -45,26 +42,18 @@ test('most items of a large job are written once, and are not read again while t
       await network.clock.sleep(30);
     }
     await network.finish(tasks, MINUTE);
-    const written = writes.mock.calls.flatMap((call) => call.arguments[3]).length;
     const read = (await Promise.all(reads.mock.calls.map(({ result }) => result))).flat().length;
-    assert.ok(written < 1.5 * tasks.length && read < 1.1 * tasks.length, `${written} writes and ${read} reads`);
+    assert.ok(read < 1.1 * tasks.length, `${read} reads`);
   }));
 
-for (const hasElection of [false, true]) {
-  test(`a deferred lease is written ${hasElection ? 'by the next leader' : 'once it has lasted 10 s'}`, () =>
-    Network.run(async (network) => {
-      const { workers, submit } = await fleetOf(network, 1);
-      for (const worker of workers) worker.misbehave = () => 'stall';
-      const tasks = submit(640);
-      await network.clock.sleep(5 * SECOND);
-      const written = countWritten(tasks);
-      assert.ok(written >= 64 && written < 128, `${written} leases are written`);
-      assert.equal(network.workersWanted(), 1, 'a leased task does not count as pending');
-      await (hasElection ? network.elect() : network.clock.sleep(5 * SECOND));
-      await network.clock.sleep(2 * SECOND);
-      assert.ok(tasks.every(({ written }) => written?.status === 'in_progress'));
-    }));
-}
+test('the database shows every lease of a large job within a second', () =>
+  Network.run(async (network) => {
+    const { workers, submit } = await fleetOf(network, 1);
+    for (const worker of workers) worker.misbehave = () => 'stall';
+    const tasks = submit(640);
+    await network.clock.sleep(SECOND);
+    assert.deepEqual(new Set(tasks.map(({ written }) => written?.status)), new Set(['in_progress']));
+  }));
 
 test('a leader that cannot keep up says so, wants no more workers, and keeps its chunks full', () =>
   Network.run(async (network) => {
@@ -92,31 +81,19 @@ test('an owner gets no slots while over a thousand of its proofs await verificat
     await network.finish(later, MINUTE);
   }));
 
-for (const [limit, proofMs, largest] of [
-  ['256 proofs', 1, 270],
-  ['half a second', 9, 60],
-] as const) {
-  test(`chunks share a commit for up to ${limit}, but only while their owner has a backlog`, (t) =>
-    Network.run(async (network) => {
-      const { workers, submit } = await fleetOf(network, 1);
-      for (const worker of workers) worker.misbehave = () => 'stall';
-      const tasks = submit(64 * 15);
-      await network.clock.sleep(SECOND);
-      const proofsAt = new Map<number, number>();
-      const { propose } = Replica.prototype;
-      t.mock.method(Replica.prototype, 'propose', function (this: Replica, ...call: Parameters<typeof propose>) {
-        const { nowMs } = network.clock;
-        if (call[0].kind === 'task_completed') proofsAt.set(nowMs, (proofsAt.get(nowMs) ?? 0) + 1);
-        return propose.apply(this, call);
-      });
-      network.validator.proofMs = proofMs;
-      for (const worker of workers) worker.finishChunks();
-      await network.finish(tasks, MINUTE);
-      const commits = [...proofsAt.values()];
-      assert.deepEqual([commits[0], Math.max(...commits)], [largest, largest]);
-      assert.deepEqual(new Set(commits.slice(-30)), new Set([15]));
-    }));
-}
+test('the proofs of one report share a command', (t) =>
+  Network.run(async (network) => {
+    const { workers, submit } = await fleetOf(network, 1);
+    for (const worker of workers) worker.misbehave = () => 'stall';
+    const tasks = submit(64 * 15);
+    await network.clock.sleep(SECOND);
+    const proposals = t.mock.method(Replica.prototype, 'propose');
+    for (const worker of workers) worker.finishChunks();
+    await network.finish(tasks, MINUTE);
+    const commands = proposals.mock.calls.map((call) => call.arguments[0]);
+    const sizes = commands.filter((command) => command.kind === 'task_completed').map(({ results }) => results.length);
+    assert.deepEqual(sizes, Array(64).fill(15));
+  }));
 
 test('the proofs of one report share its proving time, so cancelling one does not make the others free', () =>
   Network.run(async (network) => {

@@ -165,7 +165,6 @@ test('an owner whose queue is slow to read is read alone, and loses its turn [mu
   const accounts = ['eve', 'bob', 'carol'].map((owner) => fair.activate(owner));
   let nowMs = 0;
   const reader = new ReadyReader({
-    seemsReady: () => false,
     fair,
     fleet: { index: { views: () => fleetOf({ w: 4 }, []).workers } } as never,
     now: () => nowMs,

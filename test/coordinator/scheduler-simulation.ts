@@ -139,7 +139,6 @@ export class Simulation {
       retry: { attemptsMax: 1, backoffBaseMs: 0, backoffCapMs: 0 },
       pollIntervalMs: 0,
       outboxMax: Number.POSITIVE_INFINITY,
-      seemsReady: () => false,
       unverifiedOf: () => 0,
       ownsDatabase: () => true,
       wallNow: now,

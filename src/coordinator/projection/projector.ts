@@ -8,17 +8,13 @@
  *
  * Changes are batched because each statement has a high fixed cost, and only the latest state of a task is written.
  * During a database outage, changes stay in the replicated outbox and survive a leader failure.
- *
- * A row's update costs the database most, and a chunk's leases last only seconds. A busy leader therefore writes the
- * lease of a chunk's first task at once, and *defers* the others. Most of those rows go from pending to completed in one
- * update. Their events are not deferred, and scheduling does not depend on a row's lease.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { ClusterRow, SchedulingStore, TaskEvent, TaskProjection } from '../../store/index.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import { type HistoryRecord, isLive, type LiveTask, leasedTasks, type Task } from '../state/index.ts';
+import type { HistoryRecord, Task } from '../state/index.ts';
 
 export interface ProjectorOptions {
   readonly replica: Replica;
@@ -33,10 +29,7 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/**
- * Number of rows at which a batch is full. A busy leader commits proofs in groups (`GROUP_COMMIT` in reports.ts). A group
- * closes at 256 proofs, and the last verification batch can add up to 64. With room for both, one statement writes a group.
- */
+/** Number of rows at which a batch is full. */
 const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;
@@ -50,10 +43,6 @@ const BATCH_MS_MIN = 20;
  * Raft log entry are never split between batches, and an entry such as `outbox_refilled` can change every task.
  */
 const STATEMENT_ROWS_MAX = 1_000;
-/** Number of tasks in the replicated state from which leases are deferred. */
-const BUSY_TASKS = 256;
-/** Time after which a deferred lease is written. A chunk is planned to take at most 6 s. */
-const DEFER_MS = 10_000;
 const BACKOFF = { initialMs: 100, capMs: 5_000 };
 
 /** Returns whether a database error needs an operator's intervention before the leader may write again. */
@@ -64,8 +53,6 @@ export class Projector {
   readonly #options: ProjectorOptions;
   /** The unwritten proving time of leases that ended without a proof, by task ID. It is not replicated. */
   readonly #chargedMs = new Map<string, number>();
-  /** The time at which each deferred lease is due, by task ID, in ascending order. */
-  readonly #deferred = new Map<string, number>();
   #cluster: ClusterRow | undefined;
   /** Whether the database must be claimed again before the next write. Set after a failure, and periodically. */
   #needsClaim = false;
@@ -131,25 +118,7 @@ export class Projector {
     }
     // Forget the charges of a batch whose response was lost.
     for (const id of this.#chargedMs.keys()) if (!replica.state.outbox.has(id)) this.#chargedMs.delete(id);
-    // The previous leader may have deferred any lease.
-    if (!this.claimed) for (const { spec } of leasedTasks(replica.state)) this.#deferred.set(spec.id, 0);
     this.#cluster = row;
-  }
-
-  /** Returns whether the task's row may be older than its replicated state. */
-  isUnwritten(taskId: string): boolean {
-    return this.#deferred.has(taskId) || this.#options.replica.state.outbox.has(taskId);
-  }
-
-  /** Returns the tasks whose leases are deferred, which the database counts as pending. */
-  deferredTasks(): LiveTask[] {
-    return leasedTasks(this.#options.replica.state).filter(({ spec }) => this.#deferred.has(spec.id));
-  }
-
-  /** Whether a deferred lease is due. The leader must then call `wake`. */
-  get hasDueLeases(): boolean {
-    const [dueMs = Number.POSITIVE_INFINITY] = this.#deferred.values();
-    return dueMs <= performance.now();
   }
 
   /** Adds the time of a lease that has just ended without a proof to the owner's usage, with the task's next write. */
@@ -157,6 +126,7 @@ export class Projector {
     this.#chargedMs.set(taskId, provingMs);
   }
 
+  /** Starts writing the outbox, unless that is already in progress. */
   wake(): void {
     this.#woken = true;
     if (this.#running !== undefined || this.#closed || this.#cluster === undefined) return;
@@ -202,8 +172,12 @@ export class Projector {
           await this.claim();
           this.#needsClaim = false;
         }
-        // Reset the failure count after each successful batch, because under continuous load this loop may never end.
-        while (!this.#closed && !this.#needsClaim && (await this.#projectBatch())) this.#resetFailures();
+        while (!this.#closed && !this.#needsClaim) {
+          const mayHaveMore = await this.#projectBatch();
+          if (!mayHaveMore) break;
+          // Reset the failure count after each batch, because under continuous load this loop may never end.
+          this.#resetFailures();
+        }
         this.#resetFailures();
       } catch (error) {
         await this.#afterFailure(ZkraftError.from(error));
@@ -249,7 +223,7 @@ export class Projector {
   async #projectBatch(): Promise<boolean> {
     const { replica, store, metrics } = this.#options;
     const cluster = this.#cluster;
-    if (cluster === undefined || (replica.state.outbox.size === 0 && !this.hasDueLeases)) return false;
+    if (cluster === undefined || replica.state.outbox.size === 0) return false;
     const gatherMs = this.#batchMs + BATCH_MS_MIN - performance.now();
     if (gatherMs > 0) await sleep(gatherMs);
     // Write nothing if the projector was stopped during the sleep.
@@ -262,7 +236,8 @@ export class Projector {
     const longest = Math.max(rows.length, history.length);
     for (let at = 0; moved && at < longest; at += STATEMENT_ROWS_MAX) {
       const end = at + STATEMENT_ROWS_MAX;
-      const next = end >= longest ? cursor : cluster.cursor;
+      const isLastStatement = end >= longest;
+      const next = isLastStatement ? cursor : cluster.cursor;
       moved = await store.project(cluster, cluster.cursor, next, rows.slice(at, end), history.slice(at, end));
     }
     if (!moved) {
@@ -275,10 +250,10 @@ export class Projector {
     this.#cluster = { ...cluster, cursor };
     for (const { taskId, provingMs } of rows) {
       if (provingMs !== undefined) this.#chargedMs.delete(taskId);
-      this.#deferred.delete(taskId);
     }
     metrics.time('coordinator_projection_seconds', performance.now() - startedMs);
-    if (upto > 0) await replica.propose({ kind: 'projected', upto }, { deferrable: true });
+    // This command removes the written changes from the outbox, and the finished tasks from the replicated state.
+    await replica.propose({ kind: 'projected', upto }, { deferrable: true });
     return true;
   }
 
@@ -287,41 +262,27 @@ export class Projector {
     const rows: TaskProjection[] = [];
     let upto = 0;
     let bytes = 0;
-    let epoch: number | null | undefined;
-    const dueMs = performance.now() + DEFER_MS;
     for (const [id, index] of state.outbox) {
-      if ((rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES) && index > upto) break;
-      const task = state.tasks.get(id);
-      if (task !== undefined && isLive(task) && task.epoch === epoch && state.tasks.size >= BUSY_TASKS)
-        this.#deferred.set(id, this.#deferred.get(id) ?? dueMs);
-      else if (task !== undefined) rows.push(rowOf(task, index, task.provingMs ?? this.#chargedMs.get(id)));
-      bytes += task?.publicSignals?.length ?? 0;
-      epoch = task?.epoch;
+      const isFull = rows.length >= BATCH_ROWS || bytes >= BATCH_BYTES;
+      // The cursor is a log index, so a batch must have all the changes of its last entry.
+      const beginsEntry = index > upto;
+      if (isFull && beginsEntry) break;
       upto = index;
+      const task = state.tasks.get(id);
+      if (task === undefined) continue;
+      rows.push(rowOf(task, index, task.provingMs ?? this.#chargedMs.get(id)));
+      bytes += task.publicSignals?.length ?? 0;
     }
     const firstLater = state.history.findIndex((record) => record.index > upto);
-    const history = (firstLater === -1 ? state.history : state.history.slice(0, firstLater)).map(eventOf);
-    return { rows: [...rows, ...this.#dueLeases()], history, upto };
-  }
-
-  #dueLeases(): TaskProjection[] {
-    const { tasks, outbox, projectedIndex } = this.#options.replica.state;
-    const rows: TaskProjection[] = [];
-    for (const [id, dueMs] of this.#deferred) {
-      if (dueMs > performance.now() || rows.length >= BATCH_ROWS) break;
-      const task = tasks.get(id);
-      if (task === undefined) this.#deferred.delete(id);
-      // A task that is not in the outbox has not changed since `projectedIndex`.
-      else if (!outbox.has(id)) rows.push(rowOf(task, projectedIndex));
-    }
-    return rows;
+    const records = firstLater === -1 ? state.history : state.history.slice(0, firstLater);
+    return { rows, history: records.map(eventOf), upto };
   }
 }
 
 const bytesOf = (text: string | null): Uint8Array | null => (text === null ? null : Buffer.from(text, 'base64'));
 
-/** Converts a task to its database row. `fenceIndex` is a log index at which the task had this state. */
-function rowOf(task: Task, fenceIndex: number, provingMs?: number): TaskProjection {
+/** Converts a task to its database row. `fenceIndex` is the index of the log entry that last changed the task. */
+function rowOf(task: Task, fenceIndex: number, provingMs: number | undefined): TaskProjection {
   return {
     taskId: task.spec.id,
     fenceIndex,

@@ -40,7 +40,7 @@ export interface Demand {
   readonly queuedMs: number;
 }
 
-type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
+export type Pool = WorkerPool & { readonly owners?: readonly string[] | undefined };
 
 /**
  * Estimates the workers needed to run the current assignments and to clear the queue within a minute. A proof that takes

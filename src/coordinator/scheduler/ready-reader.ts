@@ -6,7 +6,8 @@
  * query serves several owners, so the owners of a slow query are read separately until each has had a fast one.
  */
 import { LRUCache } from 'lru-cache';
-import type { ReadyKey, SchedulingStore } from '../../store/index.ts';
+import type { SchedulingStore } from '../../store/index.ts';
+import type { Replica } from '../replica.ts';
 import type { Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 
@@ -14,8 +15,7 @@ export interface ReadyReaderOptions {
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly fair: FairQueue;
   readonly fleet: Pick<Fleet, 'index'>;
-  /** Returns whether a task is leased or finished, but may still be pending in the database. */
-  readonly seemsReady: (taskId: string) => boolean;
+  readonly replica: Pick<Replica, 'state'>;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
 }
@@ -23,16 +23,13 @@ export interface ReadyReaderOptions {
 /** Duration from which a query is slow. An ordinary query takes a few milliseconds. */
 const SLOW_MS = 250;
 const SUSPECTS_MAX = 1_024;
-
-const isAfter = (a: ReadyKey, b: ReadyKey): boolean =>
-  a.createdAt.getTime() === b.createdAt.getTime() ? a.id > b.id : a.createdAt.getTime() > b.createdAt.getTime();
+/** Maximum number of task IDs that a query excludes. The scheduler skips any other leased task that it reads. */
+const EXCLUDED_MAX = 256;
 
 export class ReadyReader {
   readonly #options: ReadyReaderOptions;
   /** The owners whose last query was slow. */
   readonly #suspects = new LRUCache<string, true>({ max: SUSPECTS_MAX });
-  /** The task IDs of the chunks that the database may still show as ready, by each chunk's last queue position. */
-  readonly #leased = new Map<ReadyKey, readonly string[]>();
 
   constructor(options: ReadyReaderOptions) {
     this.#options = options;
@@ -44,32 +41,18 @@ export class ReadyReader {
     return accounts.slice(0, 1).some(isSuspect) ? accounts.slice(0, 1) : accounts.filter((next) => !isSuspect(next));
   }
 
-  /** Records the tasks of a chunk that has been leased. */
-  leased(rows: readonly ReadyKey[]): void {
-    this.#leased.set(
-      rows.reduce((a, b) => (isAfter(a, b) ? a : b)),
-      rows.map(({ id }) => id),
-    );
-  }
-
-  /** Returns the leased tasks that a query from these positions could find. A scan that only advances finds none. */
-  #leasedAfter(after: readonly ReadyKey[]): string[] {
-    const { seemsReady } = this.#options;
-    const found: string[] = [];
-    for (const [last, ids] of this.#leased) {
-      const from = after.find(({ priority, owner }) => priority === last.priority && owner === last.owner);
-      // The first task of a chunk is written first.
-      if (ids.findLast(seemsReady) === undefined) this.#leased.delete(last);
-      else if (from !== undefined && isAfter(last, from)) found.push(...ids.filter(seemsReady));
-    }
-    return found;
+  /** Returns the latest leased or finished tasks, whose rows are pending until the projection's next write. */
+  #unprojectedTasks(): string[] {
+    const { outbox, tasks } = this.#options.replica.state;
+    const latest = [...outbox.keys()].slice(-EXCLUDED_MAX);
+    return latest.filter((id) => tasks.get(id)?.phase !== 'pending');
   }
 
   readonly readyTasks: SchedulingStore['readyTasks'] = async (after, limit, filter) => {
     const { store, fair, now } = this.#options;
     const startedMs = now();
     try {
-      return await store.readyTasks(after, limit, { except: this.#leasedAfter(after), ...filter });
+      return await store.readyTasks(after, limit, { except: this.#unprojectedTasks(), ...filter });
     } finally {
       const elapsedMs = now() - startedMs;
       const owners = new Set(after.map(({ owner }) => owner));

@@ -34,12 +34,12 @@ import type { EvictedTasks } from './evicted-tasks.ts';
 import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
-import { ReadyReader, type ReadyReaderOptions } from './ready-reader.ts';
+import { ReadyReader } from './ready-reader.ts';
 import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
 import { Reservations } from './reservations.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
-export interface SchedulerOptions extends Pick<ReadyReaderOptions, 'seemsReady'> {
+export interface SchedulerOptions {
   readonly replica: Pick<Replica, 'state' | 'propose'>;
   readonly store: Pick<SchedulingStore, 'readyTasks' | 'readyOwners'>;
   readonly encryptionKey: Pick<EncryptionKeyCheck, 'isUsable'>;
@@ -746,7 +746,6 @@ export class Scheduler {
         return false;
       }
       this.counts.tasksAssigned += rows.length;
-      this.#reader.leased(rows);
       // The preemptor may have reserved a worker for one of these tasks during the pass.
       for (const { id } of rows) this.reservations.delete(id);
       metrics.add('coordinator_assignments_total');

@@ -59,12 +59,6 @@ interface VerifiedProof {
 /** The errors of a report's rejected proofs, by task ID. */
 export type Rejections = ReadonlyMap<string, unknown>;
 
-/**
- * Limits of a group commit: the owner's unverified proofs from which it applies, and the proofs and time that end a
- * group. Each commit otherwise costs a Raft round, a scheduling pass and a database write for one verification batch.
- */
-const GROUP_COMMIT = { backlogMin: 512, proofs: 256, ms: 500 };
-
 export class Reports {
   readonly #options: ReportsOptions;
   /** Completion reports in progress, by leased task, so that a duplicate report is not verified again. */
@@ -74,7 +68,6 @@ export class Reports {
   /** The proving time measured at a task's first completion report, in case the worker must send the report again. */
   readonly #provingMs = new WeakMap<LiveTask, number>();
   readonly #suspender: CircuitSuspender;
-  #group: { proofs: number; readonly waiters: (() => void)[]; readonly timer: NodeJS.Timeout } | undefined;
 
   constructor(options: ReportsOptions) {
     this.#options = options;
@@ -105,61 +98,56 @@ export class Reports {
    * not affect the others.
    */
   complete(proofs: readonly TaskProof[], keyHash: string): Promise<Rejections> {
-    const { replica } = this.#options;
     const rejections = new Map<string, unknown>();
-    const tasks: LiveTask[] = [];
-    const checks = proofs.map((request, i) => {
-      const lease = checkLease(request.lease);
-      const reject = (error: unknown): undefined => void rejections.set(lease.taskId, error);
-      if (!this.#isHolder(lease, keyHash)) return this.#rejectStale(lease).catch(reject);
-      const task = taskUnder(replica.state, lease);
-      if (task === undefined) return this.#requireCompleted(lease).catch(reject);
-      const running = this.#verifying.get(task);
-      if (running !== undefined)
-        return running.then((earlier) => (earlier.has(lease.taskId) ? reject(earlier.get(lease.taskId)) : undefined));
-      tasks.push(task);
-      return this.#verify(lease, task, request, proofs.length - i).catch(reject);
-    });
+    const newTasks: LiveTask[] = [];
+    const checks: Promise<VerifiedProof | undefined>[] = [];
+    for (const [position, proof] of proofs.entries()) {
+      const lease = checkLease(proof.lease);
+      const task = taskUnder(this.#options.replica.state, lease);
+      let check: Promise<VerifiedProof | undefined>;
+      if (!this.#isHolder(lease, keyHash)) check = this.#rejectStale(lease);
+      else if (task === undefined) check = this.#requireCompleted(lease);
+      else if (this.#verifying.has(task)) check = this.#awaitEarlierReport(task);
+      else {
+        newTasks.push(task);
+        check = this.#verify(lease, task, proof, proofs.length - position);
+      }
+      const recordRejection = (error: unknown): undefined => {
+        rejections.set(lease.taskId, error);
+      };
+      checks.push(check.catch(recordRejection));
+    }
     const done = Promise.all(checks).then(async (checked) => {
       const verified = checked.filter((proof) => proof !== undefined);
-      await this.#accept(verified, rejections).catch((error: unknown) => {
+      try {
+        await this.#accept(verified, rejections);
+      } catch (error) {
         for (const { lease, task, provingMs } of verified) {
           rejections.set(lease.taskId, error);
           this.#provingMs.set(task, provingMs);
         }
-      });
-      for (const task of tasks) this.#verifying.delete(task);
+      }
+      for (const task of newTasks) this.#verifying.delete(task);
       return rejections;
     });
-    for (const task of tasks) this.#verifying.set(task, done);
+    for (const task of newTasks) this.#verifying.set(task, done);
     return done;
+  }
+
+  /** Gives a repeated proof the outcome of the task's report that is still in progress. */
+  async #awaitEarlierReport(task: LiveTask): Promise<undefined> {
+    const rejections = await this.#verifying.get(task);
+    if (rejections?.has(task.spec.id)) throw rejections.get(task.spec.id);
   }
 
   /** Commits verified proofs, and adds those whose leases ended first to `rejections`. */
   async #accept(verified: readonly VerifiedProof[], rejections: Map<string, unknown>): Promise<void> {
-    if (verified.length > 1) await this.#joinGroup(verified);
     const events = await this.#commit(verified);
     this.#recordAccepted(verified.filter((_, i) => events[i]?.kind === 'completed'));
     const late = verified.filter((_, i) => events[i]?.kind !== 'completed');
     await Promise.all(
       late.map(({ lease }) => this.#requireCompleted(lease).catch((error) => rejections.set(lease.taskId, error))),
     );
-  }
-
-  /** Waits for further chunks to commit with, if their owner has a backlog of proofs anyway. */
-  #joinGroup(verified: readonly VerifiedProof[]): Promise<void> {
-    const backlog = this.#options.validator.waitingOf((verified[0] as VerifiedProof).task.spec.owner);
-    const release = (): void => {
-      clearTimeout(this.#group?.timer);
-      for (const resume of this.#group?.waiters ?? []) resume();
-      this.#group = undefined;
-    };
-    return new Promise((resolve) => {
-      this.#group ??= { proofs: 0, waiters: [], timer: setTimeout(release, GROUP_COMMIT.ms) };
-      this.#group.waiters.push(resolve);
-      this.#group.proofs += verified.length;
-      if (this.#group.proofs >= GROUP_COMMIT.proofs || backlog < GROUP_COMMIT.backlogMin) release();
-    });
   }
 
   /**
@@ -188,14 +176,17 @@ export class Reports {
     let taskIds: string[] = [];
     for (const [i, { lease, task, backend }] of accepted.entries()) {
       const { requestId, circuitId, circuitDigest } = task.spec;
-      const tasks = taskIds.push(lease.taskId);
+      taskIds.push(lease.taskId);
       const next = accepted[i + 1];
-      if (next?.task.spec.requestId === requestId && next.backend === backend) continue;
+      const sharesLineWithNext = next?.task.spec.requestId === requestId && next.backend === backend;
+      if (sharesLineWithNext) continue;
+      const tasks = taskIds.length;
       this.#suspender.recordSuccess(circuitDigest);
       // Label the metric with the circuit ID only for built-in circuits. Owners choose the IDs of registered circuits,
       // so those IDs would make the set of label values unbounded.
       const proved = catalog.cached(circuitDigest);
-      const circuit = proved !== undefined && proved.owner === undefined ? circuitId : 'other';
+      const isBuiltIn = proved !== undefined && proved.owner === undefined;
+      const circuit = isBuiltIn ? circuitId : 'other';
       metrics.add('coordinator_proofs_total', { circuit, backend: isBackendName(backend) ? backend : 'other' }, tasks);
       logger.info(
         { backend: backend.slice(0, 32), task_ids: tasks > 1 ? taskIds : undefined, ...this.#fields(lease, task) },
@@ -253,7 +244,8 @@ export class Reports {
     });
     if (decision.events[0]?.kind === 'stale') await this.#rejectStale(lease);
     // An unconfirmed fault counts towards suspending the circuit, unless another identity reported a different class.
-    if (fault === 'circuit' && (verdict === 'confirmed' || (verdict === 'unconfirmed' && !isDisputed))) {
+    const isCredible = verdict === 'confirmed' || (verdict === 'unconfirmed' && !isDisputed);
+    if (fault === 'circuit' && isCredible) {
       await this.#suspender.recordFault(task.spec.circuitDigest, code);
     }
     return willRetry(decision);
@@ -278,8 +270,8 @@ export class Reports {
     const provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs, remaining) ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals, backend } = request;
-    const isGrouped = remaining > 1;
-    return validator.validate(task.spec, { workerId: lease.workerId, proof, signals, isGrouped, isWanted }).then(
+    const expectsMore = remaining > 1;
+    return validator.validate(task.spec, { workerId: lease.workerId, proof, signals, expectsMore, isWanted }).then(
       (verdict) => {
         if (verdict === undefined) return this.#rejectStale(lease);
         return verdict.ok

@@ -1,5 +1,5 @@
 /**
- * Queues proofs for the verifier threads and groups them into batches.
+ * Queues proofs for the verifier threads and combines them into batches.
  *
  * Batch verification more than halves the cost per proof, so up to 64 queued proofs with the same verification key are
  * verified together. If proofs arrive less than `waitMs` apart, they wait up to `waitMs` for a batch to fill.
@@ -36,7 +36,7 @@ export interface QueuedProof {
   readonly workerId: string;
   readonly claim: PackedClaim;
   /** Whether further proofs follow in the same report, so that even the first waits for a batch to fill. */
-  readonly isGrouped?: boolean | undefined;
+  readonly expectsMore?: boolean | undefined;
   /** Returns false if the result is no longer needed. */
   readonly isWanted: () => boolean;
 }
@@ -138,7 +138,8 @@ export class VerificationQueue {
     if (overload) return Promise.reject(overload);
     return new Promise((resolve, reject) => {
       const nowMs = performance.now();
-      const dueMs = proof.isGrouped || nowMs - this.#lastMs < this.#waitMs ? nowMs + this.#waitMs : nowMs;
+      const mayFillBatch = proof.expectsMore || nowMs - this.#lastMs < this.#waitMs;
+      const dueMs = mayFillBatch ? nowMs + this.#waitMs : nowMs;
       this.#lastMs = nowMs;
       const { owner, circuitDigest, verificationKey, workerId, claim, isWanted } = proof;
       this.#waiting.push({
@@ -172,7 +173,8 @@ export class VerificationQueue {
       !this.#places.hasRoom(owner) || this.#waitingOf.count(workerId) >= workerMax || exceedsNoCreditLimit();
     if (!full()) return undefined;
     this.#overflows += 1;
-    if (this.#overflows * CHECKS_PER_REJECTION >= this.#waiting.length) this.#dropUnwanted();
+    const isScanDue = this.#overflows * CHECKS_PER_REJECTION >= this.#waiting.length;
+    if (isScanDue) this.#dropUnwanted();
     if (!full()) return undefined;
     const isWorkerLimit = this.#waitingOf.count(workerId) >= workerMax;
     const waiting = isWorkerLimit ? `${workerMax} proofs from this worker` : `${this.#waiting.length} proofs`;
@@ -198,12 +200,13 @@ export class VerificationQueue {
   #take(entries: readonly Entry[]): readonly Entry[] {
     const taken = new Set(entries);
     this.#waiting = this.#waiting.filter((entry) => !taken.has(entry));
-    return entries.filter((entry) => {
+    const wanted: Entry[] = [];
+    for (const entry of entries) {
       this.#count(entry, -1);
-      const isWanted = entry.isWanted();
-      if (!isWanted) entry.resolve(undefined);
-      return isWanted;
-    });
+      if (entry.isWanted()) wanted.push(entry);
+      else entry.resolve(undefined);
+    }
+    return wanted;
   }
 
   #dispatch(): void {
@@ -235,7 +238,9 @@ export class VerificationQueue {
     const leftMs = (oldest as Entry).dueMs - performance.now();
     // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
     // delayed by that verification, which may be slow.
-    return individual !== undefined || leftMs <= 0 || batch.length === BATCH_SLICE ? batch : leftMs;
+    if (individual !== undefined) return batch;
+    const isFull = batch.length === BATCH_SLICE;
+    return isFull || leftMs <= 0 ? batch : leftMs;
   }
 
   /** Returns the waiting proofs in the order of their owners' charges, and otherwise of their arrival. */
@@ -275,7 +280,8 @@ export class VerificationQueue {
     const room = new Map<string, number>();
     for (const entry of waiting) {
       if (batch.length === BATCH_SLICE) break;
-      if (this.#isIndividual(entry) || entry.circuitDigest !== (batch[0] ?? entry).circuitDigest) continue;
+      const hasSameKey = batch[0] === undefined || entry.circuitDigest === batch[0].circuitDigest;
+      if (this.#isIndividual(entry) || !hasSameKey) continue;
       const { workerId } = entry;
       const left = room.get(workerId) ?? this.#creditOf(workerId) - this.#inFlight.count(workerId);
       if (left <= 0) continue;
@@ -298,7 +304,9 @@ export class VerificationQueue {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
       const claims = batch.map(({ claim }) => claim);
-      this.#settle(batch, await verifier.verifyPacked(first.verificationKey, claims, AbortSignal.timeout(timeoutMs)));
+      // `verifyPacked` in src/prover/prover.ts passes the batch to a thread.
+      const bad = await verifier.verifyPacked(first.verificationKey, claims, AbortSignal.timeout(timeoutMs));
+      this.#settle(batch, bad);
     } catch (error) {
       if (batch.length === 1) first.reject(error);
       else this.#retryIndividually(batch);

@@ -26,7 +26,7 @@ export interface ProofValidatorOptions {
 export interface SubmittedProof {
   readonly workerId: string;
   /** Whether further proofs follow in the same report. */
-  readonly isGrouped?: boolean;
+  readonly expectsMore?: boolean;
   readonly proof: Uint8Array;
   /** Public signals, 32 bytes each, in the circuit's order. */
   readonly signals: readonly Uint8Array[];
@@ -74,7 +74,7 @@ export class ProofValidator {
    */
   async validate(
     task: TaskSpec,
-    { workerId, proof, signals, isGrouped, isWanted = () => true }: SubmittedProof,
+    { workerId, proof, signals, expectsMore, isWanted = () => true }: SubmittedProof,
   ): Promise<ProofVerdict | undefined> {
     const startedMs = performance.now();
     const { owner, circuitDigest, payload } = task;
@@ -84,9 +84,11 @@ export class ProofValidator {
     if (signals.length !== names.length) {
       return { ok: false, reason: `received ${signals.length} public signals, expected ${names.length}` };
     }
+    // A signal of the wrong length is read as the modulus, which the next check rejects.
     const values = signals.map((signal) => (signal.length === ELEMENT_BYTES ? fromBytesBE(signal) : R));
     const invalid = values.findIndex((value) => value >= R);
     if (invalid !== -1) return { ok: false, reason: `public signal ${invalid} is not a canonical field element` };
+    // For a Merkle task, this is `matchesSignals` in src/tasks/merkle.ts.
     if (!kindOf(payload).matchesSignals(payload, values, names)) {
       return { ok: false, reason: 'a public signal does not match the task' };
     }
@@ -100,7 +102,7 @@ export class ProofValidator {
       verificationKey,
       workerId,
       claim,
-      isGrouped,
+      expectsMore,
       isWanted,
     });
     if (result === undefined) return undefined;

@@ -250,7 +250,7 @@ export class Network {
   }
 
   workersWanted(): number | undefined {
-    return this.#leader?.queueGauges()?.coordinator_workers_wanted[0]?.value;
+    return this.#leader?.gauges.ofQueue()?.coordinator_workers_wanted[0]?.value;
   }
 
   symptoms(): Symptoms {

@@ -77,7 +77,7 @@ export class SimulatedStore implements SchedulingStore {
     return this.#backlogMs;
   }
 
-  /** Ends the wait of a task that a worker has received. Its row stays ready while the leader defers the lease. */
+  /** Ends the wait of a task that a worker has received. Its row stays ready until the lease is written. */
   delivered({ row }: SimulatedTask): void {
     this.backlogMs();
     this.#waiting.delete(row.id);
