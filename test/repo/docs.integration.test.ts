@@ -6,7 +6,7 @@ import { pages } from '../../scripts/docs/generate.ts';
 import { createClient } from '../../src/client/index.ts';
 import { ERROR_TABLE, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { SETTING_KEYS } from '../../src/config/index.ts';
-import { filesUnder, read, sourceFiles } from './source-tree.ts';
+import { filesUnder, read, sourceFiles, withoutComments } from './source-tree.ts';
 
 const files = sourceFiles();
 const markdown = [
@@ -82,6 +82,35 @@ describe('documentation links', () => {
     assert.deepEqual(broken, []);
   });
 
+  it('every Markdown link that names a function points to the file that defines it', () => {
+    const links = markdown.flatMap((page) =>
+      [...read(page).matchAll(/\[`([\w.#]+)(?<!\.ts)`\]\(([^):\s]+\.ts)\)/g)].map(([, name = '', file = '']) => ({
+        page,
+        name,
+        file: join(dirname(page), file),
+      })),
+    );
+    assert.ok(links.some(({ page }) => page === 'ARCHITECTURE.md'));
+    assert.deepEqual(
+      links.filter(({ file, name }) => !defines(file, name)),
+      [],
+    );
+  });
+
+  it('every comment of the form "`name` in src/file" points to the file that defines the name', () => {
+    const paths = [...files.map(({ path }) => path), ...filesUnder('src', '.sql')];
+    // A comment can continue on the next line before or after "in".
+    const pattern = /`([\w.#]+)`[\s*/-]+in[\s*/-]+(src\/[\w/.-]+\.(?:ts|sql))/g;
+    const references = paths.flatMap((path) =>
+      [...read(path).matchAll(pattern)].map(([, name = '', file = '']) => ({ path, name, file })),
+    );
+    assert.ok(references.some(({ path }) => path.endsWith('.sql')));
+    assert.deepEqual(
+      references.filter(({ file, name }) => !defines(file, name)),
+      [],
+    );
+  });
+
   it('every repository path and npm script mentioned in the documentation exists', () => {
     const scripts = Object.keys((JSON.parse(read('package.json')) as { scripts: object }).scripts);
     const offenders = markdown.flatMap((path) => [
@@ -95,6 +124,17 @@ describe('documentation links', () => {
     assert.deepEqual(offenders, []);
   });
 });
+
+/** Returns whether a file has the top-level declaration `name` or, for `Owner.member`, that member of `Owner`. */
+function defines(file: string, name: string): boolean {
+  if (!existsSync(join(PACKAGE_ROOT, file))) return false;
+  const [owner, member] = name.split('.');
+  const start = String.raw`^(export |CREATE )?(async )?(function\*?|class|const|interface|FUNCTION|TRIGGER) ${owner}\b`;
+  // The formatter indents a declaration's body, and each member by one level.
+  const declaration = new RegExp(String.raw`${start}.*(\n( .*)?$)*`, 'm').exec(withoutComments(read(file)))?.[0];
+  if (declaration === undefined) return false;
+  return member === undefined || new RegExp(String.raw`^ {2}(\w+ )*\*?${member}\b`, 'm').test(declaration);
+}
 
 const headings = (text: string): string[] =>
   [...text.matchAll(/^#+ (.*)$/gm)].map((match) =>

@@ -36,6 +36,15 @@ describe('source files', () => {
     assert.deepEqual(readers.sort(), Object.keys(MESSAGE_READERS));
   });
 
+  it('no declaration builds an array only to take it apart', () => {
+    const pattern = /\b(const|let) \[.*,.*\] = \[.*\];/;
+    const offenders = files.filter(({ path, text }) => path.startsWith('src/') && pattern.test(text));
+    assert.deepEqual(
+      offenders.map(({ path }) => path),
+      [],
+    );
+  });
+
   it('every source file starts with a module comment', () => {
     const offenders = files.filter((file) => !/^(#!.*\n)?\/\*\*/.test(file.text)).map((file) => file.path);
     assert.deepEqual(offenders, []);

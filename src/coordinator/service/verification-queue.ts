@@ -304,7 +304,7 @@ export class VerificationQueue {
       const { verifier, timeoutMs, onBatch } = this.#options;
       onBatch?.(batch.length);
       const claims = batch.map(({ claim }) => claim);
-      // `verifyPacked` in src/prover/prover.ts passes the batch to a thread.
+      // `PooledProver.verifyPacked` in src/prover/prover.ts passes the batch to a thread.
       const bad = await verifier.verifyPacked(first.verificationKey, claims, AbortSignal.timeout(timeoutMs));
       this.#settle(batch, bad);
     } catch (error) {
