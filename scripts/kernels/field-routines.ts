@@ -581,7 +581,7 @@ const base64 = (bytes: ArrayLike<number>): string => Buffer.from(Uint8Array.from
 /** Replaces the operand of each call in a function with three bytes, which the rewrite fills in. */
 function relocatable(body: Uint8Array): { code: string; calls: number[][] } {
   const code = new ModuleReader(new ModuleReader(body).sized());
-  const locals = code.vector((group) => [group.byte(), group.byte()]);
+  const locals = code.vector((declaration) => [declaration.byte(), declaration.byte()]);
   const [calls, bytes] = [[] as [number, number][], [locals.length, ...locals.flat()]];
   while (!code.isAtEnd) {
     const opcode = code.byte();

@@ -231,11 +231,11 @@ export class FmaArithmetic implements Arithmetic<Element> {
   #mulByRows(a: Element, row: (i: number, j: number) => Float): Element {
     const columns = this.#columns();
     // Take two rows at a time, so that their products can accumulate their high parts in one float (see `#accumulate`).
-    const groupSize = 2;
-    for (let i = 0; i < LIMBS; i += groupSize) {
-      const group = a.slice(i, i + groupSize);
+    const rowsPerStep = 2;
+    for (let i = 0; i < LIMBS; i += rowsPerStep) {
+      const limbs = a.slice(i, i + rowsPerStep);
       for (let j = 0; j < LIMBS; j++) {
-        const products = group.map((limb, k): [Float, Float] => [limb, row(i + k, j)]);
+        const products = limbs.map((limb, k): [Float, Float] => [limb, row(i + k, j)]);
         this.#accumulate(products, columns, j);
       }
     }

@@ -110,10 +110,10 @@ function hashes({ packBytes, lanes }: Sizes): string[] {
   // down by two packs in each partial round.
   const words = `(func $poseidon_words (export "poseidon_words")
   ${declare('param', ['target', 'source', 'n', 'arity', 'partialRounds', 'parameters', 'state'])}
-  ${declare('local', ['boxed', 'window', 'input', 'at', 'round', 'i', 'group'])}
+  ${declare('local', ['boxed', 'window', 'input', 'at', 'round', 'i', 'pack'])}
   ${set('boxed', pack('state', plus(arity, 1)))}
   ${each(
-    'group',
+    'pack',
     1,
     get('n'),
     call('fr_copy', get('boxed'), get('parameters')),

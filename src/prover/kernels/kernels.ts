@@ -108,10 +108,10 @@ export interface KernelExports extends PairingExports {
   readonly words_gather: (z: number, base: number, list: number, n: number) => void;
   readonly words_clear: (at: number, n: number) => void;
   /**
-   * Computes the Poseidon hashes of n * lanes groups of `arity` 32-byte values, with `rounds` partial rounds. The other
+   * Computes the Poseidon hashes of n * lanes tuples of `arity` 32-byte values, with `rounds` partial rounds. The other
    * arguments are addresses.
    * - `target`: the array that receives the 32-byte hashes. It may start at `source`.
-   * - `source`: the array of groups.
+   * - `source`: the array of tuples.
    * - `parameters`: one pack for each element of `hashParameterList(arity)`.
    * - `work`: HASH_WORK_PACKS scratch packs.
    */
@@ -191,9 +191,9 @@ export interface KernelExports extends PairingExports {
    */
   readonly fr_cells_n: (z: number, source: number, factor: number, n: number, work: number) => void;
   /**
-   * Multiplies a sparse matrix by a witness. All arguments except `groups` are addresses.
-   * - `program`: the matrix, encoded as groups of rows (see scripts/kernels/qap-kernels.ts).
-   * - `groups`: the number of those groups.
+   * Multiplies a sparse matrix by a witness. All arguments except `packs` are addresses.
+   * - `program`: the matrix, encoded as packs of rows (see scripts/kernels/qap-kernels.ts).
+   * - `packs`: the number of packs of rows.
    * - `wires`: the cells of the witness.
    * - `coefficients`: the cells of the matrix entries.
    * - `target`: the packs that receive the row sums.
@@ -201,7 +201,7 @@ export interface KernelExports extends PairingExports {
    */
   readonly fr_qap_rows: (
     program: number,
-    groups: number,
+    packs: number,
     wires: number,
     coefficients: number,
     target: number,

@@ -1,7 +1,7 @@
 /**
  * Poseidon hashing of 1 to 16 inputs on the kernels, with one hash per SIMD lane. Each hasher has its own small memory.
  *
- * `hashWords` works on byte arrays and is the fastest interface. Pass many groups per call where possible, because a
+ * `hashWords` works on byte arrays and is the fastest interface. Pass many tuples per call where possible, because a
  * single hash costs as much as one hash in every lane.
  */
 import {
@@ -25,11 +25,11 @@ const PAGE_BYTES = 65_536;
 const WORDS_AT = RESERVED_BYTES;
 const WORK_AT = RESERVED_BYTES + PAGE_BYTES;
 
-/** The known-answer test repeats these inputs to fill four groups, two for each SIMD lane. */
+/** The known-answer test repeats these inputs to fill four tuples, two for each SIMD lane. */
 const KNOWN_INPUTS = [0n, 0n, 1n, R - 1n, R - 1n, 1n << 253n, (1n << 51n) - 1n, 1n << 50n, 2n];
-const knownGroups = (arity: number): bigint[][] =>
-  [0, 1, 2, 3].map((lane) =>
-    Array.from({ length: arity }, (_, i) => KNOWN_INPUTS[(2 * lane + i) % KNOWN_INPUTS.length] as bigint),
+const knownTuples = (arity: number): bigint[][] =>
+  [0, 1, 2, 3].map((tuple) =>
+    Array.from({ length: arity }, (_, i) => KNOWN_INPUTS[(2 * tuple + i) % KNOWN_INPUTS.length] as bigint),
   );
 const knownHashesByArity: (readonly bigint[])[] = [];
 
@@ -59,24 +59,24 @@ export class LaneHasher {
     writePacks(this.#kernels, at, list);
     this.#parameters.set(arity, at);
 
-    const groups = knownGroups(arity);
-    const expected = knownHashesByArity[arity] ?? groups.map(poseidon);
+    const tuples = knownTuples(arity);
+    const expected = knownHashesByArity[arity] ?? tuples.map(poseidon);
     knownHashesByArity[arity] = expected;
-    if (this.hashElements(groups.flat(), arity).every((hash, i) => hash === expected[i])) return;
+    if (this.hashElements(tuples.flat(), arity).every((hash, i) => hash === expected[i])) return;
     this.#parameters.delete(arity);
     const text = `kernel module ${name} computes wrong Poseidon hashes on this machine`;
     throw new ZkraftError('backend_unavailable', text, { field: 'kernel', remedy: 'select another kernel' });
   }
 
   /**
-   * Hashes each consecutive group of `arity` 32-byte little-endian field elements in `source`, and writes the hashes to
+   * Hashes each consecutive tuple of `arity` 32-byte little-endian field elements in `source`, and writes the hashes to
    * `target`. To hash in place, pass arrays that start at the same position of one buffer. Throws `backend_unavailable`
    * if the known-answer test of the arity fails.
    */
   hashWords(target: Uint8Array, source: Uint8Array, arity = 2): void {
     invariant(
       source.length === arity * target.length && target.length % WORDS_BYTES === 0,
-      'the source buffer must have one group of 32-byte elements for each element of the target buffer',
+      'the source buffer must have one tuple of 32-byte elements for each element of the target buffer',
     );
     this.#prepare(arity);
     const { exports, lanes, memory } = this.#kernels;
@@ -93,7 +93,7 @@ export class LaneHasher {
     }
   }
 
-  /** Returns the hash of each consecutive group of `arity` reduced Fr elements. */
+  /** Returns the hash of each consecutive tuple of `arity` reduced Fr elements. */
   hashElements(elements: readonly bigint[], arity = 2): bigint[] {
     invariant(elements.length % arity === 0, 'the number of elements must be a multiple of the arity');
     const words = new Uint8Array(elements.length * WORDS_BYTES);

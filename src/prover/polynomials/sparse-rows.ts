@@ -6,7 +6,7 @@
  * element in the kernels' representation). Up to DISTINCT_MAX distinct values are deduplicated.
  * Coefficients of 1 and -1 need no cell and no multiplication, and zeros are dropped.
  *
- * Rows are evaluated in groups, with one row per SIMD lane, and rows with equal term counts share a group to reduce
+ * Rows are evaluated in packs, with one row per SIMD lane, and rows with equal term counts share a pack to reduce
  * padding. The rows that the setup appends for the public wires are treated like any other row.
  *
  * The key's coefficient section is read twice without being copied: once to count terms and once to encode the terms.
@@ -86,7 +86,7 @@ export class SparseRowsBuilder {
     this.#orders = [this.#order(0), this.#order(1)];
     this.#programWords = this.#orders.map((order, matrix) => {
       let words = 0;
-      for (let i = 0; i < order.length; i += lanes) words += groupWords(this.#lanes, this.#groupAt(matrix, order, i));
+      for (let i = 0; i < order.length; i += lanes) words += packWords(this.#lanes, this.#termsPerRow(matrix, order, i));
       return words;
     });
   }
@@ -127,15 +127,15 @@ export class SparseRowsBuilder {
     const nextUnit = new Uint32Array(2 * size);
     const zeroCell = this.#wires * REFERENCE_SHIFT;
     this.#orders.forEach((order, matrix) => {
-      let group = (programs[matrix] as number) / 4;
+      let start = (programs[matrix] as number) / 4;
       for (let i = 0; i < order.length; i += this.#lanes) {
-        const { products, units } = this.#groupAt(matrix, order, i);
-        words[group] = products;
-        words[group + 1] = units;
-        const targets = group + 2;
+        const { products, units } = this.#termsPerRow(matrix, order, i);
+        words[start] = products;
+        words[start + 1] = units;
+        const targets = start + 2;
         const first = targets + this.#lanes;
-        const end = group + groupWords(this.#lanes, { products, units });
-        // Fill the group with padding terms, which refer to a zero element. The real terms overwrite the padding later.
+        const end = start + packWords(this.#lanes, { products, units });
+        // Fill the pack with padding terms, which refer to a zero element. The real terms overwrite the padding later.
         for (let word = first; word < end; word++) words[word] = zeroCell;
         for (let step = 0, word = first + this.#lanes; step < products; step++, word += this.#lanes) {
           for (let lane = 0; lane < this.#lanes; lane++) words[word++] = 0;
@@ -147,7 +147,7 @@ export class SparseRowsBuilder {
           nextProduct[matrix * size + row] = first + lane;
           nextUnit[matrix * size + row] = first + 2 * this.#lanes * products + lane;
         }
-        group = end;
+        start = end;
       }
     });
 
@@ -269,11 +269,11 @@ export class SparseRowsBuilder {
   }
 
   /**
-   * Examines the group of rows, one per SIMD lane, that starts at `order[i]`. Returns two maximums over those rows:
+   * Examines the pack of rows, one per SIMD lane, that starts at `order[i]`. Returns two maximums over those rows:
    * `products` counts a row's terms that need a multiplication, and `units` counts its terms with coefficient +-1.
    * Shorter rows are padded to these counts.
    */
-  #groupAt(matrix: number, order: Uint32Array, i: number): { products: number; units: number } {
+  #termsPerRow(matrix: number, order: Uint32Array, i: number): { products: number; units: number } {
     const size = this.#domain.size;
     let products = 0;
     let units = 0;
@@ -286,8 +286,8 @@ export class SparseRowsBuilder {
   }
 }
 
-/** Returns the length in 32-bit words of a row group with the given numbers of terms per row. */
-const groupWords = (
+/** Returns the length in 32-bit words of a pack of rows with the given numbers of terms per row. */
+const packWords = (
   lanes: number,
   { products, units }: { readonly products: number; readonly units: number },
 ): number => 2 + lanes * (1 + 2 * products + units);
@@ -383,14 +383,14 @@ export function evaluateRows(
 ): void {
   const { program, words } = rows.matrices[matrix];
   const code = new Uint32Array(kernels.memory.buffer, program, words);
-  const skipGroup = (at: number): number =>
-    at + groupWords(kernels.lanes, { products: code[at] as number, units: code[at + 1] as number });
+  const skipPack = (at: number): number =>
+    at + packWords(kernels.lanes, { products: code[at] as number, units: code[at + 1] as number });
   // Give each thread about the same number of program words instead of the same number of rows, because rows have very
   // different numbers of terms.
   const [from, to] = rangeOf(share, words);
   let first = 0;
-  while (first < from) first = skipGroup(first);
-  let groups = 0;
-  for (let at = first; at < to; at = skipGroup(at)) groups++;
-  kernels.exports.fr_qap_rows(program + 4 * first, groups, cells, rows.coefficients, target, work);
+  while (first < from) first = skipPack(first);
+  let packs = 0;
+  for (let at = first; at < to; at = skipPack(at)) packs++;
+  kernels.exports.fr_qap_rows(program + 4 * first, packs, cells, rows.coefficients, target, work);
 }

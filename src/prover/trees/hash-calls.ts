@@ -16,7 +16,7 @@ import {
 } from './pages.ts';
 import { MERKLE_DEPTH_MAX, type TreeShape } from './shape.ts';
 
-/** A function that hashes each consecutive group of `arity` 32-byte little-endian elements, by default each pair. */
+/** A function that hashes each consecutive tuple of `arity` 32-byte little-endian elements, by default each pair. */
 export type HashWords = (words: Uint8Array, arity?: 2 | 3) => Promise<Uint8Array>;
 
 /** New big-endian values for consecutive nodes of one level. */

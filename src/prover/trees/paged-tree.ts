@@ -127,9 +127,9 @@ export async function updateLeaves(
   const pages = new Map<PageId, Uint8Array>();
   let { root } = state;
   for (let at = 0; at < indices.length; at += ITEMS_PER_TURN) {
-    const group = indices.slice(at, at + ITEMS_PER_TURN);
-    const current = copyPages(pagesOnPaths(shape, size, group), (id) => pages.get(id) ?? oldPages.get(id));
-    const runs = group.map((start) => ({ height: 0, start, nodes: toBytesBE(latest.get(start) as bigint) }));
+    const slice = indices.slice(at, at + ITEMS_PER_TURN);
+    const current = copyPages(pagesOnPaths(shape, size, slice), (id) => pages.get(id) ?? oldPages.get(id));
+    const runs = slice.map((start) => ({ height: 0, start, nodes: toBytesBE(latest.get(start) as bigint) }));
     const result = await rehash(state, current, runs, hasher);
     for (const [id, page] of result.pages) pages.set(id, page);
     root = result.root;

@@ -202,9 +202,9 @@ export class SparsePages {
     ) {
       const branches = [...new Set(steps.map(([node]) => node))].filter(needsPage);
       for (let at = 0; at < branches.length; at += STEPS_PER_TURN / 8) {
-        const group = branches.slice(at, at + STEPS_PER_TURN / 8);
-        const pages = await this.#read(group.map(({ page }) => page));
-        for (const branch of group) this.#decodeChildren(branch, this.#pageIn(pages, branch.page), 0);
+        const slice = branches.slice(at, at + STEPS_PER_TURN / 8);
+        const pages = await this.#read(slice.map(({ page }) => page));
+        for (const branch of slice) this.#decodeChildren(branch, this.#pageIn(pages, branch.page), 0);
       }
       for (const [node, item] of steps) {
         next(node, item);

@@ -151,8 +151,8 @@ export async function lookupKeys(
   const paths: SparsePath[] = [];
   let pathBytes = keys.length * (PATH_BYTES.fields + depth * PATH_BYTES.level);
   for (let at = 0; at < keys.length; at += LOOKUP_KEYS) {
-    const group = keys.slice(at, at + LOOKUP_KEYS).map((key) => ({ key, value: 0n }));
-    const searches = newEntries(group, () => 'key').map((wanted) => ({
+    const slice = keys.slice(at, at + LOOKUP_KEYS).map((key) => ({ key, value: 0n }));
+    const searches = newEntries(slice, () => 'key').map((wanted) => ({
       wanted,
       siblings: [] as SparseNode[],
       end: undefined as SparseNode | undefined,
@@ -178,7 +178,7 @@ export async function lookupKeys(
     });
     await hashes.compute(hasher);
     for (const [i, { siblings: nodes, end }] of searches.entries()) {
-      const { key } = group[i] as SparseEntry;
+      const { key } = slice[i] as SparseEntry;
       const siblings = new Array<bigint>(depth).fill(0n);
       for (const node of nodes) siblings[(node.top as number) - 1] = toBigInt(node.topHash());
       const found = end && entryOf(end);

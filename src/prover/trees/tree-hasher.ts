@@ -73,7 +73,7 @@ export class TreeHasher implements AsyncDisposable {
     return roots;
   }
 
-  /** Returns the hash of each consecutive group of `arity` 32-byte little-endian elements, using all threads. */
+  /** Returns the hash of each consecutive tuple of `arity` 32-byte little-endian elements, using all threads. */
   async hashWords(words: Uint8Array, arity: 2 | 3): Promise<Uint8Array> {
     const count = words.length / arity / ELEMENT_BYTES;
     if (count <= CALL_HASHES.min) return await this.#hashInline(words, arity);

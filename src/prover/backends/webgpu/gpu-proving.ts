@@ -1,5 +1,5 @@
 /**
- * Proves one group of inputs with a GPU. CPU threads generate the witnesses, the GPU computes the MSMs, and CPU threads
+ * Proves the inputs of one GPU call. CPU threads generate the witnesses, the GPU computes the MSMs, and CPU threads
  * apply the blinding factors r and s and verify the proofs. The GPU therefore never sees r or s, and its errors cannot
  * reach the caller as invalid proofs.
  */

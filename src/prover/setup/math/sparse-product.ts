@@ -43,7 +43,7 @@ export interface WireSums {
 
 export interface SparseProduct {
   readonly block: RowBlock;
-  /** Factors in one group, whose products are added together. */
+  /** Factors in one curve group, whose products are added together. */
   readonly factors: readonly ProductFactor[];
   readonly sums: WireSums;
 }

@@ -46,10 +46,10 @@ export async function runBounded(
   for (const { kernel, buffers, threads, numbers, productsAt } of works) {
     for (let first = 0; first < threads; ) {
       const products = Math.max(1, productsAt(first));
-      const productsPerGroup = products * kernel.workgroupSize;
-      if (productsPerGroup > left && dispatches.length > 0) await flush();
-      const groups = Math.max(1, Math.floor(left / productsPerGroup));
-      const end = Math.min(threads, first + groups * kernel.workgroupSize);
+      const productsPerWorkgroup = products * kernel.workgroupSize;
+      if (productsPerWorkgroup > left && dispatches.length > 0) await flush();
+      const workgroups = Math.max(1, Math.floor(left / productsPerWorkgroup));
+      const end = Math.min(threads, first + workgroups * kernel.workgroupSize);
       dispatches.push({ kernel, buffers, threads: end - first, numbers: [first, end, ...numbers] });
       left -= products * (end - first);
       first = end;

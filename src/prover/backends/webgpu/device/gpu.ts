@@ -149,9 +149,9 @@ export class Gpu {
       }
       pass.setPipeline(kernel.pipeline);
       pass.setBindGroup(0, kernel.bind(bound));
-      const groups = Math.ceil(threads / kernel.workgroupSize);
-      const rows = Math.ceil(groups / WORKGROUPS_MAX);
-      pass.dispatchWorkgroups(Math.ceil(groups / rows), rows);
+      const workgroups = Math.ceil(threads / kernel.workgroupSize);
+      const rows = Math.ceil(workgroups / WORKGROUPS_MAX);
+      pass.dispatchWorkgroups(Math.ceil(workgroups / rows), rows);
     }
     pass.end();
     this.device.queue.submit([encoder.finish()]);

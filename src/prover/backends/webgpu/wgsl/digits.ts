@@ -67,11 +67,11 @@ export const digitsShader = (): Shader =>
     carry = u32(digit > half);
     if (carry == 1u) { digit = 2u * half - digit; }
     if (digit == 0u) { continue; }
-    let group = proof * numbers.passes + window % numbers.passes;
-    let position = atomicAdd(&counts[group * numbers.buckets + digit - 1u], 1u);
+    let bucket_set = proof * numbers.passes + window % numbers.passes;
+    let position = atomicAdd(&counts[bucket_set * numbers.buckets + digit - 1u], 1u);
     if (numbers.scatter == 1u) {
       let multiple = point * numbers.stored + window / numbers.passes;
-      entries[group * numbers.entries_per_set + position] = 2u * multiple + carry;
+      entries[bucket_set * numbers.entries_per_set + position] = 2u * multiple + carry;
     }
   }
 }`,
@@ -92,13 +92,13 @@ export const scanShader = (): Shader =>
     body: `var<workgroup> sums: array<u32, ${SCAN_THREADS}>;
 @compute @workgroup_size(${SCAN_THREADS}) fn main(@builtin(local_invocation_index) thread: u32,
     @builtin(workgroup_id) id: vec3u, @builtin(num_workgroups) groups: vec3u) {
-  let group = numbers.first / ${SCAN_THREADS}u + id.x + id.y * groups.x;
-  let isWanted = group < numbers.end / ${SCAN_THREADS}u;
+  let bucket_set = numbers.first / ${SCAN_THREADS}u + id.x + id.y * groups.x;
+  let isWanted = bucket_set < numbers.end / ${SCAN_THREADS}u;
   let share = (numbers.buckets + ${SCAN_THREADS - 1}u) / ${SCAN_THREADS}u;
   let start = min(thread * share, numbers.buckets);
   let stop = select(start, min(start + share, numbers.buckets), isWanted);
   var sum = 0u;
-  for (var i = start; i < stop; i++) { sum += counts[group * numbers.buckets + i]; }
+  for (var i = start; i < stop; i++) { sum += counts[bucket_set * numbers.buckets + i]; }
   sums[thread] = sum;
   workgroupBarrier();
   for (var distance = 1u; distance < ${SCAN_THREADS}u; distance *= 2u) {
@@ -110,8 +110,8 @@ export const scanShader = (): Shader =>
   }
   var begin = sums[thread] - sum;
   for (var i = start; i < stop; i++) {
-    let count = counts[group * numbers.buckets + i];
-    counts[group * numbers.buckets + i] = begin;
+    let count = counts[bucket_set * numbers.buckets + i];
+    counts[bucket_set * numbers.buckets + i] = begin;
     begin += count;
   }
 }`,

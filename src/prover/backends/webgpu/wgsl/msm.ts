@@ -41,8 +41,8 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
 @compute @workgroup_size(64) fn main(${ENTRY_PARAMETERS}) {
   let i = ${threadOf(64)};
   if (i >= numbers.end) { return; }
-  let group = i / numbers.slices;
-  let begin = group * numbers.buckets;
+  let bucket_set = i / numbers.slices;
+  let begin = bucket_set * numbers.buckets;
   let start = (i % numbers.slices) * numbers.length;
   let stop = min(start + numbers.length, ends[begin + numbers.buckets - 1u]);
   if (start >= stop) { part_buckets[i] = ${NO_BUCKET}; return; }
@@ -58,7 +58,7 @@ export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =
   var end = ends[bucket];
   var sum = Registers();
   for (var at = start; at < stop; at++) {
-    let entry = entries[group * numbers.entries_per_set + at];
+    let entry = entries[bucket_set * numbers.entries_per_set + at];
     let isLast = at + 1u == min(end, stop);
     sum = run(select(ADDITION, SUBTRACTION, (entry & 1u) == 1u), sum, vec4u(entry >> 1u, position, 0u, u32(isLast)));
     if (!isLast) { continue; }
