@@ -127,7 +127,9 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   try {
     const context = { settings, threads, kernels, scheduler };
     const tier = module.provesWithKernels ? kernels?.tier : undefined;
-    return new PooledProver(name, await module.create(context), { tier, ...context });
+    // For the default backend, this is `create` in src/prover/backends/wasm/backend.ts.
+    const backend = await module.create(context);
+    return new PooledProver(name, backend, { tier, ...context });
   } catch (error) {
     await threads.close();
     throw error;
@@ -149,6 +151,7 @@ export async function startThreads(
 ): Promise<ProvingThreads<ThreadCalls>> {
   const shared = new Map<number, unknown>();
   if (threads === 0) return new InlineExecutor({ handlers: await createProvingCalls(data, shared), shared, queueMax });
+  // The bundle's entry point serves the handlers of `createProvingCalls` in src/prover/proving-thread.ts.
   const file = new URL('../../bundles/proving-thread.cjs', import.meta.url);
   return new ThreadPool({ file, threads, threadsMin: THREADS_MIN, hasSpareThread, queueMax, workerData: data });
 }
@@ -261,11 +264,16 @@ export class PooledProver implements Prover {
     // The inputs keep their order, because only the caller knows which of them are similar.
     function* cloned(): Generator<ProofInput, void> {
       let position = 0;
-      for (const input of inputs) yield { signals: cloneableInput(input), bound: boundSignals?.[position++] };
+      for (const input of inputs) {
+        yield { signals: cloneableInput(input), bound: boundSignals?.[position] };
+        position += 1;
+      }
     }
-    yield* this.#backend.proveBatch === undefined
-      ? proveSequentially(cloned(), (input, limits) => this.#prove(circuit, input, limits), options)
-      : this.#proveBatch(circuit, cloned(), options);
+    if (this.#backend.proveBatch === undefined) {
+      yield* proveSequentially(cloned(), (input, limits) => this.#prove(circuit, input, limits), options);
+    } else {
+      yield* this.#proveBatch(circuit, cloned(), options);
+    }
   }
 
   async *proveMerkleBatch(
@@ -276,7 +284,7 @@ export class PooledProver implements Prover {
     throwIfAborted(options.signal);
     const items = await resolveBatch(circuit.circuitId, batch, this.#treeBuilder(options));
     // Prove a one-item batch with `proveMerkle`, which can split the proof across threads. There is no work to reuse.
-    const list = 'paths' in batch ? batch.paths : 'items' in batch ? batch.items : batch.leafIndices;
+    const list = itemsOf(batch);
     const isSingle = Array.isArray(list) && list.length === 1;
     try {
       if (this.#backend.proveBatch === undefined || isSingle) {
@@ -315,7 +323,9 @@ export class PooledProver implements Prover {
   async #prove(circuit: CircuitArtifacts, input: ProofInput, options: ProveOptions): Promise<ProveResult> {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
-    const result = await this.#backend.prove(await this.#share(circuit, options), input, { ...options, timeoutMs });
+    const shared = await this.#share(circuit, options);
+    // The default backend continues in `WasmBackend.prove` in src/prover/backends/wasm/backend.ts.
+    const result = await this.#backend.prove(shared, input, { ...options, timeoutMs });
     return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
   }
 
@@ -330,6 +340,7 @@ export class PooledProver implements Prover {
     try {
       const backend = this.#backend;
       invariant(backend.proveBatch !== undefined, 'the backend must support batches');
+      // The default backend continues in `WasmBackend.proveBatch` in src/prover/backends/wasm/backend.ts.
       for await (const item of backend.proveBatch(shared, inputs, options)) {
         if (backend.verifiesProofs || 'error' in item) {
           yield item;
@@ -354,6 +365,7 @@ export class PooledProver implements Prover {
     result: Result,
     { signal, onStage }: ProveOptions,
   ): Promise<Result> {
+    // A thread continues in `selfCheck` in src/prover/backends/proof-steps.ts.
     const verifyMs = await this.#threads.run(
       { kind: 'self-check', circuitId, verificationKey, proof: result.proof, publicSignals: result.publicSignals },
       { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: true, isUrgent: true, onEvent: onStage },
@@ -370,6 +382,7 @@ export class PooledProver implements Prover {
     const verificationKey = admitVerificationKey(key, options);
     const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS };
     const call = { kind: 'verify', verificationKey, proof, publicSignals } as const;
+    // A thread runs the handler 'verify' of `commonCalls` in src/prover/backends/common-calls.ts.
     return await this.#threads.run(call, limits);
   }
 
@@ -385,10 +398,12 @@ export class PooledProver implements Prover {
     let next = 0;
     const verifySlices = async (): Promise<void> => {
       while (next < slices) {
-        const from = BATCH_SLICE * next++;
+        const from = BATCH_SLICE * next;
+        next += 1;
         const slice = items.slice(from, from + BATCH_SLICE);
         // Only the batch's first call is subject to the queue limit.
         const limits = { signal: options.signal, timeoutMs: VERIFY_TIMEOUT_MS, accepted: from > 0 };
+        // A thread runs the handler 'verify-batch' of `commonCalls` in src/prover/backends/common-calls.ts.
         const response = await this.#threads.run({ kind: 'verify-batch', verificationKey, items: slice }, limits);
         bad.push(...response.map((item) => badProofOf(item, from)));
       }
@@ -414,7 +429,9 @@ export class PooledProver implements Prover {
   ): Promise<readonly BadProof[]> {
     invariant(items.length <= BATCH_SLICE, 'packed claims must fit in one slice');
     const call = { kind: 'verify-packed', verificationKey: admitVerificationKey(key), items } as const;
-    return (await this.#threads.run(call, { signal, timeoutMs: VERIFY_TIMEOUT_MS })).map((item) => badProofOf(item));
+    // A thread runs the handler 'verify-packed' of `commonCalls` in src/prover/backends/common-calls.ts.
+    const rejected = await this.#threads.run(call, { signal, timeoutMs: VERIFY_TIMEOUT_MS });
+    return rejected.map((item) => badProofOf(item));
   }
 
   async close(): Promise<void> {
@@ -426,6 +443,11 @@ export class PooledProver implements Prover {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
+}
+
+function itemsOf(batch: MerkleBatch): Iterable<unknown> {
+  if ('paths' in batch) return batch.paths;
+  return 'items' in batch ? batch.items : batch.leafIndices;
 }
 
 /**
@@ -443,7 +465,8 @@ async function* proveByLeafIndex(
     for (let first = 0; ; first += BATCH_WINDOW) {
       const window = readNext(items, BATCH_WINDOW).map((item, i) => ({ position: first + i, item }));
       if (window.length === 0) return;
-      submitted.push(...window.sort((a, b) => compareItems(a.item, b.item)));
+      window.sort((a, b) => compareItems(a.item, b.item));
+      submitted.push(...window);
       for (const { item } of window) yield item instanceof ZkraftError ? item : { signals: statementInput(item) };
     }
   }
@@ -461,7 +484,8 @@ async function* proveByLeafIndex(
     ready.set(entry.position, { ...outcome, position: entry.position });
     for (let item = ready.get(next); item !== undefined; item = ready.get(next)) {
       throwIfAborted(options.signal);
-      ready.delete(next++);
+      ready.delete(next);
+      next += 1;
       yield item;
     }
   }

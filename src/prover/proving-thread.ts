@@ -10,10 +10,13 @@ export interface ProvingThreadData {
   readonly rewriteCalculators?: boolean | undefined;
 }
 
-export const createProvingCalls = (
+/** Creates the handlers of one thread, before its first call. */
+export function createProvingCalls(
   { kernels, rewriteCalculators }: ProvingThreadData,
   shared: SharedValues,
-): Promise<Partial<ThreadCalls>> =>
-  createThreadCalls(kernels, new WitnessProvider(builtInWitnesses(kernels?.kernel), rewriteCalculators), shared);
+): Promise<Partial<ThreadCalls>> {
+  const witnesses = new WitnessProvider(builtInWitnesses(kernels?.kernel), rewriteCalculators);
+  return createThreadCalls(kernels, witnesses, shared);
+}
 
 export default serveCalls(createProvingCalls);

@@ -284,6 +284,7 @@ export interface ProverUsage {
   readonly memoryBytes: number;
 }
 
+// Implemented by `PooledProver` in src/prover/prover.ts.
 /**
  * A Groth16 prover and verifier that computes in worker threads, unless `threads` is 0. Methods report failures as
  * `ZkraftError`. `close` terminates the threads and is idempotent.
@@ -332,6 +333,7 @@ export interface Prover extends AsyncDisposable {
    * Like `prove`, but from a witness in snarkjs's .wtns format. Rejects with `wtns_invalid` if it does not fit the key.
    */
   proveWitness(circuit: CircuitArtifacts, wtns: FileSource, options?: ProveOptions): Promise<ProveResult>;
+  // Implemented by `PooledProver.proveMerkle` in src/prover/prover.ts.
   /**
    * Proves membership of one leaf. `circuit` must be the Merkle circuit of the tree's depth. Rejects with `wrong_path`
    * if the path does not lead to its root, or with `invalid_leaf` if the leaf was removed.
@@ -356,6 +358,7 @@ export interface Prover extends AsyncDisposable {
     inputs: Iterable<CircuitInput>,
     options?: BatchOptions & { readonly boundSignals?: readonly (readonly BoundSignal[])[] },
   ): AsyncIterableIterator<BatchItem>;
+  // Implemented by `PooledProver.proveMerkleBatch` in src/prover/prover.ts.
   /**
    * Creates a membership proof for each item. The `wasm` backend reuses work between the proofs, and saves the most if
    * the items are sorted by leaf index. Each proof has fresh blinding factors.
@@ -391,7 +394,7 @@ export interface Prover extends AsyncDisposable {
   ): Promise<readonly BadProof[]>;
   /**
    * The leader's `verifyBatch`, for at most `BATCH_SLICE` items. A thread decodes them, and repeats its rejections with the
-   * BigInt verifier, which is 50 times slower.
+   * BigInt verifier, which is 50 times slower. Implemented by `PooledProver.verifyPacked` in src/prover/prover.ts.
    * @internal
    */
   verifyPacked(

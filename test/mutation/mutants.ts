@@ -503,8 +503,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/prover/backends/proof-steps.ts',
-        find: 'if (!counted || !(await verifier.verify(verificationKey, proof, publicSignals)))',
-        replace: 'if (!counted && !(await verifier.verify(verificationKey, proof, publicSignals)))',
+        find: 'isValid = hasRightCount &&',
+        replace: 'isValid = hasRightCount ||',
       },
     ],
   },

@@ -14,6 +14,10 @@ import type { ProofInput } from './proof-steps.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
+/**
+ * The default implementation is `WasmBackend` in src/prover/backends/wasm/backend.ts. A backend's module is imported on
+ * first use, by `loadBackend` in src/prover/backends/registry.ts.
+ */
 export interface Backend {
   /** True if the backend verifies each proof itself. Otherwise the prover verifies each proof in one of its threads. */
   readonly verifiesProofs?: boolean;
@@ -204,6 +208,7 @@ export async function warmThreads(threads: ProvingThreads, target: WarmTarget, s
   const wanted = circuit ? Math.min(threads.threads, usefulThreads(circuit.key.header.domainSize)) : threads.threads;
   const idle = circuit?.witnessLimits ? 1 : Math.max(1, wanted - threads.running - threads.waiting);
   const limits = { signal, timeoutMs: PROVE_TIMEOUT_MS, accepted: circuit !== undefined };
+  // A thread runs the handler 'warm' of `commonCalls` in src/prover/backends/common-calls.ts.
   const warm = () => runUntilReleased(threads, { kind: 'warm', ...target }, limits);
   const calls = Array.from({ length: idle }, warm);
   await Promise.all(calls).finally(() => Promise.allSettled(calls));

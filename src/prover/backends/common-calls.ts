@@ -41,13 +41,22 @@ export const RECHECKS_MAX = 4;
  */
 function recheck({ verificationKey, items }: BatchCall<ProofClaim>, rejected: readonly BadProof[]): BadProof[] {
   let rechecks = 0;
-  return rejected.flatMap((item) => {
-    if (item.error !== undefined) return [item];
-    if (++rechecks > RECHECKS_MAX) return [{ index: item.index, confirmed: false }];
-    const { proof, publicSignals } = items[item.index] as ProofClaim;
-    const key = parseVerificationKey(verificationKey);
-    return verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic)) ? [] : [item];
-  });
+  const bad: BadProof[] = [];
+  for (const item of rejected) {
+    const isMalformed = item.error !== undefined;
+    if (isMalformed) {
+      bad.push(item);
+    } else if (rechecks >= RECHECKS_MAX) {
+      bad.push({ index: item.index, confirmed: false });
+    } else {
+      rechecks += 1;
+      const { proof, publicSignals } = items[item.index] as ProofClaim;
+      const key = parseVerificationKey(verificationKey);
+      const isValid = verifyGroth16Reference(key, parseProof(proof), parsePublicSignals(publicSignals, key.nPublic));
+      if (!isValid) bad.push(item);
+    }
+  }
+  return bad;
 }
 
 /** A `BadProof` that can be sent between threads. */
@@ -61,6 +70,7 @@ const serialize = ({ index, confirmed, error }: BadProof): BadProofJson => ({
   error: error?.toJSON(),
 });
 
+/** Returns the handlers, each named after the `kind` of its call. */
 export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider) => ({
   async warm({ verificationKey, circuit }: WarmTarget) {
     await verifier.warm(verificationKey);
@@ -73,10 +83,15 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
   'verify-batch': async (call: BatchCall<UncheckedClaim>) =>
     (await verifier.verifyBatch(call.verificationKey, call.items)).map(serialize),
 
-  /** Like `verify-batch`, but decodes the items first, and rechecks those that failed. */
+  /**
+   * Like `verify-batch`, but decodes the items first, and rechecks those that failed. The result returns to
+   * `PooledProver.verifyPacked` in src/prover/prover.ts.
+   */
   async 'verify-packed'({ verificationKey, items: packed }: BatchCall<PackedClaim>) {
     const items = packed.map(unpack);
-    return recheck({ verificationKey, items }, await verifier.verifyBatch(verificationKey, items)).map(serialize);
+    // With the kernels, this continues in `Verifier.verifyBatch` in src/prover/pairing/verifier.ts.
+    const rejected = await verifier.verifyBatch(verificationKey, items);
+    return recheck({ verificationKey, items }, rejected).map(serialize);
   },
 
   'self-check': (call: WithKey & ProofClaim & { readonly circuitId: string }, onStage: OnStage) =>

@@ -41,6 +41,8 @@ export type OnStage = (stage: ProveStage) => void;
  * The verifier of one thread. Its arguments are untrusted JSON values; unacceptable ones cause `vkey_invalid`,
  * `proof_malformed` or `public_signals_malformed`. It accepts a key that allows forgery, so the caller must first check
  * the key with `admitVerificationKey`.
+ *
+ * With every backend except `snarkjs`, this is a `ProofFinisher` in src/prover/backends/wasm/thread.ts.
  */
 export interface ThreadVerifier {
   /** Prepares to verify with a key. */
@@ -76,7 +78,7 @@ export function witnessesOf(
   circuit: SharedCircuit,
   inputs: readonly ProofInput[],
 ): (() => Promise<Witness>)[] {
-  const signals = inputs.flatMap((input) => ('signals' in input ? [input.signals] : []));
+  const signals = inputs.filter((input) => 'signals' in input).map((input) => input.signals);
   const generated = witnesses.createEach(circuit, signals);
   return inputs.map((input) => {
     if ('wtns' in input) return async () => readWitness(input.wtns, circuit);
@@ -87,7 +89,8 @@ export function witnessesOf(
 
 /** Returns the witness if it has the input's bound signals. Otherwise, wipes it and throws. */
 function checkBound(witness: Witness, input: ProofInput): Witness {
-  const bound = ('bound' in input && input.bound) || [];
+  const bound = 'bound' in input ? input.bound : undefined;
+  if (!bound) return witness;
   const wrong = bound.filter(
     ({ position, value }) => position + 1 >= witness.wires || witnessValue(witness, position + 1) !== value,
   );
@@ -144,9 +147,10 @@ export async function selfCheck(
 ): Promise<number> {
   const startedAtMs = performance.now();
   onStage('verify');
-  const counted = publicSignals.length === verificationKey.nPublic;
+  const hasRightCount = publicSignals.length === verificationKey.nPublic;
   try {
-    if (!counted || !(await verifier.verify(verificationKey, proof, publicSignals))) throw selfCheckError(circuitId);
+    const isValid = hasRightCount && (await verifier.verify(verificationKey, proof, publicSignals));
+    if (!isValid) throw selfCheckError(circuitId);
   } catch (error) {
     // A corrupt key can produce a point outside the subgroup, which the verifier reports as a malformed proof.
     throw ZkraftError.from(error).code === 'proof_malformed' ? selfCheckError(circuitId) : error;

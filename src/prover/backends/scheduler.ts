@@ -14,7 +14,7 @@ import { collectGarbage } from '../witness/node-host.ts';
 import { type Arrival, divideThreads, eligible, type Room } from './policy.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
-/** The WebAssembly memories of a backend. */
+/** The WebAssembly memories of a backend. Implemented by `KernelMemories` in src/prover/backends/wasm/memories.ts. */
 export interface Memories {
   /** Total size, including the freed ranges. */
   readonly sizeBytes: number;
@@ -32,7 +32,8 @@ export interface JobRequest<Space> {
   readonly threads?: number;
   /**
    * Allocates what one proof needs in the backend's memories. Returns undefined if that does not fit in `room`.
-   * `bytesMax` is the room that the proof would have in an empty prover.
+   * `bytesMax` is the room that the proof would have in an empty prover. The `wasm` backend passes
+   * `KernelMemories.#allocate` in src/prover/backends/wasm/memories.ts.
    */
   readonly allocate: (room: Room, bytesMax: number) => Space | undefined;
 }
@@ -151,7 +152,8 @@ export class Scheduler {
     const { signal, timeoutMs = Number.POSITIVE_INFINITY, accepted } = options;
     throwIfAborted(signal);
     if (this.#isClosed) throw closedError();
-    const job = new Job(this.#arrivals++, request, options.isAssist);
+    const job = new Job(this.#arrivals, request, options.isAssist);
+    this.#arrivals += 1;
     if (calculatorLimit(request.circuit) > this.memoryBytesMax) throw this.#tooLargeError(job);
     const queuedAtMs = performance.now();
     return await new Promise((resolve, reject) => {
@@ -161,6 +163,7 @@ export class Scheduler {
         this.schedule();
       };
       const onAbort = (): void => leave(abortedError());
+      // `Scheduler.#startNext` in src/prover/backends/scheduler.ts calls this function when the job has its reservation.
       this.#waiting.set(job, (outcome) => {
         this.#waiting.delete(job);
         clearTimeout(timer);
@@ -171,7 +174,11 @@ export class Scheduler {
       });
       this.schedule();
       if (!this.#waiting.has(job)) return;
-      if (!accepted && this.waiting > this.#queueMax) return leave(queueFullError(this.waiting - 1));
+      const exceedsQueueLimit = !accepted && this.waiting > this.#queueMax;
+      if (exceedsQueueLimit) {
+        leave(queueFullError(this.waiting - 1));
+        return;
+      }
       timer = setTimeout(() => leave(timeoutError(timeoutMs)), timerMs(timeoutMs));
       allowManyListeners(signal);
       signal?.addEventListener('abort', onAbort, { once: true });
@@ -199,7 +206,10 @@ export class Scheduler {
 
   /** Starts the waiting jobs that fit. Call this after freeing memory other than with `Reservation.release`. */
   schedule(): void {
-    while (!this.#isReplacing && this.waiting > 0 && this.#startNext());
+    while (!this.#isReplacing && this.waiting > 0) {
+      const hasProgressed = this.#startNext();
+      if (!hasProgressed) break;
+    }
     this.#divide();
   }
 
@@ -222,14 +232,18 @@ export class Scheduler {
     const isIdle = this.running === 0;
     const isFull = this.sharing >= this.jobsMax;
     const waiting = isFull ? [...this.#waiting.keys()].filter(({ isAssist }) => isAssist) : this.#waiting.keys();
-    for (const job of isIdle && this.#isReplacementDue ? [] : eligible(waiting, this.#running)) {
+    const mustReplaceFirst = isIdle && this.#isReplacementDue;
+    const candidates = mustReplaceFirst ? [] : eligible(waiting, this.#running);
+    for (const job of candidates) {
       let outcome: Reservation<unknown> | ZkraftError | undefined;
       try {
         outcome = this.#reserve(job);
       } catch (error) {
         outcome = ZkraftError.from(error);
       }
-      if (isIdle && this.memories.sizeBytes + this.#compiled.size === 0) outcome ??= this.#tooLargeError(job);
+      // A job that does not fit in an empty prover would wait forever.
+      const isEmpty = isIdle && this.memories.sizeBytes === 0 && this.#compiled.size === 0;
+      if (isEmpty) outcome ??= this.#tooLargeError(job);
       if (outcome === undefined) continue;
       this.#waiting.get(job)?.(outcome);
       return true;
@@ -248,18 +262,21 @@ export class Scheduler {
     if (room.bytes < 0) {
       const { sizeBytes, usedBytes, idleBytes } = this.memories;
       const unneededBytes = sizeBytes - usedBytes + idleBytes + this.#idleCodeBytes(circuit.digest);
-      this.#isReplacementDue ||= unneededBytes >= Math.max(-room.bytes, this.memoryBytesMax / 4);
+      const isWorthReplacing = unneededBytes >= Math.max(-room.bytes, this.memoryBytesMax / 4);
+      if (isWorthReplacing) this.#isReplacementDue = true;
       return undefined;
     }
     const space = allocate(room, this.memoryBytesMax - limit);
     if (space === undefined) return undefined;
-    if (job.reservations++ === 0) this.#running.push(job);
+    if (job.reservations === 0) this.#running.push(job);
+    job.reservations += 1;
     this.#calculatorBytes += bytes;
     this.#calculatorPeakBytes = Math.max(this.#calculatorPeakBytes, this.#calculatorBytes);
     if (limit > 0 && isLargeCalculator(wasmBytes)) this.#noteCompiled(circuit.digest, withCodeBytes(0, wasmBytes));
     const release = (): void => {
       this.#calculatorBytes -= bytes;
-      if (--job.reservations === 0) this.#running.splice(this.#running.indexOf(job), 1);
+      job.reservations -= 1;
+      if (job.reservations === 0) this.#running.splice(this.#running.indexOf(job), 1);
       this.schedule();
     };
     return { job, space, release };
@@ -267,7 +284,8 @@ export class Scheduler {
 
   /** The scheduler does not know which calculators the threads have kept, so it assumes the largest. */
   #noteCompiled(digest: string, bytes: number): void {
-    const largestFirst = [...this.#compiled.set(digest, bytes)].sort(([, a], [, b]) => b - a);
+    this.#compiled.set(digest, bytes);
+    const largestFirst = [...this.#compiled].sort(([, a], [, b]) => b - a);
     for (const [other] of largestFirst.slice(this.jobsMax)) this.#compiled.delete(other);
   }
 
@@ -306,7 +324,8 @@ export class Scheduler {
   }
 
   #tooLargeError({ request: { circuit } }: Job): ZkraftError {
-    const [limit, calculator] = [this.memoryBytesMax, calculatorLimit(circuit)].map((n) => Math.ceil(n / 2 ** 20));
+    const limit = Math.ceil(this.memoryBytesMax / 2 ** 20);
+    const calculator = Math.ceil(calculatorLimit(circuit) / 2 ** 20);
     const message = `one proof of ${circuit.circuitId} with its witness calculator of ${calculator} MiB exceeds the prover's memory limit of ${limit} MiB`;
     const remedy = 'raise worker.memory_mb (library: memoryBytesMax)';
     return new ZkraftError('overloaded', message, { remedy });

@@ -207,7 +207,9 @@ class Batch {
   normalise(entries: readonly WeightedItem[]): void {
     const { memory, work } = this.#space;
     const { exports: k, packBytes } = memory;
-    const [product, inverse, square] = [0, 1, 2].map((i) => this.#affine + i * packBytes) as [number, number, number];
+    const product = this.#affine;
+    const inverse = this.#affine + packBytes;
+    const square = this.#affine + 2 * packBytes;
     memory.copy(product, memory.one, 1);
     for (const { weighted, before } of entries) {
       memory.copy(before, product, 1);
@@ -287,9 +289,12 @@ class Batch {
       memory.copy(t + 2 * packBytes, memory.one, 1);
     });
     const at = (i: number): number => this.#sumWords + (2 * i + 1) * WORDS_BYTES;
-    if (memory.zeroLanes(t + 2 * packBytes)[1]) return this.#referenceSumOfCs(entries, [at(0), at(1), at(2)]);
+    const sum = { x: at(0), y: at(1), z: at(2) };
+    // The C points are in lane 1. Adding equal or opposite points leaves Z = 0 there.
+    const hasAdditionFailed = memory.zeroLanes(t + 2 * packBytes)[1];
+    if (hasAdditionFailed) return this.#referenceSumOfCs(entries, sum);
     for (let i = 0; i < JACOBIAN_PACKS; i++) memory.write(this.#sumWords + 2 * i * WORDS_BYTES, t + i * packBytes);
-    return { x: at(0), y: at(1), z: at(2) };
+    return sum;
   }
 
   /**
@@ -297,16 +302,12 @@ class Batch {
    * coordinates to the addresses `x`, `y` and `z` and returns those addresses. Returns undefined if the sum is the
    * point at infinity.
    */
-  #referenceSumOfCs(
-    entries: readonly WeightedItem[],
-    [x, y, z]: readonly [number, number, number],
-  ): JacobianWords | undefined {
+  #referenceSumOfCs(entries: readonly WeightedItem[], { x, y, z }: JacobianWords): JacobianWords | undefined {
     const { memory } = this.#space;
-    const terms = entries.map(({ weighted }) => {
-      const wx = memory.getFq2(weighted).c1;
-      const wy = memory.getFq2(weighted + memory.packBytes).c1;
-      return { x: wx, y: wy };
-    });
+    const terms = entries.map(({ weighted }) => ({
+      x: memory.getFq2(weighted).c1,
+      y: memory.getFq2(weighted + memory.packBytes).c1,
+    }));
     const sum = terms.reduce<G1Point>((total, term) => G1.add(total, term), null);
     if (sum === null) return undefined;
     memory.putWords(x, sum.x);
@@ -328,7 +329,8 @@ function bisect(
   const inLeft = isValid(left) ? [] : bisect(left, isValid);
   // The set `entries` is known to contain an invalid item. If the left half is valid, bisect the right half without a
   // test, because that half must contain the invalid item.
-  const inRight = inLeft.length > 0 && isValid(right) ? [] : bisect(right, isValid);
+  const isRightValid = inLeft.length > 0 && isValid(right);
+  const inRight = isRightValid ? [] : bisect(right, isValid);
   return [...inLeft, ...inRight];
 }
 
@@ -381,7 +383,9 @@ export function verifyBatch(
     const outside = new Set(entries.filter((entry) => !batch.isOfOrderR(entry)));
     for (const { index } of outside) invalid.push({ index, error: outsideSubgroup() });
     entries = entries.filter((entry) => !outside.has(entry));
-    allValid = outside.size === 0 ? batch.isProductOne() : entries.length === 0 || isValid(entries);
+    // The product includes the items that were just removed, so it can be used only if there were none.
+    if (outside.size === 0) allValid = batch.isProductOne();
+    else if (entries.length > 0) allValid = isValid(entries);
   }
   if (!allValid) invalid.push(...bisect(entries, isValid).map(({ index }) => ({ index })));
   return invalid.sort((a, b) => a.index - b.index);

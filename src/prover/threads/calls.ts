@@ -33,6 +33,7 @@ export async function handleCall<Calls, C extends Call<Calls>>(
   call: C,
   emit: (event: never) => void = () => {},
 ): Promise<CallResult<Calls, C>> {
+  // The handlers of a proving thread come from `createProvingCalls` in src/prover/proving-thread.ts.
   const handler = handlers[call.kind];
   invariant(typeof handler === 'function', `this thread must have a handler for the call ${String(call.kind)}`);
   return await handler(call, emit);
@@ -68,7 +69,8 @@ export interface CallEvent<Event> {
  * Returns the default export of a thread's entry module. `create` receives the pool's `workerData` before the first
  * call, and a map that holds the shared values during each call.
  *
- * The returned function never throws, so that a rejection in the pool always means that the thread was lost.
+ * The returned function never throws, so that a rejection in the pool always means that the thread was lost. Its
+ * response arrives in `ThreadPool.#dispatch` in src/prover/threads/thread-pool.ts.
  */
 export function serveCalls<Calls, Data>(
   create: (data: Data, shared: SharedValues) => Calls | Promise<Calls>,

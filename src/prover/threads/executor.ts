@@ -39,7 +39,10 @@ export interface Executor<Calls, Event = never> {
   readonly threads: number;
   readonly waiting: number;
   readonly running: number;
-  /** Runs a call and returns its result. Rejects with a `ZkraftError`. */
+  /**
+   * Runs the handler that `call.kind` names, and returns its result. Rejects with a `ZkraftError`. Unless `threads` is 0,
+   * this is `ThreadPool.run` in src/prover/threads/thread-pool.ts.
+   */
   run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>>;
   /**
    * Makes a value available to the handlers of all threads, and returns its ID. Each thread receives the value about
@@ -130,7 +133,8 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
   }
 
   share(value: unknown): number {
-    this.#options.shared?.set(++this.#sharedId, value);
+    this.#sharedId += 1;
+    this.#options.shared?.set(this.#sharedId, value);
     return this.#sharedId;
   }
 
@@ -152,7 +156,9 @@ export async function runUntilReleased<Calls, Event, C extends Call<Calls>>(
   options: Omit<CallOptions<Event>, 'onReleased'>,
 ): Promise<CallResult<Calls, C>> {
   let onReleased = (): void => {};
-  const released = new Promise<void>((resolve) => (onReleased = resolve));
+  const released = new Promise<void>((resolve) => {
+    onReleased = resolve;
+  });
   return await executor.run(call, { ...options, onReleased }).finally(() => released);
 }
 

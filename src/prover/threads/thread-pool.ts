@@ -52,7 +52,10 @@ export interface PoolOptions {
   readonly threads: number;
   /** Number of threads that start at once and stay. Default: `threads`. */
   readonly threadsMin?: number;
-  /** Whether one more job may run while all running calls are slow. */
+  /**
+   * If long calls occupy all threads, a short job has to wait for one of them. With this option, it starts on one
+   * additional thread instead, once every running call has taken `BORROW_MS`.
+   */
   readonly hasSpareThread?: boolean | undefined;
   readonly queueMax: number;
   /** Value passed to each thread as `workerData` when it starts. */
@@ -82,7 +85,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   readonly #exits = new Map<Worker, Promise<unknown>>();
   readonly #shared = new Map<number, unknown>();
   #sharedId: number | undefined;
-  #nextId = 1;
+  #lastId = 0;
   /** Defined while the threads are being replaced. Called when no call is running. */
   #onDrained: (() => void) | undefined;
   #closing: Promise<void> | undefined;
@@ -106,11 +109,12 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     });
     piscina.on('message', (message: CallEvent<Event>) => {
       const entry = this.#running.get(message?.id);
+      if (entry === undefined) return;
       try {
-        if (entry) deliverEvent(entry, message.event);
+        deliverEvent(entry, message.event);
       } catch (error) {
         // An exception from the caller's event listener fails the call.
-        if (entry) this.#cancel(entry, ZkraftError.from(error));
+        this.#cancel(entry, ZkraftError.from(error));
       }
     });
     // Piscina emits 'error' when an idle or starting thread crashes. Piscina does not replace threads that fail at
@@ -155,7 +159,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       const timer = setTimeout(() => this.#cancel(entry, timeoutError(timeoutMs)), timerMs(timeoutMs));
       let settled = false;
       const entry: Queued<Calls, Event> = {
-        id: this.#nextId++,
+        id: this.#newId(),
         call,
         options,
         queuedAtMs: performance.now(),
@@ -177,11 +181,16 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     });
   }
 
+  #newId(): number {
+    this.#lastId += 1;
+    return this.#lastId;
+  }
+
   #admissionError({ signal, accepted }: CallOptions<Event>): ZkraftError | undefined {
     if (this.#closing) return closedError();
     if (signal?.aborted) return abortedError();
-    if (accepted || this.#running.size < this.threads || this.#waiting.length < this.#options.queueMax)
-      return undefined;
+    const hasRoom = this.#running.size < this.threads || this.#waiting.length < this.#options.queueMax;
+    if (accepted || hasRoom) return undefined;
     return queueFullError(this.#waiting.length);
   }
 
@@ -190,24 +199,31 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     entry.settle({ error });
     this.#watchExits();
     const at = this.#waiting.indexOf(entry);
-    if (at >= 0) this.#waiting.splice(at, 1);
-    else if (this.#running.has(entry.id) && canTerminate()) entry.stop.abort();
-    if (at >= 0) entry.options.onReleased?.();
+    if (at >= 0) {
+      this.#waiting.splice(at, 1);
+      entry.options.onReleased?.();
+    } else if (this.#running.has(entry.id) && canTerminate()) {
+      entry.stop.abort();
+    }
   }
 
   /** Removes and returns the next call that may start. */
   #takeNext(): Queued<Calls, Event> | undefined {
     if (this.#waiting.length === 0 || this.#onDrained) return undefined;
     const running = [...this.#running.values()];
-    const limit = this.threads + Number(this.#options.hasSpareThread === true && running.every(({ isSlow }) => isSlow));
+    const mayUseSpare = this.#options.hasSpareThread === true && running.every(({ isSlow }) => isSlow);
+    const limit = mayUseSpare ? this.threads + 1 : this.threads;
     // The slow calls of one job count as one thread.
-    if (new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size >= limit) return undefined;
+    const countedThreads = new Set(running.map((entry) => (entry.isSlow ? jobOf(entry) : entry))).size;
+    if (countedThreads >= limit) return undefined;
+    // A job without a running call starts first.
     const jobs = new Set(running.map(jobOf));
     const at = this.#waiting.findIndex((entry) => !jobs.has(jobOf(entry)));
     if (at >= 0) return this.#waiting.splice(at, 1)[0];
     return running.length < this.threads ? this.#waiting.shift() : undefined;
   }
 
+  /** Sends the calls that may start to the threads. A response settles the promise that `run` returned. */
   #dispatch(): void {
     for (;;) {
       const next = this.#takeNext();
@@ -234,7 +250,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
           (response: CallResponse<Event>) => {
             this.#running.delete(next.id);
             try {
-              for (const event of response.events?.slice(next.eventsDelivered) ?? []) deliverEvent(next, event);
+              const overtakenEvents = response.events?.slice(next.eventsDelivered) ?? [];
+              for (const event of overtakenEvents) deliverEvent(next, event);
               next.settle('ok' in response ? response : { error: unpackError(response.error) });
             } catch (error) {
               // An exception from the caller's event listener fails the call.
@@ -262,6 +279,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
     const request: CallRequest<Calls> = { id, call, sharedId: this.#sharedId };
     const run = (message: CallRequest<Calls>) => {
       try {
+        // The thread receives the message in `serveCalls` in src/prover/threads/calls.ts.
         return this.#piscina.run(message, { signal });
       } catch (error) {
         // The operating system refused a thread. Piscina keeps the message, and would run it after the call's release,
@@ -271,19 +289,27 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
         throw error;
       }
     };
-    return (await run(request)) ?? (await run({ ...request, shared: this.#shared }));
+    const response = await run(request);
+    // A thread that lacks a shared value responds with null, without running the call.
+    return response ?? (await run({ ...request, shared: this.#shared }));
   }
 
   /** Call this before terminating threads. A thread that crashes has already stopped when the pool learns of it. */
   #watchExits(): void {
     for (const thread of this.#piscina.threads) {
       if (this.#exits.has(thread)) continue;
-      this.#exits.set(thread, new Promise((resolve) => thread.once('exit', () => resolve(this.#exits.delete(thread)))));
+      const exit = new Promise<void>((resolve) => {
+        thread.once('exit', () => {
+          this.#exits.delete(thread);
+          resolve();
+        });
+      });
+      this.#exits.set(thread, exit);
     }
   }
 
   share(value: unknown): number {
-    this.#sharedId = this.#nextId++;
+    this.#sharedId = this.#newId();
     this.#shared.set(this.#sharedId, value);
     return this.#sharedId;
   }
@@ -305,7 +331,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
   /** Waits until every thread that was removed from the pool has exited. Termination is asynchronous. */
   async #waitForRemovedThreads(): Promise<void> {
     const alive = new Set(this.#piscina.threads);
-    await Promise.all([...this.#exits].map(([thread, exit]) => alive.has(thread) || exit));
+    const removed = [...this.#exits].filter(([thread]) => !alive.has(thread));
+    await Promise.all(removed.map(([, exit]) => exit));
   }
 
   #threadLostError(cause: unknown): ZkraftError {

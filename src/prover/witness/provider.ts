@@ -68,10 +68,15 @@ export class WitnessProvider {
    */
   createEach(circuit: WitnessCircuit, inputs: readonly CircuitInput[]): (() => Promise<Witness>)[] {
     const { circuitId, wireMap } = circuit;
+    // For a Merkle circuit, this is the field `witnesses` of `merkleFamily` in src/prover/circuits/merkle/family.ts.
     const support = this.#builtIns.supportFor(circuitId) ?? {};
     let prepared: ReturnType<WitnessGenerator['prepare']> | undefined;
     return inputs.map((input, i) => async () => {
-      prepared ??= wireMap && (await this.#generatorFor(circuit))?.prepare(circuitId, wireMap, inputs);
+      if (wireMap && prepared === undefined) {
+        // For a Merkle circuit, see `createMerkleGenerator` in src/prover/circuits/merkle/witness-generator.ts.
+        const generator = await this.#generatorFor(circuit);
+        prepared = generator?.prepare(circuitId, wireMap, inputs);
+      }
       // If the generator produced no witness, circom's calculator computes the witness or reports the input error.
       const witness = prepared?.[i]?.() ?? this.#calculatorFor(circuit).run(input, support);
       try {

@@ -118,19 +118,19 @@ export class WasmBackend implements Backend {
     });
     // Prevent an unhandled rejection: if witness generation fails first, nothing awaits `loading`.
     loading.catch(() => {});
+    const isLarge = domainSize > SMALL_DOMAIN_MAX;
     // In a busy prover, the calls of many small split proofs would overload the main thread.
-    const isSplit =
-      domainSize > SMALL_DOMAIN_MAX || Math.min(usefulThreads(domainSize), scheduler.threads / scheduler.sharing) >= 2;
+    const hasSeveralThreads = Math.min(usefulThreads(domainSize), scheduler.threads / scheduler.sharing) >= 2;
     const onDemand = (threads: number) => scheduler.demand(job, threads);
     try {
-      const result = isSplit
-        ? await new SplitProof(this.#context, reservation, { ...options, onDemand }).run({ circuit, input }, loading)
-        : await this.#proveInOneCall(
-            { ...circuit, prepared: await unlessAborted(loading, signal) },
-            input,
-            space,
-            options,
-          );
+      let result: ProveResult;
+      if (isLarge || hasSeveralThreads) {
+        const proof = new SplitProof(this.#context, reservation, { ...options, onDemand });
+        result = await proof.run({ circuit, input }, loading);
+      } else {
+        const prepared = await unlessAborted(loading, signal);
+        result = await this.#proveInOneCall({ ...circuit, prepared }, input, space, options);
+      }
       return { ...result, timings: { loadMs, ...result.timings, queueMs: job.queueMs } };
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) throw error;
@@ -139,7 +139,7 @@ export class WasmBackend implements Backend {
       await precomputing;
       await memories.release(reservation);
     }
-    // No `await`, as in `withKey`.
+    // The key did not fit in its reservation, and the next one is larger. No `await`, as in `withKey`.
     return this.prove(circuit, input, options);
   }
 
@@ -150,6 +150,7 @@ export class WasmBackend implements Backend {
     { signal, timeoutMs, onStage }: TimedProveOptions,
   ): Promise<ProveResult> {
     space.isDirty = true;
+    // A thread runs the handler 'prove' of `wasmCalls` in src/prover/backends/wasm/calls.ts.
     const { proof, publicSignals, ...timings } = await runUntilReleased(
       this.#context.threads,
       { kind: 'prove', circuit, input, memory: space.memory, areaAt: space.area.at },

@@ -97,6 +97,7 @@ export class BatchRun {
       for (;;) {
         if (this.#failure) throw this.#failure.error;
         if (this.#isAllRead && this.#itemsYielded === this.#itemsRead) return;
+        // `BatchRun.#proveNext` in src/prover/backends/wasm/batch-run.ts proves the items and adds them to `#ready`.
         const item = this.#ready.get(this.#itemsYielded);
         if (item === undefined) {
           await this.#waitForChange();
@@ -104,7 +105,8 @@ export class BatchRun {
         }
         this.#ready.delete(this.#itemsYielded);
         this.#itemsYielded += 1;
-        if (this.#itemsRead - this.#itemsYielded === BATCH_WINDOW - 1) this.#notifyChange();
+        const mayResumeReading = this.#itemsRead - this.#itemsYielded === BATCH_WINDOW - 1;
+        if (mayResumeReading) this.#notifyChange();
         yield item;
       }
     } finally {
@@ -177,13 +179,14 @@ export class BatchRun {
     const { memories, scheduler } = this.#context;
     const { job, space } = reservation;
     const { signal } = this.#stop;
+    const mayContinue = (): boolean => !this.#isExhausted && scheduler.waiting === 0;
     this.#loops += 1;
     try {
       const loop = { reservation, key: await unlessAborted(space.key.ready, signal), isNew: true };
       do {
         if (this.#hasPending()) await this.#proveNext(loop);
-        else if (!this.#isExhausted && scheduler.waiting === 0) await job.changed();
-      } while (!this.#isExhausted && scheduler.waiting === 0 && this.#loops <= this.#loopsFor(job));
+        else if (mayContinue()) await job.changed();
+      } while (mayContinue() && this.#loops <= this.#loopsFor(job));
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) this.#fail(error);
     }
@@ -199,7 +202,8 @@ export class BatchRun {
         const inputs = this.#source.read();
         this.#isAllRead = inputs.length === 0;
         for (const input of inputs) {
-          const position = this.#itemsRead++;
+          const position = this.#itemsRead;
+          this.#itemsRead += 1;
           if (input instanceof ZkraftError) this.#ready.set(position, { position, error: input });
           else this.#pending.push({ position, input });
         }
@@ -215,15 +219,16 @@ export class BatchRun {
   async #proveNext(loop: Loop): Promise<void> {
     const { threads, reservations } = loop.reservation.job;
     // A split proof reuses nothing from the previous proof, which for a small circuit often saves half of the work.
-    const isSplit =
-      loop.key.circuit.isStreamed || threads / reservations >= (this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3);
+    const splitThreadsMin = this.#domainSize > SMALL_DOMAIN_MAX ? 2 : 3;
+    const isSplit = loop.key.circuit.isStreamed || threads / reservations >= splitThreadsMin;
     const byWork = Math.max(1, Math.floor(SLICE_POINTS / this.#domainSize));
     const byLoops = Math.ceil((this.#pending.length + this.#itemsProving) / this.#loops);
     const slice = this.#pending.splice(0, isSplit ? 1 : Math.min(SLICE_ITEMS, byWork, byLoops));
     this.#itemsProving += slice.length;
     for (const { position } of slice) this.#onItemStart?.(position);
     await loop.key.precomputeIfDue(this.#stop.signal);
-    await (isSplit ? this.#proveSplit(slice[0] as SliceItem, loop) : this.#prove(slice, loop));
+    if (isSplit) await this.#proveSplit(slice[0] as SliceItem, loop);
+    else await this.#prove(slice, loop);
     this.#itemsProving -= slice.length;
     this.#notifyChange();
   }
@@ -250,8 +255,8 @@ export class BatchRun {
       outcomes = await this.#run(slice, loop);
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
-      if (this.#stop.signal.aborted || (error.code !== 'prover_crashed' && error.code !== 'prover_timeout'))
-        throw error;
+      const mayBeCausedByItem = error.code === 'prover_crashed' || error.code === 'prover_timeout';
+      if (this.#stop.signal.aborted || !mayBeCausedByItem) throw error;
       if (slice.length > 1) {
         for (const item of slice) await this.#prove([item], loop);
         return;
@@ -273,6 +278,7 @@ export class BatchRun {
     const circuit = { ...this.#circuit, prepared: key.circuit };
     loop.isNew = true;
     space.isDirty = true;
+    // A thread continues in `proveSlice` in src/prover/backends/wasm/slice.ts.
     const outcomes = await runUntilReleased(
       this.#context.threads,
       { kind: 'prove-slice', circuit, memory: space.memory, stateAt: space.area.at, isNew, items },

@@ -54,6 +54,13 @@ type FinishStep = {
   readonly publicSignals: readonly string[];
 };
 
+/**
+ * Returns the handlers, each named after the `kind` of its call. The main thread sends the calls of a proof, and
+ * receives their results, in:
+ * - `WasmBackend.#proveInOneCall` in src/prover/backends/wasm/backend.ts, for a proof on one thread;
+ * - `SplitProof.run` in src/prover/backends/wasm/split-proof.ts, for a proof in steps;
+ * - `BatchRun.#run` in src/prover/backends/wasm/batch-run.ts, for a slice of a batch.
+ */
 export const wasmCalls = (
   finisher: ProofFinisher,
   inMemory: (id: number) => WasmThread,
@@ -78,7 +85,8 @@ export const wasmCalls = (
       const proof = inMemory(call.memory).prove(prepared, witness, call.areaAt);
       return { proof, publicSignals, proveMs: performance.now() - startedAtMs };
     });
-    return { ...result, verifyMs: await selfCheck(finisher, call.circuit, result, onStage) };
+    const verifyMs = await selfCheck(finisher, call.circuit, result, onStage);
+    return { ...result, verifyMs };
   },
 
   'prove-slice': (call: SliceRequest & InMemory) => proveSlice(inMemory(call.memory), witnesses, call),
@@ -111,7 +119,8 @@ export const wasmCalls = (
   /** Sums the parts, and blinds and verifies the proof. */
   async finish({ circuit, parts, publicSignals }: FinishStep, onStage: OnStage) {
     const proof = finisher.blind(circuit.prepared, sumParts(parts));
-    return { proof, verifyMs: await selfCheck(finisher, circuit, { proof, publicSignals }, onStage) };
+    const verifyMs = await selfCheck(finisher, circuit, { proof, publicSignals }, onStage);
+    return { proof, verifyMs };
   },
 });
 

@@ -41,7 +41,10 @@ const PRECOMPUTED_DOMAIN_MAX = 2 ** 16;
 /** Approximate fraction of an MSM's cost that a precomputed table saves. */
 const SAVING = 0.25;
 
-/** The threads on which key preparation runs. */
+/**
+ * The threads on which key preparation runs. The `kind` of a call selects a handler of
+ * `prepareCalls` in src/prover/backends/wasm/groth16/prepare.ts.
+ */
 export interface PrepareRunner {
   /** Maximum number of calls that can run at the same time, at least 1. */
   readonly concurrency: number;

@@ -104,6 +104,7 @@ export class KernelMemories implements Memories {
     const wipeShare = async (_: unknown, i: number): Promise<void> => {
       const at = region.at + i * step;
       const bytes = Math.min(step, region.bytes - i * step);
+      // A thread runs the handler 'wipe' of `wasmCalls` in src/prover/backends/wasm/calls.ts.
       await runUntilReleased(this.#threads, { kind: 'wipe', memory, at, bytes }, limits).catch(() =>
         wipeMemory(host.kernels.memory, at, bytes),
       );
@@ -111,6 +112,7 @@ export class KernelMemories implements Memories {
     await Promise.all(Array.from({ length: Math.ceil(region.bytes / step) }, wipeShare));
   }
 
+  /** Chooses a memory for a job, and starts loading the key if necessary. See `JobRequest.allocate`. */
   #allocate(
     circuit: SharedCircuit,
     plan: KeyPlan,
@@ -130,6 +132,7 @@ export class KernelMemories implements Memories {
     const empty = { gapBytes: 0, tailBytes: 0, growthMax: capacityBytes };
     for (;;) {
       const states = this.#hosts.map((host) => host.stateFor(circuit));
+      // The last candidate is a new memory, which `#host` creates if it is chosen.
       states.push({ hasKey: false, free: empty, freeAfterEviction: empty });
       const choice = chooseMemory({ areaBytes, keyBytes }, states, room);
       if (choice === undefined) return undefined;
@@ -143,11 +146,12 @@ export class KernelMemories implements Memories {
       const area = areaBytes === 0 ? { at: 0, bytes: 0 } : host.allocate(areaBytes);
       const onProgress = (fraction: number) => request.onProgress?.('load', fraction);
       const key = host.use(circuit, this.#runner(memory, plan), onProgress, reservedBytes - plan.loadBytes);
-      key.ready.catch(
-        (error) => error instanceof KeyOverflowError && this.#keyBytesMin.set(circuit.key, error.keyBytes),
-      );
+      key.ready.catch((error) => {
+        if (error instanceof KeyOverflowError) this.#keyBytesMin.set(circuit.key, error.keyBytes);
+      });
+      const isNewLoad = !states[choice.index]?.hasKey;
       // A finished load frees its scratch space and the unused part of its estimate.
-      if (!states[choice.index]?.hasKey) void Promise.allSettled([key.ready]).then(() => this.#scheduler.schedule());
+      if (isNewLoad) void Promise.allSettled([key.ready]).then(() => this.#scheduler.schedule());
       return { host, memory, key, area, isDirty: false };
     }
   }
@@ -167,6 +171,7 @@ export class KernelMemories implements Memories {
     return {
       // One of a proof's threads computes the witness during the load.
       concurrency: Math.min(this.#scheduler.threads, Math.max(2, usefulThreads(domainSize) - 1)),
+      // In the thread, `step.kind` selects a handler of `prepareCalls` in src/prover/backends/wasm/groth16/prepare.ts.
       run: <C extends Call<PrepareCalls>>(step: C, signal?: AbortSignal) =>
         runUntilReleased(
           this.#threads,

@@ -347,7 +347,8 @@ function writeScalars(
     const scalars = a + (Math.floor(pack / rowPacks) * rowSize + column) * WORDS_BYTES;
     // The kernels write every SIMD lane. If only lane 0 holds data, write to scratch space and copy the first value.
     const packs = lanes > 1 ? Math.min(rowPacks - column, end - pack) : 1;
-    const [target, stride] = lanes > 1 ? [scalars, rowPacks * WORDS_BYTES] : [scratch, WORDS_BYTES];
+    const target = lanes > 1 ? scalars : scratch;
+    const stride = lanes > 1 ? rowPacks * WORDS_BYTES : WORDS_BYTES;
     if (join.points === 'odd') {
       kernel.fr_ntt_join_row(target, stride, b + offset, c + offset, join.scale, join.factor, packs);
     } else {

@@ -139,7 +139,8 @@ export class SplitProof {
       this.#quotientCost = (QUOTIENT_COST * prepared.domainSize * (1 - step / steps.length)) / count;
       const computeShare = async (_: unknown, index: number): Promise<void> => {
         await this.#submit({ kind: 'quotient', memory, prepared, areaAt: area.at, stages, share: { index, count } });
-        if (step < steps.length - 1) return;
+        const isLastStep = step === steps.length - 1;
+        if (!isLastStep) return;
         this.#quotientThreads -= 1;
         this.#quotientCost = 0;
         this.#job.notify();
@@ -166,7 +167,8 @@ export class SplitProof {
       this.#msmThreads += 1;
       try {
         const call = { kind: 'msm', ...step, part, workAt: work.at, wipeBytes: isInArea ? 0 : work.bytes } as const;
-        results.push({ name: part.name, point: await this.#submit(call) });
+        const point = await this.#submit(call);
+        results.push({ name: part.name, point });
       } catch (error) {
         if (!isInArea) await this.#context.memories.wipe(this.#space, work);
         throw error;
@@ -189,9 +191,14 @@ export class SplitProof {
       const name = MSM_NAMES.find((each) => started[each] < costs[each].points);
       const threads = this.#threads;
       const hasQuotient = this.#quotientThreads === 0;
-      if (name === undefined && hasQuotient && this.#msmThreads === 0) return results;
-      if (name && (name !== 'h' || hasQuotient) && this.#quotientThreads + this.#msmThreads < threads) {
-        if (planned.length === 0 || threads > plannedThreads) {
+      const isFinished = name === undefined && hasQuotient && this.#msmThreads === 0;
+      if (isFinished) return results;
+      // The scalars of H are the result of the quotient. The other MSMs need only the witness.
+      const hasScalars = name !== 'h' || hasQuotient;
+      const hasFreeThread = this.#quotientThreads + this.#msmThreads < threads;
+      if (name !== undefined && hasScalars && hasFreeThread) {
+        const needsNewPlan = planned.length === 0 || threads > plannedThreads;
+        if (needsNewPlan) {
           const loads = Array.from({ length: threads }, (_, i) => (i < this.#quotientThreads ? this.#quotientCost : 0));
           planned = partitionMsms(costs, started, loads);
           plannedThreads = threads;
@@ -207,10 +214,12 @@ export class SplitProof {
           continue;
         }
       }
+      // Wait until a part or the quotient ends, a call fails, or the scheduler gives the job more threads.
       await this.#job.changed();
     }
   }
 
+  /** Runs a step in a thread, where `call.kind` selects a handler of `wasmCalls` in src/prover/backends/wasm/calls.ts. */
   #submit<C extends Call<CommonCalls & WasmCalls>>(call: C): Promise<CallResult<CommonCalls & WasmCalls, C>> {
     const running = runUntilReleased(this.#context.threads, call, {
       signal: this.#stop.signal,

@@ -32,8 +32,9 @@ export async function resolveStatement(
   build: BuildTree,
 ): Promise<PathStatement> {
   requireObject(statement, 'statement', '{ path, externalHash } or { leaves, depth, leafIndex, externalHash }');
-  const path =
-    'path' in statement ? statement.path : (await treeOf(circuitId, statement, build)).path(statement.leafIndex);
+  if ('path' in statement) return readPathStatement(circuitId, statement);
+  const tree = await treeOf(circuitId, statement, build);
+  const path = tree.path(statement.leafIndex);
   return readPathStatement(circuitId, { path, externalHash: statement.externalHash });
 }
 
@@ -95,10 +96,9 @@ async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree)
 function readPathStatement(circuitId: string, { path, externalHash }: PathStatement): PathStatement {
   const { root, leaf, leafIndex, siblings } = path;
   const { index, zeroValue = 0n } = path as Partial<TreePath>;
-  checkProvableShape(
-    index === undefined ? { kind: 'fixed', depth: siblings.length, zeroValue } : { kind: 'lean' },
-    'path',
-  );
+  // Only the path of a lean tree has an `index`.
+  const isLean = index !== undefined;
+  checkProvableShape(isLean ? { kind: 'lean' } : { kind: 'fixed', depth: siblings.length, zeroValue }, 'path');
   checkCircuitDepth(circuitId, siblings.length);
   checkExternalHash(externalHash);
   if (![root, leaf, ...siblings].every(isElement)) {

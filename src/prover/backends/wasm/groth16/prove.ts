@@ -76,7 +76,8 @@ export function computeMsm(
   workAt: number,
 ): { readonly point: PlainPoint | null; readonly additions: number } {
   const table = circuit.tables[name];
-  const chunkPoints = Math.ceil((to - from) / Math.ceil((to - from) / circuit.partPoints));
+  const chunks = Math.ceil((to - from) / circuit.partPoints);
+  const chunkPoints = Math.ceil((to - from) / chunks);
   let point: PlainPoint | null = null;
   let additions = 0;
   for (let first = from; first < to; first += chunkPoints) {
