@@ -1,16 +1,16 @@
 /**
  * Generates the sparse matrix-vector product that evaluates a proving key's constraint matrices on a witness.
  *
- * The matrix is encoded as a row program: a list of packs, each with one matrix row per SIMD lane. A row is a sum of
+ * The matrix is encoded as a row program: a list of bands, each with one matrix row per SIMD lane. A row is a sum of
  * terms, each a coefficient times the value of a wire. A unit term has the coefficient 1 or -1, and a product term has
- * a general coefficient. For L lanes, a pack consists of these 32-bit words:
+ * a general coefficient. For L lanes, a band consists of these 32-bit words:
  * - the number of product terms per row;
  * - the number of unit terms per row;
  * - L output offsets, one for each row's sum, in units of 8 bytes;
  * - for each product term, L wire references and then L coefficient references;
  * - for each unit term, L wire references, with the coefficient's sign in bit 31.
  *
- * The rows of a pack are padded to the same length with terms whose value is zero. A reference is the offset of a
+ * The rows of a band are padded to the same length with terms whose value is zero. A reference is the offset of a
  * field element in units of 16 bytes, as `gather` expects.
  */
 import { FIELD_CELL_STRIDE } from '../../src/prover/kernels/layout-constants.ts';
@@ -41,7 +41,7 @@ export function qapKernels({ target, pool, sizes }: QapOptions): string[] {
       ${call('add', sum, sum, term)}
       ${step(label, -1)}
       (br $${label})))`;
-  const parameters = ['program', 'packs', 'wires', 'coefficients', 'target', 'work'];
+  const parameters = ['program', 'bands', 'wires', 'coefficients', 'target', 'work'];
 
   return [
     // Copies each lane i of the pack at address x into one lane of another pack. The destination lane starts at address
@@ -67,7 +67,7 @@ export function qapKernels({ target, pool, sizes }: QapOptions): string[] {
     `(func $fr_qap_rows (export "fr_qap_rows") ${parameters.map((name) => `(param $${name} i32)`).join(' ')}
   (local $products i32) (local $units i32) (local $targets i32)
   (block $done (loop $next
-    (br_if $done (i32.eqz ${get('packs')}))
+    (br_if $done (i32.eqz ${get('bands')}))
     (local.set $products (i32.load ${p}))
     (local.set $units (i32.load offset=4 ${p}))
     (local.set $targets ${plus(p, 8)})
@@ -78,7 +78,7 @@ export function qapKernels({ target, pool, sizes }: QapOptions): string[] {
     ${loop('products', product(term))}
     ${loop('units', unit(term))}
     ${call('put', get('targets'), get('target'), sum)}
-    ${step('packs', -1)}
+    ${step('bands', -1)}
     (br $next))))`,
   ];
 }

@@ -311,7 +311,9 @@ async function hashLeaves(leaves: Leaves, start: number, capacity: number, optio
       checkCount(start + leavesRead + batch.length, capacity);
       for (const leaf of batch) {
         pending.push(leaf);
-        if (leavesToBoundary(start + leavesRead++) > 1) continue;
+        const isAtBoundary = leavesToBoundary(start + leavesRead) <= 1;
+        leavesRead += 1;
+        if (!isAtBoundary) continue;
         yield packElements(pending);
         pending = [];
         report();

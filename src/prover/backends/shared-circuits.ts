@@ -37,7 +37,10 @@ export class SharedCircuits {
     if (cached) return cached;
     const shared = share(circuit);
     // Do not cache a failed allocation, which may succeed later.
-    shared.catch(() => this.#onDisk.delete(circuit) || this.#cache.delete(digest));
+    shared.catch(() => {
+      if (this.#onDisk.has(circuit)) this.#onDisk.delete(circuit);
+      else this.#cache.delete(digest);
+    });
     if (isOnDisk(zkey)) {
       this.#onDisk.set(circuit, shared);
       return shared;

@@ -96,7 +96,8 @@ function download(url: URL, field: string, { known, signal, onBytes }: FileConte
     const end = (outcome: StoredFile | string): void => {
       clearTimeout(timer);
       signal.removeEventListener('abort', cancel);
-      request.onreadystatechange = request.onprogress = null;
+      request.onprogress = null;
+      request.onreadystatechange = null;
       request.abort();
       if (typeof outcome === 'string') reject(downloadError(url, field, outcome));
       else resolve(outcome);

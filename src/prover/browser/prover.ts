@@ -312,5 +312,8 @@ const filesOf = (circuit: BrowserCircuit | undefined, needsWasm: boolean) => ({
 /** Returns a function that reports one more of `steps` steps. */
 function progressOf(job: Job, phase: BrowserPhase, steps: number): () => void {
   let done = 0;
-  return () => job.report(phase, ++done / steps);
+  return () => {
+    done += 1;
+    job.report(phase, done / steps);
+  };
 }

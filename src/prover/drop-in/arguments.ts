@@ -11,7 +11,9 @@ export type ZKArtifact =
 export function toFileSource(artifact: ZKArtifact): FileSource {
   const { type, data, fileName } = (artifact ?? {}) as Exclude<ZKArtifact, FileSource>;
   if (type === 'bigMem' && Array.isArray(data)) return concatBytes(data);
-  return (type === 'mem' ? data : type === 'file' ? fileName : artifact) as FileSource;
+  if (type === 'mem') return data as FileSource;
+  if (type === 'file') return fileName as FileSource;
+  return artifact as FileSource;
 }
 
 /** A proof in snarkjs JSON format. Coordinates are decimal strings. */

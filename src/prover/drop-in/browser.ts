@@ -89,7 +89,9 @@ function defineCurve(): void {
   if (stoppingCurves.has(curve)) return;
   stoppingCurves.add(curve);
   const terminate = curve.terminate.bind(curve);
-  curve.terminate = async () => void (await Promise.all([terminate(), stop()]));
+  curve.terminate = async () => {
+    await Promise.all([terminate(), stop()]);
+  };
 }
 
 const allowsInsecureKeys = (): boolean => settings.ZKRAFT_ALLOW_INSECURE_KEY === true;

@@ -18,11 +18,11 @@ while (words.at(-1) === '') words.pop();
 
 /** Returns an option that has any number of dashes, and its name or initial. A value must follow an equals sign. */
 function option(name: string): string | undefined {
-  const [long, short] = [name, name[0]].map((key) => {
+  const lastValue = (key: string) => {
     const match = args.map((arg) => new RegExp(`^-+${key}(?:=(.*))?$`, 's').exec(arg)).findLast(Boolean);
     return match && (match[1] ?? 'true');
-  });
-  return long || short || undefined;
+  };
+  return lastValue(name) || lastValue(name.charAt(0)) || undefined;
 }
 
 const LEVELS = ['DEBUG', 'INFO', 'WARN', 'ERROR', 'NONE'];

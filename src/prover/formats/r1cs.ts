@@ -64,7 +64,7 @@ export type TermVisitor = (matrix: Matrix, row: number, wire: number, coefficien
 
 /** Size in bytes of a term: the wire (u32), then the coefficient. A u32 with their number precedes a matrix's terms. */
 export const TERM_BYTES = 4 + SCALAR_BYTES;
-/** A block ends with the row at which it reaches either limit. */
+// A block ends with the row at which it reaches either of these two limits.
 const BLOCK_ROWS = 2 ** 14;
 const BLOCK_TERMS = 2 ** 17;
 /** Number of bytes per read from the file. */
@@ -182,7 +182,8 @@ function scanRows(
  * wire may occur more than once in a row.
  */
 export function visitTerms(source: R1cs | RowBlock, visit: TermVisitor): void {
-  const [rows, firstRow] = 'rows' in source ? [source.rows, 0] : [readRange(source.file, source), source.firstRow];
+  const rows = 'rows' in source ? source.rows : readRange(source.file, source);
+  const firstRow = 'rows' in source ? 0 : source.firstRow;
   const view = viewOf(rows);
   let at = 0;
   for (let row = firstRow; row < firstRow + source.constraints; row++) {

@@ -93,7 +93,9 @@ function checkPrimeField(kernels: Kernels, name: 'fq' | 'fr', F: PrimeField, mod
 function checkFq2(kernels: Kernels): string | undefined {
   const { lanes, packBytes, exports } = kernels;
   const view = new DataView(kernels.memory.buffer);
-  const [x, y, z] = [0, 1, 2].map((i) => RESERVED_BYTES + 1024 + 2 * i * packBytes) as [number, number, number];
+  const x = RESERVED_BYTES + 1024;
+  const y = x + 2 * packBytes;
+  const z = x + 4 * packBytes;
   const values = sequence(Q);
   const loadNext = (at: number): bigint[] => {
     const loaded = Array.from({ length: lanes }, () => values.next().value);
@@ -116,7 +118,10 @@ function checkFq2(kernels: Kernels): string | undefined {
     const real = read(z);
     const imaginary = read(z + packBytes);
     for (let lane = 0; lane < lanes; lane++) {
-      const [al, bl, cl, dl] = [a[lane], b[lane], c[lane], d[lane]] as [bigint, bigint, bigint, bigint];
+      const al = a[lane] as bigint;
+      const bl = b[lane] as bigint;
+      const cl = c[lane] as bigint;
+      const dl = d[lane] as bigint;
       if (real[lane] !== Fq.sub(Fq.mul(al, cl), Fq.mul(bl, dl))) return 'fq2_mul';
       if (imaginary[lane] !== Fq.add(Fq.mul(al, dl), Fq.mul(bl, cl))) return 'fq2_mul';
     }

@@ -21,8 +21,9 @@ import { RESERVED_BYTES, WORDS_BYTES } from './layout-constants.ts';
 /** Maximum number of hashes per kernel call. The inputs of that many hashes fit in one page. */
 const SLICE_HASHES = 128;
 const PAGE_BYTES = 65_536;
-/** Addresses of the page that holds the inputs and then the hashes, and of the page of scratch space. */
+/** Address of the page that holds the inputs and then the hashes. */
 const WORDS_AT = RESERVED_BYTES;
+/** Address of the page of scratch space. */
 const WORK_AT = RESERVED_BYTES + PAGE_BYTES;
 
 /** The known-answer test repeats these inputs to fill four tuples, two for each SIMD lane. */

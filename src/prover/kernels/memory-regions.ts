@@ -146,7 +146,8 @@ export class MemoryRegions {
     const kept = { at: region.at, bytes: Math.max(ALIGNMENT, aligned(bytes)) };
     if (kept.bytes >= region.bytes) return region;
     const freed = { at: kept.at + kept.bytes, bytes: region.bytes - kept.bytes };
-    this.#allocated.set(kept.at, kept.bytes).set(freed.at, freed.bytes);
+    this.#allocated.set(kept.at, kept.bytes);
+    this.#allocated.set(freed.at, freed.bytes);
     this.free(freed, { wipe: false });
     return kept;
   }

@@ -44,7 +44,8 @@ function memoryFlagsAt(bytes: Uint8Array): number {
   if (!magic.every((byte, i) => bytes[i] === byte)) throw invalidModule('it is not WebAssembly');
   let at = HEADER_BYTES;
   const next = (): number => {
-    const byte = bytes[at++];
+    const byte = bytes[at];
+    at += 1;
     if (byte === undefined) throw invalidModule('it is truncated');
     return byte;
   };

@@ -134,7 +134,8 @@ function compactChunk(source: PointSource, chunk: Uint8Array, first: number, ind
     if (count === indices.length) throw fileChanged('zkey');
     const to = count * pointWords;
     if (to !== at) for (let i = 0; i < pointWords; i++) words[to + i] = words[at + i] as number;
-    indices[count++] = index;
+    indices[count] = index;
+    count += 1;
   }
   return count;
 }
@@ -153,8 +154,9 @@ function convertChunk(
 ): number | undefined {
   const { exports: k, lanes, packBytes, cellBytes, memory } = kernels;
   const { fq_read, fq_scatter, fq_write } = k;
-  const [square, multiply, subtract] =
-    group === 'g1' ? [k.fq_sqr, k.fq_mul, k.fq_sub] : [k.fq2_sqr, k.fq2_mul, k.fq2_sub];
+  const square = group === 'g1' ? k.fq_sqr : k.fq2_sqr;
+  const multiply = group === 'g1' ? k.fq_mul : k.fq2_mul;
+  const subtract = group === 'g1' ? k.fq_sub : k.fq2_sub;
   const { parts, fileBytes } = GROUPS[group];
   const listAt = workAt + CHUNK_BYTES;
   const resultAt = listAt + LIST_BYTES;

@@ -129,14 +129,16 @@ export class SlotBatch {
   add(slot: number, operand: number): void {
     this.stamps[slot] = this.now;
     this.targets[this.adds] = this.firstReference + slot * this.referenceStep;
-    this.operands[this.adds++] = operand;
+    this.operands[this.adds] = operand;
+    this.adds += 1;
   }
 
   /** Schedules a copy of the point that `operand` refers to into slot `slot`. `flush` runs copies before additions. */
   copy(slot: number, operand: number): void {
     this.stamps[slot] = this.now;
     this.#copyTargets[this.copies] = this.firstReference + slot * this.referenceStep;
-    this.#copyOperands[this.copies++] = operand;
+    this.#copyOperands[this.copies] = operand;
+    this.copies += 1;
   }
 
   /** Executes the pending copies and additions. */
@@ -166,7 +168,9 @@ export class SlotBatch {
       let n = 0;
       for (; i < slots.length && n < BATCH; i++) {
         const slot = slots[i] as number;
-        if (this.stamps[slot] !== 0) this.#doubled[n++] = this.firstReference + slot * this.referenceStep;
+        if (this.stamps[slot] === 0) continue;
+        this.#doubled[n] = this.firstReference + slot * this.referenceStep;
+        n += 1;
       }
       for (let done = 0; done < times && n > 0; done++) this.#doubleAll(n);
     }
@@ -219,8 +223,7 @@ export class SlotBatch {
 
   #handleEqualX(): void {
     const { lanes } = this.#kernels;
-    const targets = this.targets;
-    const operands = this.operands;
+    const { targets, operands } = this;
     const equal = this.#equal;
     const n = this.adds;
     let kept = 0;
@@ -232,9 +235,11 @@ export class SlotBatch {
         const target = targets[i + lane] as number;
         if (equal[lane] === 0) {
           targets[kept] = target;
-          operands[kept++] = operands[i + lane] as number;
+          operands[kept] = operands[i + lane] as number;
+          kept += 1;
         } else if (equal[LANES + lane] !== 0) {
-          this.#doubled[doubled++] = target;
+          this.#doubled[doubled] = target;
+          doubled += 1;
         } else {
           this.stamps[this.slotOf(target)] = 0;
         }

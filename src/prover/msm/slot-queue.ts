@@ -60,7 +60,8 @@ export class SlotQueue {
     const stamp = batch.stamps[slot] as number;
     if (stamp === batch.now) {
       this.#slots[this.#queued] = slot;
-      this.#operands[this.#queued++] = operand;
+      this.#operands[this.#queued] = operand;
+      this.#queued += 1;
       if (this.#queued === QUEUE_MAX) this.flushAndRetry();
     } else if (stamp === 0) {
       batch.copy(slot, operand);
@@ -90,7 +91,8 @@ export class SlotQueue {
       // Stop one operation short of a full batch, because `schedule` adds to the batch before checking the batch size.
       if (stamp === batch.now || batch.adds === BATCH - 1 || batch.copies === BATCH - 1) {
         this.#slots[kept] = slot;
-        this.#operands[kept++] = this.#operands[i] as number;
+        this.#operands[kept] = this.#operands[i] as number;
+        kept += 1;
       } else if (stamp === 0) {
         batch.copy(slot, this.#operands[i] as number);
       } else {
@@ -134,7 +136,8 @@ export class SlotQueue {
       const partner = (partners[slot] as number) - 1;
       if (partner < 0) {
         slots[kept] = slot;
-        operands[kept++] = operand;
+        operands[kept] = operand;
+        kept += 1;
         partners[slot] = kept;
         continue;
       }
@@ -144,7 +147,8 @@ export class SlotQueue {
       let sum = isPair ? operand : other;
       if (sum < pairsFrom || sum >= pairsTo) {
         batch.copy(this.#nextPair, other);
-        sum = batch.reference(this.#nextPair++);
+        sum = batch.reference(this.#nextPair);
+        this.#nextPair += 1;
       }
       operands[partner] = sum;
       batch.add(batch.slotOf(sum), isPair ? other : operand);

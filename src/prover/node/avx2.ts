@@ -71,7 +71,10 @@ export function withAddon(kernels: Kernels, addon: Addon): Kernels {
   /** Returns a view of the whole memory, which any thread may have grown. */
   const bytes = (): Uint8Array => {
     const current = memory.buffer;
-    if (current !== buffer) [buffer, view] = [current, new Uint8Array(current)];
+    if (current !== buffer) {
+      buffer = current;
+      view = new Uint8Array(current);
+    }
     return view;
   };
   const exports: Record<string, unknown> = { ...wasm };
@@ -79,7 +82,8 @@ export function withAddon(kernels: Kernels, addon: Addon): Kernels {
     if (name in wasm) exports[name] = (a: number, b: number, c: number, d: number) => native(bytes(), a, b, c, d);
   }
   for (const group of ['g1', 'g2']) {
-    const [forward, backward] = [addon[`${group}_forward`], addon[`${group}_backward`]] as [Native, Native];
+    const forward = addon[`${group}_forward`] as Native;
+    const backward = addon[`${group}_backward`] as Native;
     exports[`${group}_accumulate`] = (targets: number, operands: number, n: number, work: number): number => {
       forward(bytes(), targets, operands, n, work);
       if (wasm.fq_inverse_all(work, work, work + packBytes) !== 0) return 1;

@@ -104,12 +104,10 @@ export const outsideSubgroup = (): ZkraftError =>
  */
 export function putVariablePoint(memory: LaneMemory, point: number, xWords: number, yWords: number): void {
   const { exports: k, packBytes } = memory;
-  const [minus2y, triple, y, minusX] = [0, 1, 2, 3].map((i) => point + i * packBytes) as [
-    number,
-    number,
-    number,
-    number,
-  ];
+  const minus2y = point;
+  const triple = point + packBytes;
+  const y = point + 2 * packBytes;
+  const minusX = point + 3 * packBytes;
   memory.read(y, yWords, yWords);
   memory.read(triple, xWords, xWords);
   k.f2_neg(minusX, triple);
@@ -138,13 +136,11 @@ export function putFixedPoints(
   work: number,
 ): void {
   const { exports: k, packBytes } = memory;
-  const [x, y, z, cube, scratch] = [0, 1, 2, 3, 4].map((i) => work + i * packBytes) as [
-    number,
-    number,
-    number,
-    number,
-    number,
-  ];
+  const x = work;
+  const y = work + packBytes;
+  const z = work + 2 * packBytes;
+  const cube = work + 3 * packBytes;
+  const scratch = work + 4 * packBytes;
   const [first, second] = points;
   memory.read(x, first.x, second.x);
   memory.read(y, first.y, second.y);

@@ -205,17 +205,24 @@ export class Workspace {
    * input whose G1 point is at infinity (undefined), because the pairing of that input is 1.
    */
   fixedPairs(pairs: readonly (readonly [JacobianWords | undefined, number])[]): FixedPair[] {
-    const finite = pairs.flatMap(([words, lines], i): [JacobianWords, FixedPair][] =>
-      words === undefined ? [] : [[words, { lines, point: this.#operands[i] as number }]],
-    );
-    for (let i = 0; i < finite.length; i += 2) {
-      const [first, second] = [finite[i] as [JacobianWords, FixedPair], finite[i + 1] ?? finite[i]] as [
-        [JacobianWords, FixedPair],
-        [JacobianWords, FixedPair],
-      ];
-      putFixedPoints(this.memory, [first[0], second[0]], [first[1].point, second[1].point], this.work);
+    const points: JacobianWords[] = [];
+    const fixed: FixedPair[] = [];
+    pairs.forEach(([words, lines], i) => {
+      if (words === undefined) return;
+      points.push(words);
+      fixed.push({ lines, point: this.#operands[i] as number });
+    });
+    // Convert two points at a time, one in each lane. If their number is odd, the last point is in both lanes.
+    for (let first = 0; first < fixed.length; first += 2) {
+      const second = Math.min(first + 1, fixed.length - 1);
+      putFixedPoints(
+        this.memory,
+        [points[first] as JacobianWords, points[second] as JacobianWords],
+        [(fixed[first] as FixedPair).point, (fixed[second] as FixedPair).point],
+        this.work,
+      );
     }
-    return finite.map(([, pair]) => pair);
+    return fixed;
   }
 
   preparePair(pair: VariablePair): void {

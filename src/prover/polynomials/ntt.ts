@@ -164,7 +164,9 @@ export function reversedBits(value: number, bits: number): number {
  */
 function writeTwiddles(kernels: Kernels, at: number, start: bigint, ratio: bigint, count: number, work: number): void {
   const { exports: kernel, packBytes, lanes } = kernels;
-  const [value, step, words] = [5, 6, 7].map((i) => work + i * packBytes) as [number, number, number];
+  const value = work + 5 * packBytes;
+  const step = work + 6 * packBytes;
+  const words = work + 7 * packBytes;
   // If there are fewer twiddle factors than SIMD lanes, compute one factor at a time, with the same value in all lanes.
   const run = count >= lanes ? count / lanes : count;
   const stride = count >= lanes ? run * TWIDDLE_BYTES : 0;

@@ -6,7 +6,7 @@
  * element in the kernels' representation). Up to DISTINCT_MAX distinct values are deduplicated.
  * Coefficients of 1 and -1 need no cell and no multiplication, and zeros are dropped.
  *
- * Rows are evaluated in packs, with one row per SIMD lane, and rows with equal term counts share a pack to reduce
+ * Rows are evaluated in bands, with one row per SIMD lane, and rows with equal term counts share a band to reduce
  * padding. The rows that the setup appends for the public wires are treated like any other row.
  *
  * The key's coefficient section is read twice without being copied: once to count terms and once to encode the terms.
@@ -48,7 +48,8 @@ export interface SparseRows {
 export type RowLayout = Pick<Domain, 'size' | 'rows' | 'rowSize' | 'rowPacks' | 'packBytes'>;
 
 const ENTRY_WORDS = COEFFICIENT_BYTES / 4;
-/** Results of `CoefficientCells.indexOf` for the coefficients that need no multiplication. */
+
+// Results of `CoefficientCells.indexOf` for the coefficients that need no multiplication.
 const ZERO = 0;
 const ONE = -1;
 const MINUS_ONE = -2;
@@ -86,7 +87,8 @@ export class SparseRowsBuilder {
     this.#orders = [this.#order(0), this.#order(1)];
     this.#programWords = this.#orders.map((order, matrix) => {
       let words = 0;
-      for (let i = 0; i < order.length; i += lanes) words += packWords(this.#lanes, this.#termsPerRow(matrix, order, i));
+      for (let i = 0; i < order.length; i += lanes)
+        words += bandWords(this.#lanes, this.#termsPerRow(matrix, order, i));
       return words;
     });
   }
@@ -134,11 +136,12 @@ export class SparseRowsBuilder {
         words[start + 1] = units;
         const targets = start + 2;
         const first = targets + this.#lanes;
-        const end = start + packWords(this.#lanes, { products, units });
-        // Fill the pack with padding terms, which refer to a zero element. The real terms overwrite the padding later.
+        const end = start + bandWords(this.#lanes, { products, units });
+        // Fill the band with padding terms, which refer to a zero element. The real terms overwrite the padding later.
         for (let word = first; word < end; word++) words[word] = zeroCell;
-        for (let step = 0, word = first + this.#lanes; step < products; step++, word += this.#lanes) {
-          for (let lane = 0; lane < this.#lanes; lane++) words[word++] = 0;
+        for (let step = 0; step < products; step++) {
+          const firstCoefficient = first + (2 * step + 1) * this.#lanes;
+          for (let lane = 0; lane < this.#lanes; lane++) words[firstCoefficient + lane] = 0;
         }
         for (let lane = 0; lane < this.#lanes; lane++) {
           const row = order[i + lane];
@@ -263,13 +266,15 @@ export class SparseRowsBuilder {
     const order = new Uint32Array(count);
     for (let row = 0; row < size; row++) {
       const bucket = buckets.get(keyOf(row));
-      if (bucket) order[bucket.next++] = row;
+      if (bucket === undefined) continue;
+      order[bucket.next] = row;
+      bucket.next += 1;
     }
     return order;
   }
 
   /**
-   * Examines the pack of rows, one per SIMD lane, that starts at `order[i]`. Returns two maximums over those rows:
+   * Examines the band of rows, one per SIMD lane, that starts at `order[i]`. Returns two maximums over those rows:
    * `products` counts a row's terms that need a multiplication, and `units` counts its terms with coefficient +-1.
    * Shorter rows are padded to these counts.
    */
@@ -286,11 +291,9 @@ export class SparseRowsBuilder {
   }
 }
 
-/** Returns the length in 32-bit words of a pack of rows with the given numbers of terms per row. */
-const packWords = (
-  lanes: number,
-  { products, units }: { readonly products: number; readonly units: number },
-): number => 2 + lanes * (1 + 2 * products + units);
+/** Returns the length in 32-bit words of a band of rows with the given numbers of terms per row. */
+const bandWords = (lanes: number, { products, units }: { readonly products: number; readonly units: number }): number =>
+  2 + lanes * (1 + 2 * products + units);
 
 /**
  * Assigns each coefficient value an index in the coefficient array. The assignment is deterministic, so the counting
@@ -328,7 +331,9 @@ class CoefficientCells {
     } else if (this.#known.size < DISTINCT_MAX) {
       this.#known.set(key, { words: entries.slice(at, at + 8), index: this.count });
     }
-    return this.count++;
+    const index = this.count;
+    this.count += 1;
+    return index;
   }
 }
 
@@ -383,14 +388,14 @@ export function evaluateRows(
 ): void {
   const { program, words } = rows.matrices[matrix];
   const code = new Uint32Array(kernels.memory.buffer, program, words);
-  const skipPack = (at: number): number =>
-    at + packWords(kernels.lanes, { products: code[at] as number, units: code[at + 1] as number });
+  const skipBand = (at: number): number =>
+    at + bandWords(kernels.lanes, { products: code[at] as number, units: code[at + 1] as number });
   // Give each thread about the same number of program words instead of the same number of rows, because rows have very
   // different numbers of terms.
   const [from, to] = rangeOf(share, words);
   let first = 0;
-  while (first < from) first = skipPack(first);
-  let packs = 0;
-  for (let at = first; at < to; at = skipPack(at)) packs++;
-  kernels.exports.fr_qap_rows(program + 4 * first, packs, cells, rows.coefficients, target, work);
+  while (first < from) first = skipBand(first);
+  let bands = 0;
+  for (let at = first; at < to; at = skipBand(at)) bands++;
+  kernels.exports.fr_qap_rows(program + 4 * first, bands, cells, rows.coefficients, target, work);
 }

@@ -212,8 +212,9 @@ const CONSTANTS = 'poseidon_constants.circom';
  * circuit. Returns an empty map if the original files have an unexpected format.
  */
 export function narrowPoseidon(circomlibDir: string, inputs: number | readonly number[]): ReadonlyMap<string, string> {
-  const [templates, constants] = [TEMPLATES, CONSTANTS].map((name) => join(circomlibDir, name));
-  if (templates === undefined || constants === undefined || !fs.existsSync(constants)) return new Map();
+  const templates = join(circomlibDir, TEMPLATES);
+  const constants = join(circomlibDir, CONSTANTS);
+  if (!fs.existsSync(constants)) return new Map();
   // Keep only the branches for the state widths t = inputs + 1. Each function in the constants file has the form:
   // if (t==2) { return [...]; } else if (t==3) { ...
   const [head = '', ...functions] = fs.readFileSync(constants, 'utf8').split(/^(?=function )/m);

@@ -86,7 +86,8 @@ class GpuBlockHasher implements BlockHasher {
   }
 
   async add(leaves: Uint8Array): Promise<void> {
-    if (this.#leaves.push(leaves) % BATCH_BLOCKS === 0) await this.#startBatch();
+    this.#leaves.push(leaves);
+    if (this.#leaves.length % BATCH_BLOCKS === 0) await this.#startBatch();
   }
 
   async finish(): Promise<Uint8Array[]> {

@@ -38,23 +38,33 @@ export async function* leafBatches(leaves: Leaves, start = 0): AsyncGenerator<bi
   let index = 0;
   for await (const batch of batchesOf<Leaf>(leaves)) {
     if (index > 0) await nextTurn();
-    yield batch.map((leaf) => parseLeaf(leaf, `leaves[${index++}]`));
+    yield batch.map((leaf, i) => parseLeaf(leaf, `leaves[${index + i}]`));
+    index += batch.length;
   }
 }
 
 async function* batchesOf<T>(items: Iterable<T> | AsyncIterable<T>): AsyncGenerator<T[], void> {
   const batch: T[] = [];
   if (Symbol.asyncIterator in items) {
-    for await (const item of items) if (batch.push(item) === BATCH) yield batch.splice(0);
+    for await (const item of items) {
+      batch.push(item);
+      if (batch.length === BATCH) yield batch.splice(0);
+    }
   } else {
-    for (const item of items) if (batch.push(item) === BATCH) yield batch.splice(0);
+    for (const item of items) {
+      batch.push(item);
+      if (batch.length === BATCH) yield batch.splice(0);
+    }
   }
   yield batch;
 }
 
 let rowHasher: Promise<LaneHasher> | undefined;
 
-const loadRowHasher = () => (rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel)));
+function loadRowHasher(): Promise<LaneHasher> {
+  rowHasher ??= selectKernels().then(({ kernel }) => LaneHasher.create(kernel));
+  return rowHasher;
+}
 
 /** Hashes on the calling thread, with the kernels. */
 export const hashRows: HashRows = async (values, arity) => (await loadRowHasher()).hashElements(values, arity);

@@ -33,7 +33,9 @@ const BLOCK_ROOT_OFFSET = (PAGE_LEAVES + 1) * PAGE_BYTES;
 const OFFSETS: number[][] = Array.from({ length: PAGE_HEIGHT }, () => []);
 for (let leaf = 0, slot = 0; leaf < PAGE_LEAVES; leaf++) {
   for (let level = PAGE_HEIGHT - 1; level >= 0; level--) {
-    if (leaf % 2 ** level === 0) OFFSETS[level]?.push(ELEMENT_BYTES * slot++);
+    if (leaf % 2 ** level !== 0) continue;
+    OFFSETS[level]?.push(ELEMENT_BYTES * slot);
+    slot += 1;
   }
 }
 

@@ -189,7 +189,10 @@ export class SparsePages {
     const waiting: (readonly [SparseNode, T])[] = [];
     const needsPage = (node: SparseNode): boolean => node.page > 0 && !node.children;
     const next = (node: SparseNode, item: T): void => {
-      if (needsPage(node)) return void waiting.push([node, item]);
+      if (needsPage(node)) {
+        waiting.push([node, item]);
+        return;
+      }
       if (!node.isEntry && !node.children) this.#decodeChildren(node, node.bytes, node.at + headBytes(node));
       this.#steps += 1;
       visit(node, item, next);
@@ -238,7 +241,11 @@ export class SparsePages {
 
   /** Returns the pages that differ in the tree with this top node, whose hashes are final. A removed page is empty. */
   async write(top: SparseNode | undefined): Promise<Map<PageId, Uint8Array>> {
-    for (const branch of this.#sealed) branch.page = this.#freed.pop() ?? this.#nextId++;
+    for (const branch of this.#sealed) {
+      const reusedId = this.#freed.pop();
+      branch.page = reusedId ?? this.#nextId;
+      if (reusedId === undefined) this.#nextId += 1;
+    }
     if (this.#nextId > PAGE_ID_MAX) {
       throw new ZkraftError('tree_full', 'the tree has used all page IDs', {
         remedy: 'export it, and import it into a new tree',

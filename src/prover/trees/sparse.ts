@@ -82,8 +82,11 @@ export async function changeEntries(
     const sides: [SparseNode[], SparseNode[]] = [[], []];
     for (const edit of own) sides[edit.bit(level)]?.push(edit);
     // If the paths part above `base`, it becomes one child of a new branch.
-    const [oldLeft, oldRight] =
-      level === base.level ? (base.children ?? []) : base.bit(level) ? [undefined, base] : [base];
+    let oldLeft: SparseNode | undefined;
+    let oldRight: SparseNode | undefined;
+    if (level === base.level) [oldLeft, oldRight] = base.children ?? [];
+    else if (base.bit(level)) oldRight = base;
+    else oldLeft = base;
     const left = await merge(oldLeft, sides[0], level + 1);
     const right = await merge(oldRight, sides[1], level + 1);
     if (level === base.level) {
@@ -182,9 +185,10 @@ export async function lookupKeys(
       const siblings = new Array<bigint>(depth).fill(0n);
       for (const node of nodes) siblings[(node.top as number) - 1] = toBigInt(node.topHash());
       const found = end && entryOf(end);
-      const [own, other] = found?.key === key ? [found] : [undefined, found];
+      const exists = found?.key === key;
+      const other = exists ? undefined : found;
       const old = { oldKey: other?.key ?? 0n, oldValue: other?.value ?? 0n, isOld0: !found };
-      paths.push({ root: state.root, key, exists: own !== undefined, value: own?.value ?? 0n, siblings, ...old });
+      paths.push({ root: state.root, key, exists, value: exists ? found.value : 0n, siblings, ...old });
       pathBytes += nodes.length * PATH_BYTES.sibling;
       meter?.(pathBytes);
       if (pages.isTurnOver(nodes.length)) await nextTurn();
@@ -251,7 +255,10 @@ class PendingHashes {
       for (const [i, node] of nodes.entries()) write(node, words, i * arity * ELEMENT_BYTES);
       const hashes = await hasher.hashWords(words, arity);
       nodes.forEach((node, i) => {
-        if (node.hashBytes !== slots) node.hashAt = ELEMENT_BYTES * used++;
+        if (node.hashBytes !== slots) {
+          node.hashAt = ELEMENT_BYTES * used;
+          used += 1;
+        }
         node.hashBytes = slots;
         copyBytes(hashes, i * ELEMENT_BYTES, slots, node.hashAt);
       });

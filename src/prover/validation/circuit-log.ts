@@ -53,7 +53,8 @@ export async function runWithLog(
     else if (text !== '\n') line += text;
     else {
       report(line);
-      [line, lines] = ['', lines + 1];
+      line = '';
+      lines += 1;
     }
   };
   new WitnessCalculator(wasm, undefined, { rewrite }).run(input, { onLog }).values.fill(0);

@@ -45,7 +45,9 @@ export const memoryExceeded = (memoryBytes: number, neededBytes?: number): Zkraf
 export function calculatorMemoryBytes(wasm: Uint8Array): number {
   try {
     const section = new ModuleReader(readSections(wasm).get(SECTION.memory));
-    const [, , pages] = [section.integer(), section.byte(), section.integer()];
+    section.integer(); // The number of memories.
+    section.byte(); // The flags of the first memory.
+    const pages = section.integer();
     return Math.min(pages, PAGES_MAX) * PAGE_BYTES;
   } catch {
     return 0;

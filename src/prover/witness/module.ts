@@ -72,10 +72,17 @@ export function parseModule(wasm: Uint8Array, bodiesMax = ITEMS_MAX): ParsedModu
   const sections = readSections(wasm);
   const section = (id: number): ModuleReader => new ModuleReader(sections.get(id));
   const types = section(SECTION.type).vector((type) =>
-    type.span(() => [type.byte(), type.sized(PARAMETERS_MAX), type.sized(PARAMETERS_MAX)]),
+    type.span(() => {
+      type.byte(); // The tag of a function type.
+      type.sized(PARAMETERS_MAX); // The parameters.
+      type.sized(PARAMETERS_MAX); // The results.
+    }),
   );
   const imports = section(SECTION.import).vector((entry) => {
-    const [, , kind] = [entry.sized(), entry.sized(), entry.byte(), entry.integer()];
+    entry.sized(); // The name of the module.
+    entry.sized(); // The name of the import.
+    const kind = entry.byte();
+    entry.integer(); // The index of a function's type.
     if (kind !== FUNCTION_KIND) throw new Error('it imports something other than a function');
   }).length;
   // `TextDecoder` cannot read a view of shared memory in every runtime, so it gets a copy of each name.
@@ -121,7 +128,9 @@ export class ModuleReader {
 
   byte(): number {
     if (this.isAtEnd) throw new Error('it is truncated');
-    return this.#bytes[this.#at++] as number;
+    const byte = this.#bytes[this.#at] as number;
+    this.#at += 1;
+    return byte;
   }
 
   /** Reads an unsigned LEB128 integer of at most five bytes. */

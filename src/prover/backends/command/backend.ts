@@ -167,8 +167,10 @@ class CommandBackend implements Backend {
       for (const input of inputs) {
         throwIfAborted(cancelled);
         const isProving = new Promise<boolean>((resolve) => {
-          pending.push(proveItem(position++, input, () => resolve(true)).finally(() => resolve(false)));
+          const item = proveItem(position, input, () => resolve(true));
+          pending.push(item.finally(() => resolve(false)));
         });
+        position += 1;
         if (pending.length > 1) yield await next();
         // After a witness that failed, the caller may not want the next item.
         if (!(await isProving)) yield await next();
@@ -267,16 +269,26 @@ class Semaphore {
 
   async acquire(signal: AbortSignal): Promise<void> {
     throwIfAborted(signal);
-    if (this.held < this.#permits) return void this.held++;
+    if (this.held < this.#permits) {
+      this.held += 1;
+      return;
+    }
     await new Promise<void>((resolve, reject) => {
       this.#waiting.add(resolve);
-      signal.addEventListener('abort', () => this.#waiting.delete(resolve) && reject(abortedError()));
+      signal.addEventListener('abort', () => {
+        if (!this.#waiting.has(resolve)) return;
+        this.#waiting.delete(resolve);
+        reject(abortedError());
+      });
     });
   }
 
   release(): void {
     const [next] = this.#waiting;
-    if (next === undefined) return void this.held--;
+    if (next === undefined) {
+      this.held -= 1;
+      return;
+    }
     this.#waiting.delete(next);
     next();
   }

@@ -188,7 +188,9 @@ export class SharedQueue {
   warm(circuit: SharedCircuit): Promise<void> {
     const key = this.#keyOf(circuit);
     if (this.#isDue(key)) this.#markDue(key, circuit);
-    return new Promise((resolve) => this.#due.get(key)?.waiters.push(resolve) ?? resolve());
+    const due = this.#due.get(key);
+    if (due === undefined) return Promise.resolve();
+    return new Promise((resolve) => due.waiters.push(resolve));
   }
 
   /** Queues a request, and yields the outcome of each input in order. `single` makes its one input a single proof. */
@@ -223,7 +225,9 @@ export class SharedQueue {
           isAllRead = this.#read(request, iterator) < BATCH_WINDOW;
         if (position === request.itemsRead) return;
         while (!outcomes.has(position) && !stop.signal.aborted)
-          await new Promise<void>((wake) => (request.wake = wake));
+          await new Promise<void>((wake) => {
+            request.wake = wake;
+          });
         throwIfAborted(options.signal);
         stop.signal.throwIfAborted();
         yield outcomes.get(position) as BatchItem;
@@ -267,7 +271,8 @@ export class SharedQueue {
   #read(request: Request, iterator: Iterator<BatchInput>): number {
     const inputs = readNext(iterator, BATCH_WINDOW);
     for (const input of inputs) {
-      const position = request.itemsRead++;
+      const position = request.itemsRead;
+      request.itemsRead += 1;
       if (input instanceof ZkraftError) request.settle(position, input);
       else request.waiting.push({ request, position, input });
     }
@@ -348,9 +353,8 @@ export class SharedQueue {
     const runs = [...this.#runs].filter(({ request }) => request.itemsRead < BATCH_WINDOW);
     if (runs.length >= jobsMax) return false;
     // As in the `wasm` backend, a batch runs an untrusted calculator on one thread at a time.
-    const served = new Set(
-      [...this.#runs].flatMap(({ request, isOpen }) => (isOpen || request.circuit.witnessLimits ? request : [])),
-    );
+    const serving = [...this.#runs].filter(({ request, isOpen }) => isOpen || request.circuit.witnessLimits);
+    const served = new Set(serving.map(({ request }) => request));
     const requests = this.#withWaiting().filter(
       (request) => !served.has(request) && !(this.#isForced && this.#mayUseGpu(request)),
     );
@@ -414,11 +418,15 @@ export class SharedQueue {
       // The GPU's proof was invalid, but the input has a valid proof.
       if (isSuspect) this.#stopUsingGpu();
       witnessMs += outcome.timings.witnessMs;
-      // A long run is measured whenever it has doubled. A started proof counts as half done.
-      if (++proved < finished || (proved < sampleAt && items.length > 0)) return;
+      proved += 1;
+      const hasFailedItem = proved < finished;
+      // A run is measured at its end, and a long run also whenever it has doubled.
+      const isSampleDue = proved >= sampleAt || items.length === 0;
+      if (hasFailedItem || !isSampleDue) return;
       sampleAt *= 2;
       const ms = this.#sharedMs() - sharedAtMs;
       const wasAlone = !hadCalls && ms > 0.9 * (performance.now() - startedAtMs);
+      // A started proof counts as half done.
       const done = (proved + Math.max(proved, started)) / 2;
       key.speeds.recordRun({ ms: ms / done, witnessMs: witnessMs / proved, isBatch, wasAlone });
     };
@@ -513,7 +521,9 @@ export class SharedQueue {
       beforeMs = performance.now() - startedAtMs;
       call.isSent = true;
       enterPhase(items, 'waiting');
-      const turn = this.#sentEnded.then(() => this.#calls.has(call) && enterPhase(items, 'proving'));
+      const turn = this.#sentEnded.then(() => {
+        if (this.#calls.has(call)) enterPhase(items, 'proving');
+      });
       const computing = this.#compute(key, circuit, witnesses, count, stop.signal);
       this.#sentEnded = Promise.allSettled([turn, computing]).then(() => {});
       try {

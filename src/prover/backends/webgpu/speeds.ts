@@ -34,9 +34,12 @@ class Recent {
   most: number | undefined;
 
   add(value: number): void {
-    if (this.#values.push(value) > SAMPLES) this.#values.shift();
+    this.#values.push(value);
+    if (this.#values.length > SAMPLES) this.#values.shift();
     const sorted = this.#values.toSorted((a, b) => a - b);
-    [this.least, this.median, this.most] = [sorted[0], sorted[(sorted.length - 1) >> 1], sorted.at(-1)];
+    this.least = sorted[0];
+    this.median = sorted[(sorted.length - 1) >> 1];
+    this.most = sorted.at(-1);
   }
 }
 
@@ -187,7 +190,8 @@ export class Speeds {
    * the first of them, if they proved it after all other work.
    */
   countForGpu(waiting: number, isBatch: boolean, backlog: Backlog): number {
-    const [threadsMs, loneMs = 0] = [this.threadsMs(isBatch), this.#loneMs.least];
+    const threadsMs = this.threadsMs(isBatch);
+    const loneMs = this.#loneMs.least ?? 0;
     const isLone = backlog.gpuMs + backlog.threadsMs === 0 && backlog.waitingMs <= threadsMs;
     if (isLone && !isBatch && this.#loneGpuMs >= REMEASURE_AFTER * loneMs) return 0;
     for (let count = waiting; count > 0; count--) {

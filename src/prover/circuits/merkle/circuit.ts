@@ -168,7 +168,9 @@ export function nodesOnPaths(hash: Hash2, paths: readonly MerkleInputs[]): bigin
     const pairOfPath = paths.map(({ pathBits, siblings }, i) => {
       const node = nodes[i]?.[level] as bigint;
       const sibling = siblings[level] as bigint;
-      const [left, right] = pathBits[level] === 1n ? [sibling, node] : [node, sibling];
+      const isRightChild = pathBits[level] === 1n;
+      const left = isRightChild ? sibling : node;
+      const right = isRightChild ? node : sibling;
       const last = pairs.at(-1);
       if (last?.[0] !== left || last[1] !== right) pairs.push([left, right]);
       return pairs.length - 1;

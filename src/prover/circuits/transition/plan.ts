@@ -70,7 +70,10 @@ export function splitTransition(
     if (last?.type === type) last.count += count;
     else if (count > 0) runs.push({ type, count });
   }
-  const available = circuits.flatMap((id) => transitionCircuit(id) ?? []).sort((a, b) => a.capacity - b.capacity);
+  const available = circuits
+    .map((id) => transitionCircuit(id))
+    .filter((circuit) => circuit !== undefined)
+    .sort((a, b) => a.capacity - b.capacity);
   const links: LinkExtent[] = [];
   const updates = updatesOf(changes);
   const isRepeat = (i: number): boolean =>
@@ -117,7 +120,7 @@ export async function* planTransition(options: PlanOptions): AsyncGenerator<Plan
   const { state, changes, signal } = options;
   const extents = splitTransition(state, changes, options.circuits);
   checkChanges(state.size, changes);
-  const leaves = Buffer.concat(changes.flatMap((change) => (change.type === 'append' ? [change.leaves] : [])));
+  const leaves = Buffer.concat(changes.filter((change) => change.type === 'append').map(({ leaves }) => leaves));
   const updates = updatesOf(changes);
   const replay = new Replay(options);
   let appended = 0;

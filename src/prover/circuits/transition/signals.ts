@@ -60,7 +60,8 @@ function evaluateAppend({ depth, capacity: n }: TransitionCircuit, input: Input,
 
   let isSatisfied = start < 2 ** depth && count >= 1n && offset + count <= n;
   let sum = sink.signal(0n, 'sum[0]');
-  const [oldLeaves, leaves]: [bigint[], bigint[]] = [[], []];
+  const oldLeaves: bigint[] = [];
+  const leaves: bigint[] = [];
   for (let i = 0; i < n; i++) {
     const leaf = sink.signal(input('leaves', i), `leaves[${i}]`);
     const isOld = sink.signal(BigInt(i < offset), `isOld.mask[${i}]`);
@@ -124,7 +125,8 @@ function replaceNode(name: string, leaves: Pair, siblings: bigint[], pathBits: b
     const bit = sink.signal(pathBits[level] as bigint, `${name}.pathBits[${level}]`);
     const steps = nodes.map((node, tree) => {
       const at = `[${tree}][${level}]`;
-      const [left, right] = bit === 1n ? [sibling, node] : [node, sibling];
+      const left = bit === 1n ? sibling : node;
+      const right = bit === 1n ? node : sibling;
       sink.signal(node, `${name}.node${at}`);
       return { name: `${name}.hash${at}`, left: sink.signal(left, `${name}.left${at}`), right };
     });

@@ -60,7 +60,8 @@ export async function verifyTransition(
   let root = parseElement(state.root, 'state.root', 'invalid_request');
   let position = 0;
   for await (const claim of chain) {
-    const at = `chain[${position++}]`;
+    const at = `chain[${position}]`;
+    position += 1;
     const invalid = (name: string, problem: string, cause?: unknown): ZkraftError =>
       new ZkraftError('transition_invalid', `${at}.${name} ${problem}`, { field: `${at}.${name}`, cause });
     const link = parseLink(claim?.link, `${at}.link`);

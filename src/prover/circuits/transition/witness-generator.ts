@@ -39,7 +39,8 @@ export function mapTransitionWires(names: readonly string[], circuit: Transition
   let next = 1;
   evaluate(circuit, new Map(), {
     signal: (value, name) => {
-      signals.set(`main.${name}`, next++);
+      signals.set(`main.${name}`, next);
+      next += 1;
       return value;
     },
     hash: (inputs) =>

@@ -10,8 +10,9 @@ import { type PointTerms, pointWorkBytes, transformWorkBytes } from '../math/ind
 import type { SetupPool } from '../pool.ts';
 import { differencesOf, keyPoints, type Report, sharedBytes } from './files.ts';
 
-/** Limits on the number of points per MSM. A larger MSM is cheaper per point, but needs more memory in every thread. */
-export const [MSM_POINTS_MIN, MSM_POINTS_MAX] = [2 ** 12, 2 ** 16];
+// Limits on the number of points per MSM. A larger MSM is cheaper per point, but needs more memory in every thread.
+export const MSM_POINTS_MIN = 2 ** 12;
+export const MSM_POINTS_MAX = 2 ** 16;
 
 /** Returns `length` scalars in shared memory, of which the first `count` are random weights and the others are zero. */
 export function randomWeights(count: number, length = count): Uint8Array {

@@ -77,7 +77,9 @@ export function openKey(source: FileSource, field = 'zkey'): ZkeyFile {
 
 export function openPowers(source: FileSource, domainSize: number): PtauFile {
   const hermez = publicPtauFor(domainSize);
-  const suitable = [hermez, hermez.alternative].flatMap((file) => (file ? `${file.name} (${file.url})` : []));
+  const suitable = [hermez, hermez.alternative]
+    .filter((file) => file !== undefined)
+    .map(({ name, url }) => `${name} (${url})`);
   return openPtau(openShared(source, 'ptau'), domainSize, suitable.join(' or '));
 }
 
@@ -96,7 +98,8 @@ export const ptauPoints = ({ file, offsets }: PtauFile, name: PtauArray, from: n
 /** Describes all points of a key's section. */
 export function keyPoints({ file, ranges }: ZkeyFile, section: 'b2' | 'c' | 'h'): PointSource {
   const { offset, length } = ranges[section];
-  const [group, bytes] = section === 'b2' ? (['g2', 128] as const) : (['g1', 64] as const);
+  const group = section === 'b2' ? 'g2' : 'g1';
+  const bytes = group === 'g2' ? 128 : 64;
   return {
     file,
     offset,

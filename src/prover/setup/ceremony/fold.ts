@@ -98,7 +98,9 @@ async function* foldedSection(
     'NTT 3 of 3': bits,
   });
   const workBytes = pointWorkBytes(pool.kernels, 'g1', 1);
-  const [m, e, spare] = [0, 1, 2].map(() => sharedBytes(n * G1_BYTES)) as [Uint8Array, Uint8Array, Uint8Array];
+  const m = sharedBytes(n * G1_BYTES);
+  const e = sharedBytes(n * G1_BYTES);
+  const spare = sharedBytes(n * G1_BYTES);
   const scale = async (
     out: Uint8Array,
     scalars: { factor: bigint; ratio?: bigint },
@@ -140,7 +142,7 @@ async function transformPoints(
   report: Report,
 ): Promise<void> {
   const n = input.to;
-  const bits = Math.log2(input.to);
+  const bits = Math.log2(n);
   let source = input;
   for (let stage = 0; stage < bits; stage++) {
     const span = 2 ** stage;

@@ -87,7 +87,8 @@ export async function checkTranscript(pool: SetupPool, section: ContributionsSec
     refuse(`contribution ${index + 1} ${problem}`, 'continue the ceremony from the last key that verifies');
   const history = new History({ circuitHash, records: [] });
   const calls = records.map((record, i) => {
-    const [s, sd] = [record.s, record.sd].map((point) => readG1Montgomery(viewOf(point), 0));
+    const s = readG1Montgomery(viewOf(record.s), 0);
+    const sd = readG1Montgomery(viewOf(record.sd), 0);
     const before = deltaAfter(section, i);
     const delta = deltaAfter(section, i + 1);
     const rd = readG2Montgomery(viewOf(record.rd), 0);

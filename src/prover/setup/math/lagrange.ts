@@ -49,14 +49,12 @@ export function writeLagrange(
   const { exports: kernel, lanes, packBytes } = kernels;
   const packs = Math.ceil(size / lanes);
   const packAt = (i: number): number => target + i * packBytes;
-  const [x, ratio, divisor, inverse, words, inversion] = [0, 1, 2, 3, 4, 8].map((i) => work + i * packBytes) as [
-    number,
-    number,
-    number,
-    number,
-    number,
-    number,
-  ];
+  const x = work;
+  const ratio = work + packBytes;
+  const divisor = work + 2 * packBytes;
+  const inverse = work + 3 * packBytes;
+  const words = work + 4 * packBytes;
+  const inversion = work + 8 * packBytes;
   const root = rootOfUnity(size);
   const progression = (first: bigint, step: bigint): void => {
     const starts = Array.from({ length: lanes }, (_, lane) => Fr.mul(first, Fr.pow(root, BigInt(lane))));

@@ -86,18 +86,18 @@ export function addSparseProduct(kernels: Kernels, product: SparseProduct, workA
 }
 
 /**
- * The words of a term's record, which fills one cache line because the terms are visited in no particular order:
- * - 0 to 8: the smaller of the coefficient and its negation. Word 8 is zero, so that a digit may extend past bit 255.
- * - ROW: the slot of the row's point, with the bit NEGATIVE if the coefficient was negated.
- * - SLOT: the slot of the wire.
- * - BUCKET: the first bucket of the wire, or 0 if the term uses narrow digits.
- * - CARRY: 1 if the previous digit was negative, so that 1 must be added to the remaining bits.
+ * Length of a term's record, which fills one cache line because the terms are visited in no particular order. Words 0 to
+ * 8 hold the smaller of the coefficient and its negation. Word 8 is zero, so that a digit may extend past bit 255.
  */
-const ROW = 9;
-const SLOT = 10;
-const BUCKET = 11;
-const CARRY = 12;
 const RECORD_WORDS = 16;
+/** The word with the slot of the row's point, and the bit NEGATIVE if the coefficient was negated. */
+const ROW = 9;
+/** The word with the slot of the wire. */
+const SLOT = 10;
+/** The word with the first bucket of the wire, or 0 if the term uses narrow digits. */
+const BUCKET = 11;
+/** The word that is 1 if the previous digit was negative, so that 1 must be added to the remaining bits. */
+const CARRY = 12;
 
 /** The terms of one matrix in a block, which are converted to signed digits on demand. A term is its record's index. */
 class Terms {
@@ -182,7 +182,10 @@ class BlockSums {
       let kept = 0;
       for (let i = 0; i < count; i++) {
         const row = rows[i] as number;
-        if ((lastBits[row - firstRow] as number) > bit) rows[kept++] = row;
+        if ((lastBits[row - firstRow] as number) > bit) {
+          rows[kept] = row;
+          kept += 1;
+        }
       }
       count = kept;
       slots.doubleEach(rows.subarray(0, count));
@@ -229,7 +232,10 @@ class BlockSums {
   }
 
   #slotOf(wire: number): number {
-    this.#slotOfWire[wire] ||= this.#wires.push(wire);
+    if (!this.#slotOfWire[wire]) {
+      this.#wires.push(wire);
+      this.#slotOfWire[wire] = this.#wires.length;
+    }
     return (this.#slotOfWire[wire] as number) - 1;
   }
 

@@ -15,7 +15,7 @@ import { BATCH, type Kernels } from '../../kernels/index.ts';
 import type { GroupName } from '../../msm/groups.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
 
-/** A short basis (A1, B1), (A2, B2) of the pairs (a, b) with a + b * lambda = 0 in Fr. Its determinant is r. */
+// A short basis (A1, B1), (A2, B2) of the pairs (a, b) with a + b * lambda = 0 in Fr. Its determinant is r.
 const A1 = 2n * BN_X + 1n;
 const B1 = -(6n * BN_X * BN_X + 2n * BN_X);
 const A2 = A1 - B1;

@@ -112,12 +112,13 @@ export async function checkFields(gpu: Gpu, random = 200): Promise<KnownAnswerRe
   let checked = 0;
   for (const [field, F] of [['fr', Fr] as const, ['fq', Fq] as const]) {
     const operands = pairs(F, random);
-    const [left, right] = [0, 1].map((side) => gpu.buffer(wordsOf(operands.map((pair) => pair[side] as bigint))));
+    const left = gpu.buffer(wordsOf(operands.map(([a]) => a)));
+    const right = gpu.buffer(wordsOf(operands.map(([, b]) => b)));
     const results = gpu.buffer(32 * operands.length);
     for (const { bits } of Object.values(LIMB_FORMS)) {
       const kernel = await gpu.kernel(knownAnswerShader(field, bits));
       for (const [operation, [name, expected]] of Object.entries(OPERATIONS).entries()) {
-        const buffers = [left, right, results] as GPUBuffer[];
+        const buffers = [left, right, results];
         await gpu.run([{ kernel, buffers, threads: operands.length, numbers: [operands.length, operation] }]);
         const found = integersOf(await gpu.read(results));
         checked += operands.length;

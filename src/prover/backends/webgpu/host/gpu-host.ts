@@ -139,8 +139,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU call ${kind} took longer than ${timeoutMs} ms`));
       const timer = setTimeout(onTimeout, timeoutMs);
       signal?.addEventListener('abort', onAbort, { once: true });
+      const id = this.#nextId;
+      this.#nextId += 1;
       const entry: Entry = {
-        id: this.#nextId++,
+        id,
         kind,
         args,
         payload,

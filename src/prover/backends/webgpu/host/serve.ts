@@ -91,8 +91,8 @@ function payloadReceiver(): (length: number) => Promise<Uint8Array> {
     let at = 0;
     for (let [next] = expected; next !== undefined && at < chunk.length; [next] = expected) {
       const copied = chunk.copy(next.bytes, next.filled, at);
-      at = at + copied;
-      next.filled = next.filled + copied;
+      at += copied;
+      next.filled += copied;
       if (next.filled === next.bytes.length) expected.shift()?.resolve(next.bytes);
     }
     chunk.fill(0, 0, at);

@@ -43,7 +43,9 @@ export class SupervisedProcess {
     this.#options = options;
     // Standard error lines are reported as warnings only once the process is ready. If startup fails, the last line
     // that `StderrFilter` accepted is added to the error.
-    this.#stderr = new StderrFilter((line) => this.#isReady && options.onWarning(line));
+    this.#stderr = new StderrFilter((line) => {
+      if (this.#isReady) options.onWarning(line);
+    });
     this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
       execArgv: sourceMapFlags(),
       stdio: ['ignore', 'ignore', 'pipe', 'ipc', 'pipe'],

@@ -172,7 +172,8 @@ function finitePoints(section: Uint8Array, size: number): Uint32Array {
   for (let i = 0; i < finite.length; i++) {
     for (let word = (i * size) / 4; word < ((i + 1) * size) / 4; word++) {
       if (words[word] === 0) continue;
-      finite[count++] = i;
+      finite[count] = i;
+      count += 1;
       break;
     }
   }
@@ -247,7 +248,11 @@ function totals<T>(
   const { F } = curve;
   const size = pointBytes(group);
   const point = (view: DataView, at: number): Jacobian<T> => {
-    const [x, y, zz, zzz] = [0, 1, 2, 3].map((i) => coordinate(view, at + (i * size) / 4)) as [T, T, T, T];
+    const coordinateBytes = size / 4;
+    const x = coordinate(view, at);
+    const y = coordinate(view, at + coordinateBytes);
+    const zz = coordinate(view, at + 2 * coordinateBytes);
+    const zzz = coordinate(view, at + 3 * coordinateBytes);
     // Convert the point (x / zz, y / zzz) to Jacobian coordinates with Z = zz. Because zzz^2 = zz^3, the same point is
     // (x * zz / Z^2, y * zzz / Z^3).
     return { X: F.mul(x, zz), Y: F.mul(y, zzz), Z: zz };

@@ -93,7 +93,8 @@ class ValuePool {
   indexOf(stored: bigint): number {
     const known = this.#known.get(stored);
     if (known !== undefined) return known;
-    const index = this.values.push(Fr.mul(stored, this.#factor)) - 1;
+    const index = this.values.length;
+    this.values.push(Fr.mul(stored, this.#factor));
     if (this.#known.size < DISTINCT_MAX) this.#known.set(stored, index);
     return index;
   }

@@ -28,7 +28,7 @@ export interface Machine {
   readonly store: string;
 }
 
-/** Bit offsets of an instruction's four 4-bit operands. The operation flags and one bit per jump follow them. */
+// Bit offsets of an instruction's four 4-bit operands. The operation flags and one bit per jump follow them.
 const FIRST = 0;
 const FACTOR = 4;
 const TERM = 8;

@@ -43,8 +43,10 @@ function smallLimbs(form: LimbForm): string {
     return all.join(' + ');
   };
   const product = (i: number, j: number): string => `x${i} * b.l${j}`;
-  const square = (i: number, j: number): string | undefined =>
-    i < j ? `x${i} * d${j}` : i === j ? `x${i} * x${i}` : undefined;
+  const square = (i: number, j: number): string | undefined => {
+    if (i > j) return undefined;
+    return i === j ? `x${i} * x${i}` : `x${i} * d${j}`;
+  };
   const maskedLimbs = each(count, (i) => `let x${i} = a.l${i} & 0x1fffu;`, ' ');
   return `fn fr_sum_of(a: F, b: F) -> Sum {
   return Sum(${each(count, () => '0u', ', ')}, ${each(count, (i) => `a.l${i} + b.l${i}`, ', ')});
