@@ -34,7 +34,7 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_capacity_used: {
     type: 'gauge',
-    help: 'Proving slots in use. A task, or a group of batch tasks assigned together, uses one slot. Always 0 on a non-leader.',
+    help: 'Proving slots in use. A task, or a chunk of tasks assigned together, uses one slot. Always 0 on a non-leader.',
   },
   coordinator_queue_depth: {
     type: 'gauge',

@@ -126,9 +126,12 @@ export class ProgressMonitor {
 
   /** Records that one of the leader's own steps has failed, or without `thrown`, that it has succeeded. */
   recordStep(step: LeaderStep, thrown?: unknown): void {
-    if (thrown === undefined) return void this.#steps.delete(step);
+    if (thrown === undefined) {
+      this.#steps.delete(step);
+      return;
+    }
     const nowMs = this.#options.now();
-    const { firstMs = nowMs } = this.#steps.get(step) ?? {};
+    const firstMs = this.#steps.get(step)?.firstMs ?? nowMs;
     this.#steps.set(step, { firstMs, lastMs: nowMs, error: ZkraftError.from(thrown).message });
   }
 
@@ -144,10 +147,12 @@ export class ProgressMonitor {
     for (const id of this.#failedAt.keys()) if (!replica.state.workers.has(id)) this.#failedAt.delete(id);
     const workers = pending.length === 0 ? [] : fleet.workers().map((view) => this.#withIdleSlots(view));
     this.#served.clear();
-    const waiting = pending.flatMap((count) => {
-      const { isSuspended = true, cost } = catalog.cached(count.circuitDigest) ?? {};
-      return isSuspended || cost === undefined ? [] : { ...count, bytes: cost.keyBytes + cost.proofBytes };
-    });
+    const waiting: (PendingCount & { readonly bytes: number })[] = [];
+    for (const count of pending) {
+      const circuit = catalog.cached(count.circuitDigest);
+      if (circuit === undefined || circuit.isSuspended) continue;
+      waiting.push({ ...count, bytes: circuit.cost.keyBytes + circuit.cost.proofBytes });
+    }
     const fitsAny = (count: (typeof waiting)[number], views: readonly WorkerView[]): boolean =>
       views.some((view) => mayServe(view, count) && count.bytes <= view.memoryBytes);
     const unschedulable = waiting.filter((count) => workers.length > 0 && !fitsAny(count, workers));
@@ -178,9 +183,9 @@ export class ProgressMonitor {
     const owners = [...new Set(runnable.map(({ owner }) => owner))].filter((owner) => scheduler.hasRoom(owner));
     const others = new Set(all.map(({ circuitDigest }) => circuitDigest));
     for (const { circuitDigest } of runnable) others.delete(circuitDigest);
-    const lanes = owners.sort().slice(0, SAMPLE_MAX).flatMap(readyFromStart);
+    const levels = owners.sort().slice(0, SAMPLE_MAX).flatMap(readyFromStart);
     const filter = { nowMs: wallNow(), exceptCircuits: [...others], exceptUnconfirmed: true };
-    const rows = lanes.length === 0 ? [] : await store.readyTasks(lanes, 1, filter);
+    const rows = levels.length === 0 ? [] : await store.readyTasks(levels, 1, filter);
     const before = this.#unassigned;
     this.#unassigned = new Map();
     for (const row of rows) {

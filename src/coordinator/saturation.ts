@@ -56,10 +56,13 @@ export class SaturationMonitor {
       log: replica.proposing,
       database: replica.state.outbox.size,
     };
-    if (this.#samples.push(STAGES.find((stage) => load[stage] >= BEHIND[stage])) > SAMPLES.kept) this.#samples.shift();
+    const firstBehind = STAGES.find((stage) => load[stage] >= BEHIND[stage]);
+    this.#samples.push(firstBehind);
+    if (this.#samples.length > SAMPLES.kept) this.#samples.shift();
     const behind = this.#samples.filter((stage) => stage !== undefined);
     const countOf = (stage: LeaderStage): number => behind.filter((other) => other === stage).length;
-    const isSaturated = behind.length >= SAMPLES[this.stage ? 'continue' : 'begin'];
+    const wasSaturated = this.stage !== undefined;
+    const isSaturated = behind.length >= (wasSaturated ? SAMPLES.continue : SAMPLES.begin);
     this.stage = isSaturated ? STAGES.toSorted((a, b) => countOf(b) - countOf(a))[0] : undefined;
   }
 }

@@ -37,8 +37,9 @@ const CHUNK_SIZE_MAX = 128;
  */
 export const WORKER_LEASES_MAX = 980;
 /**
- * A pass spreads a group of quick proofs over this many slots. It takes another only when those chunks are full or have
- * `EFFICIENT_CHUNK_SIZE` tasks, because the leader would spend more time on hundreds of tiny assignments than they save.
+ * The leader would spend more time on hundreds of tiny assignments than they save. A pass therefore spreads a group of
+ * quick proofs over this many slots, and takes another only when those chunks are full or have `EFFICIENT_CHUNK_SIZE`
+ * tasks.
  */
 const SPREAD_SLOTS = 64;
 
@@ -86,11 +87,14 @@ export function plannedSize(
 ): number {
   if (runsAlone(row)) return 1;
   const { cost } = circuit;
-  const byTime = chunkSize(worker, msPerProof ?? cost.witnessMs + cost.proveMs);
+  const costMs = cost.witnessMs + cost.proveMs;
+  const byTime = chunkSize(worker, msPerProof ?? costMs);
   const byBytes = Math.floor(CHUNK_BYTES_MAX / Math.max(roundedInputBytes(row), resultBytes(circuit)));
-  const byCost = Math.floor(ONE_THREAD_CHUNK_MS / (cost.witnessMs + cost.proveMs));
-  let size = Math.min(byTime, byBytes, cost.measured ? byCost : chunkSize(worker, msPerProof));
-  while (size > 1 && bytesToAdd(worker, { circuitDigest: row.circuitDigest, cost }, size) > worker.freeBytes) size -= 1;
+  const byCost = cost.measured ? Math.floor(ONE_THREAD_CHUNK_MS / costMs) : chunkSize(worker, msPerProof);
+  const fitsInMemory = (tasks: number): boolean =>
+    bytesToAdd(worker, { circuitDigest: row.circuitDigest, cost }, tasks) <= worker.freeBytes;
+  let size = Math.min(byTime, byBytes, byCost);
+  while (size > 1 && !fitsInMemory(size)) size -= 1;
   return Math.max(1, size);
 }
 
@@ -104,6 +108,7 @@ export interface Chunk {
   rows: ReadyTask[];
 }
 
+/** The planned tasks that can share a chunk. */
 interface Group {
   readonly chunks: Chunk[];
   /** The chunks that have room, least full first. */
@@ -148,9 +153,12 @@ export class ChunkPlan {
 
   /** Returns whether a task that takes `proofMs` should join a chunk although slots are free. */
   isSpread(row: ReadyTask, proofMs: number): boolean {
-    const group = this.#chunks.length < SPREAD_SLOTS ? undefined : this.#groups.get(groupOf(row));
-    if (group?.open.first === undefined || group.chunks.length < SPREAD_SLOTS) return false;
-    return proofMs < QUICK_PROOF_MS && group.open.first.rows.length < EFFICIENT_CHUNK_SIZE;
+    const isQuick = proofMs < QUICK_PROOF_MS;
+    if (!isQuick || this.#chunks.length < SPREAD_SLOTS) return false;
+    const group = this.#groups.get(groupOf(row));
+    if (group === undefined || group.chunks.length < SPREAD_SLOTS) return false;
+    const leastFull = group.open.first;
+    return leastFull !== undefined && leastFull.rows.length < EFFICIENT_CHUNK_SIZE;
   }
 
   /** Starts a chunk of at most `size` tasks. The caller must deduct one of the worker's free slots. */
@@ -174,9 +182,10 @@ export class ChunkPlan {
     if (group === undefined || runsAlone(row)) return false;
     const chunks = group.open.lowest(allow === undefined ? 1 : RETRY_CHUNKS_MAX);
     const allowed = allow?.(chunks.map(({ worker }) => worker));
-    const chunk = chunks.find(({ worker }) => allowed?.includes(worker) !== false);
-    if (chunk !== undefined) this.#add(row, chunk, group);
-    return chunk !== undefined;
+    const chunk = chunks.find(({ worker }) => allowed === undefined || allowed.includes(worker));
+    if (chunk === undefined) return false;
+    this.#add(row, chunk, group);
+    return true;
   }
 
   #add(row: ReadyTask, chunk: Chunk, group: Group): void {
@@ -203,7 +212,8 @@ export class ChunkPlan {
       const firstAttempts = rows.filter(({ attempt }) => attempt === 0);
       for (const chunk of chunks) {
         const retries = chunk.rows.filter(({ attempt }) => attempt > 0);
-        chunk.rows = [...retries, ...firstAttempts.splice(0, chunk.rows.length - retries.length)];
+        const consecutive = firstAttempts.splice(0, chunk.rows.length - retries.length);
+        chunk.rows = [...retries, ...consecutive];
       }
     }
     this.#groups.clear();

@@ -18,7 +18,10 @@ import type { LeaseTable } from './lease-table.ts';
 
 /** The task streams to all workers. */
 export interface TaskChannel {
-  /** Sends a message. Returns false if the worker has no stream or the stream's send buffer is full. */
+  /**
+   * Sends a message. Returns false if the worker has no stream or the stream's send buffer is full. Implemented by
+   * `TaskStreams.push` in src/coordinator/service/task-streams.ts.
+   */
   push(workerId: string, message: ReceiveTasksResponse): boolean;
   isOpen(workerId: string): boolean;
 }
@@ -66,12 +69,14 @@ export class Deliveries {
 
   /**
    * Queues the assignment that contains `lease`, unless that assignment is already queued or being sent. Tasks
-   * that were leased together form one assignment.
+   * that were leased together form one assignment. `#deliver` sends it when its owner's share of the budget has room.
    */
   send(lease: LeaseRef): void {
     const owner = taskUnder(this.#options.replica.state, lease)?.spec.owner;
     if (owner === undefined || this.#inFlight.has(lease.epoch)) return;
-    this.#waiting.set(owner, (this.#waiting.get(owner) ?? new Map()).set(lease.epoch, lease));
+    const queued = this.#waiting.get(owner) ?? new Map<number, LeaseRef>();
+    queued.set(lease.epoch, lease);
+    this.#waiting.set(owner, queued);
     this.#next();
   }
 
@@ -85,7 +90,8 @@ export class Deliveries {
   #next(): void {
     for (const [owner, queued] of this.#waiting) {
       for (const [epoch, lease] of queued) {
-        if (!this.#start(owner, lease)) break;
+        const hasStarted = this.#start(owner, lease);
+        if (!hasStarted) break;
         queued.delete(epoch);
       }
       if (queued.size === 0) this.#waiting.delete(owner);
@@ -95,10 +101,8 @@ export class Deliveries {
   /** Starts a delivery, or returns false if its inputs exceed the owner's share. */
   #start(owner: string, lease: LeaseRef): boolean {
     const tasks = tasksSharingEpoch(this.#options.replica.state, lease);
-    const bytes = Math.max(
-      DELIVERY_BYTES_MIN,
-      tasks.reduce((sum, { spec }) => sum + spec.inputBytes, 0),
-    );
+    const inputBytes = tasks.reduce((sum, { spec }) => sum + spec.inputBytes, 0);
+    const bytes = Math.max(DELIVERY_BYTES_MIN, inputBytes);
     if (!this.#budget.hasRoom(owner, bytes)) return false;
     const grant = this.#budget.acquire(owner, bytes);
     this.#inFlight.add(lease.epoch);
@@ -138,7 +142,9 @@ export class Deliveries {
 
   /** Returns the live leases of the assignment that contains `lease`. */
   #chunkOf(lease: LeaseRef): LeaseRef[] {
-    return tasksSharingEpoch(this.#options.replica.state, lease).flatMap((task) => liveLease(task) ?? []);
+    return tasksSharingEpoch(this.#options.replica.state, lease)
+      .map(liveLease)
+      .filter((live) => live !== undefined);
   }
 
   async #deliver(lease: LeaseRef): Promise<void> {
@@ -147,27 +153,25 @@ export class Deliveries {
     const tasks = tasksSharingEpoch(replica.state, lease);
     const [first] = tasks;
     if (first === undefined || !channel.isOpen(workerId)) return;
-    const { staleMs, timeoutMs, witness } = limitsOf(lease, await catalog.require(first.spec.circuitDigest));
+    const version = await catalog.require(first.spec.circuitDigest);
+    const { staleMs, timeoutMs, witness } = limitsOf(lease, version);
     const isShared = replica.state.workers.get(workerId)?.owners === undefined;
-    const inputs = await store
-      .inputs(
-        tasks.map(({ spec }) => spec.id),
-        { isShared },
-      )
-      .catch(async (thrown: unknown) => {
-        if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
-        // The owner was given dedicated workers after the scheduler had read these tasks.
-        await replica.propose({ kind: 'tasks_preempted', leases: this.#chunkOf(lease), isWithdrawn: true });
-      });
+    const taskIds = tasks.map(({ spec }) => spec.id);
+    const inputs = await store.inputs(taskIds, { isShared }).catch(async (thrown: unknown) => {
+      if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+      // The owner was given dedicated workers after the scheduler had read these tasks.
+      await replica.propose({ kind: 'tasks_preempted', leases: this.#chunkOf(lease), isWithdrawn: true });
+    });
     if (inputs === undefined) return;
     this.#options.onOutcome();
     await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
     // Read the state again: tasks may have been cancelled while the inputs were loading.
-    const items = tasksSharingEpoch(replica.state, lease).flatMap(({ spec, attempt }): AssignmentItem[] => {
+    const items: AssignmentItem[] = [];
+    for (const { spec, attempt } of tasksSharingEpoch(replica.state, lease)) {
       const { id: taskId, requestId, payload } = spec;
       const input = inputs.get(taskId);
-      return input === undefined ? [] : [{ taskId, attempt, requestId, payload: JSON.stringify(payload), input }];
-    });
+      if (input !== undefined) items.push({ taskId, attempt, requestId, payload: JSON.stringify(payload), input });
+    }
     if (items.length === 0) return;
     const circuit = { circuitId: first.spec.circuitId, manifestDigest: fromHex(first.spec.circuitDigest) };
     const value = {
@@ -182,7 +186,8 @@ export class Deliveries {
       circuit,
       items,
     };
-    if (!channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } })) return;
+    const isSent = channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } });
+    if (!isSent) return;
     for (const { taskId, attempt, requestId } of items) {
       leases.sent({ taskId, workerId, attempt, epoch }, now(), { staleMs, timeoutMs });
       logger.debug({ request_id: requestId, task_id: taskId, worker_id: workerId, attempt }, 'assignment sent');

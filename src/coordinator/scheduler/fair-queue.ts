@@ -49,14 +49,15 @@ export class FairQueue {
   #weights: ReadonlyMap<string, number> = new Map();
   /** The highest tag at which an owner has been served. */
   #virtualMs = 0;
-  #activations = 0;
+  /** The last sequence number given to an activation or a limited turn. */
+  #sequence = 0;
 
   get hasBacklog(): boolean {
     return this.#turns.size + this.#setAside.size > 0;
   }
 
   /** The tag of the owners that are being served. It is below the virtual time after an estimate was refunded. */
-  get #levelMs(): number {
+  get #servedTag(): number {
     return Math.min(this.#virtualMs, this.#turns.first?.tag ?? this.#virtualMs);
   }
 
@@ -67,24 +68,26 @@ export class FairQueue {
 
   /** Returns those of the owners that are backlogged, least recently served by a limited worker first. */
   limitedTurns(owners: readonly string[]): Account[] {
-    const accounts = owners.flatMap((owner) => this.#accounts.get(owner) ?? []);
+    const accounts = owners.map((owner) => this.#accounts.get(owner)).filter((account) => account !== undefined);
     return accounts.filter(({ isBacklogged }) => isBacklogged).sort((a, b) => a.limitedTurn - b.limitedTurn);
   }
 
   /** Records that an owner receives a slot of a limited worker. */
   serveLimited(account: Account): void {
-    account.limitedTurn = ++this.#activations;
+    this.#sequence += 1;
+    account.limitedTurn = this.#sequence;
   }
 
   /** Records that an owner may have ready tasks. */
   activate(owner: string): Account {
     const account = this.#accounts.get(owner) ?? newAccount(owner);
     this.#accounts.set(owner, account);
-    account.activation = ++this.#activations;
+    this.#sequence += 1;
+    account.activation = this.#sequence;
     if (account.isBacklogged) return account;
     account.isBacklogged = true;
     account.since = account.activation;
-    account.tag = Math.max(account.tag, this.#levelMs);
+    account.tag = Math.max(account.tag, this.#servedTag);
     this.#turns.set(account, account.tag);
     return account;
   }
@@ -103,7 +106,7 @@ export class FairQueue {
   }
 
   endPass(): void {
-    const tagMin = this.#levelMs - CREDIT_MS_MAX;
+    const tagMin = this.#servedTag - CREDIT_MS_MAX;
     for (const account of this.#setAside) {
       account.tag = Math.max(account.tag, tagMin);
       this.#turns.set(account, account.tag);
@@ -123,7 +126,8 @@ export class FairQueue {
       account.marks.clear();
       account.isDedicated = false;
       if (account.isBacklogged || account.unsettled > 0) continue;
-      if (isIdle || account.tag <= this.#virtualMs) this.#accounts.delete(account.owner);
+      const owesNothing = isIdle || account.tag <= this.#virtualMs;
+      if (owesNothing) this.#accounts.delete(account.owner);
     }
   }
 

@@ -111,7 +111,11 @@ export class Fleet {
 
   /** Ends the loans of all workers but those in `workerIds`. */
   keepLoans(workerIds: ReadonlySet<string>): void {
-    for (const id of this.#loans.keys()) if (!workerIds.has(id) && this.#loans.delete(id)) this.touch(id);
+    for (const id of this.#loans.keys()) {
+      if (workerIds.has(id)) continue;
+      this.#loans.delete(id);
+      this.touch(id);
+    }
   }
 
   /** Indexes a view that the current pass has changed. The next `refresh` rebuilds the view. */

@@ -157,18 +157,24 @@ export class LeaseTable {
    */
   undelivered(tasks: readonly LiveTask[], sendsMax = Number.POSITIVE_INFINITY): LeaseRef[] {
     return tasks
-      .flatMap(({ spec }) => this.#entries.get(spec.id) ?? [])
+      .map(({ spec }) => this.#entries.get(spec.id))
+      .filter((entry) => entry !== undefined)
       .filter((entry) => !entry.delivered && entry.sends <= sendsMax)
       .map((entry) => entry.lease);
   }
 
+  /** Returns the due actions, which `LivenessMonitor.sweep` in src/coordinator/scheduler/liveness.ts carries out. */
   sweep(nowMs: number, mayExpire = true): LeaseAction[] {
     const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {
-      if (entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS) continue;
+      const isExpiring = entry.expiryProposedMs !== undefined && nowMs - entry.expiryProposedMs < EXPIRY_RETRY_MS;
+      if (isExpiring) continue;
       const action = this.#dueAction(entry, nowMs);
-      if (action === undefined || (action.kind === 'expire' && !mayExpire)) continue;
-      if (action.kind === 'expire') entry.expiryProposedMs = nowMs;
+      if (action === undefined) continue;
+      if (action.kind === 'expire') {
+        if (!mayExpire) continue;
+        entry.expiryProposedMs = nowMs;
+      }
       actions.push(action);
     }
     return actions;
@@ -185,15 +191,18 @@ export class LeaseTable {
       code,
       message,
     });
+    const isStale = nowMs - entry.grantedMs >= staleMs;
     if (!entry.delivered) {
       if (nowMs - entry.sentMs < deliveryMs) return undefined;
-      if (entry.deliverableMs > entry.grantedMs && nowMs - entry.grantedMs >= staleMs) {
+      const wasPostponed = entry.deliverableMs > entry.grantedMs;
+      if (wasPostponed && isStale) {
         return expire(
           'delivery_failed',
           `the task was not delivered within ${staleMs} ms because reading its input failed`,
         );
       }
-      if (entry.sends >= sendsMax || nowMs - entry.deliverableMs >= deliveryMs * sendsMax) {
+      const isDeliveryOverdue = nowMs - entry.deliverableMs >= deliveryMs * sendsMax;
+      if (entry.sends >= sendsMax || isDeliveryOverdue) {
         return expire('delivery_failed', `worker ${lease.workerId} did not acknowledge the task assignment in time`);
       }
       return { kind: 'send', lease, sends: entry.sends };
@@ -201,7 +210,7 @@ export class LeaseTable {
     if (nowMs - entry.renewedMs >= leaseMs) {
       return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${leaseMs} ms`);
     }
-    if (entry.startedMs === undefined && nowMs - entry.grantedMs >= staleMs) {
+    if (entry.startedMs === undefined && isStale) {
       return expire('lease_expired', `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it`);
     }
     if (entry.startedMs !== undefined && nowMs - entry.startedMs >= timeoutMs) {

@@ -79,6 +79,7 @@ export interface WorkerView {
 
 type WorkerVersion = Pick<WorkerView, 'protocol' | 'softwareVersion'>;
 
+/** Implemented by `createPolicy` in src/coordinator/scheduler/policy.ts. */
 export interface SchedulingPolicy {
   /**
    * Ranks a task; higher ranks run first. `scanReady` requires that, at equal priority, an older task never ranks lower
@@ -121,8 +122,10 @@ export function bytesToAdd(
   isSpare = false,
 ): number {
   const before = running.get(circuitDigest) ?? 0;
-  const proofs = Math.min(slots + Number(isSpare), before + tasks) - Math.min(slots, before);
-  return (before === 0 ? cost.keyBytes : 0) + proofs * cost.proofBytes;
+  const proofsMax = isSpare ? slots + 1 : slots;
+  const proofs = Math.min(proofsMax, before + tasks) - Math.min(slots, before);
+  const keyBytes = before === 0 ? cost.keyBytes : 0;
+  return keyBytes + proofs * cost.proofBytes;
 }
 
 /** Returns the number of a worker's slots that an owner can use now. */
@@ -170,7 +173,8 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
     if (task.failures.length === 0) return able;
     const tier = Math.max(...able.map((worker) => retryTier(worker, task)));
     const best = able.filter((worker) => retryTier(worker, task) === tier);
-    if (!task.isAtRisk || best[0]?.reliability(task) !== RELIABILITY.new) return best;
+    const needsSeniorWorker = task.isAtRisk && best[0]?.reliability(task) === RELIABILITY.new;
+    if (!needsSeniorWorker) return best;
     // No worker is proven. One that keeps crashing, perhaps under new IDs, is never the one that has run for longest.
     return [best.reduce((a, b) => (isSenior(b, a) ? b : a))];
   };
@@ -184,7 +188,8 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
       let best: WorkerView | undefined;
       for (const worker of candidates(task, workers)) {
         if (freeSlotsOf(worker, task.owner) === 0) continue;
-        if (bytesToAdd(worker, task, 1, worker.freeSlots === 0) > worker.freeBytes) continue;
+        const usesSpareSlot = worker.freeSlots === 0;
+        if (bytesToAdd(worker, task, 1, usesSpareSlot) > worker.freeBytes) continue;
         if (best === undefined || prefer(task, worker, best)) best = worker;
       }
       return best;
@@ -204,12 +209,18 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
 function retryTier(worker: WorkerView, task: TaskView): number {
   const { failures, isAtRisk } = task;
   const claims = failures.filter((failure) => failure.invitation === worker.invitation && claimsUnprovable(failure));
-  if (claims.some(({ identity }) => identity === worker.identity)) return -failures.length;
-  if (isAtRisk && worker.reliability(task) === RELIABILITY.ejected) return 0.5 - failures.length;
-  const index = failures.findIndex(({ workerId }) => workerId === worker.id);
-  if (index >= 0) return -index;
-  const tier = worker.isConnected ? 2 + (isAtRisk ? worker.reliability(task) : 0) : 1;
-  return claims.length > 0 ? tier / 10 : tier;
+  // The workers that failed the task have the tiers from 0 down to `lowestTier + 1`.
+  const lowestTier = -failures.length;
+  const hasIdentityClaimed = claims.some(({ identity }) => identity === worker.identity);
+  if (hasIdentityClaimed) return lowestTier;
+  if (isAtRisk && worker.reliability(task) === RELIABILITY.ejected) return lowestTier + 0.5;
+  const failureIndex = failures.findIndex(({ workerId }) => workerId === worker.id);
+  if (failureIndex >= 0) return -failureIndex;
+  let tier = worker.isConnected ? 2 : 1;
+  if (worker.isConnected && isAtRisk) tier += worker.reliability(task);
+  // The division keeps the order among these workers, but puts them all between the tiers 0 and 1.
+  const hasInvitationClaimed = claims.length > 0;
+  return hasInvitationClaimed ? tier / 10 : tier;
 }
 
 export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
@@ -217,8 +228,10 @@ export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircu
   return cachedCircuits.has(circuitDigest) ? 1 : 0;
 }
 
+/** Returns whether `a` is a better worker for the task than `b`. */
 function prefer(task: TaskView, a: WorkerView, b: WorkerView): boolean {
-  if ((a.freeSlots === 0) !== (b.freeSlots === 0)) return a.freeSlots > 0;
+  const onlyOneNeedsSpareSlot = (a.freeSlots === 0) !== (b.freeSlots === 0);
+  if (onlyOneNeedsSpareSlot) return a.freeSlots > 0;
   const reliability = task.failures.length > 0 ? a.reliability(task) - b.reliability(task) : 0;
   if (reliability !== 0) return reliability > 0;
   const locality = keyLocality(task.circuitDigest, a) - keyLocality(task.circuitDigest, b);

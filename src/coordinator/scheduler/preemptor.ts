@@ -72,7 +72,8 @@ export class Preemptor {
       scheduler.fair.accrue(first.taskId, speeds.unmeteredMs(first, now()));
     }
     scheduler.reservations.setOverdue(slow.filter(({ ageMs }) => ageMs >= OVERDUE_MS));
-    fleet.keepLoans(new Set(slow.flatMap(({ ageMs, workerId }) => (ageMs >= GRACE_MS ? workerId : []))));
+    const pastGrace = slow.filter(({ ageMs }) => ageMs >= GRACE_MS);
+    fleet.keepLoans(new Set(pastGrace.map(({ workerId }) => workerId)));
     if (slow.length === 0) return this.#waitingSinceMs.clear();
     const { owners, weights } = await store.readyOwners();
     this.#waitingSinceMs = new Map(owners.map((owner) => [owner, this.#waitingSinceMs.get(owner) ?? now()]));

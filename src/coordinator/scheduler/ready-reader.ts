@@ -38,7 +38,9 @@ export class ReadyReader {
   /** Returns the first account, and those of the others that may share its query. */
   together(accounts: readonly Account[]): readonly Account[] {
     const isSuspect = ({ owner }: Account) => this.#suspects.has(owner);
-    return accounts.slice(0, 1).some(isSuspect) ? accounts.slice(0, 1) : accounts.filter((next) => !isSuspect(next));
+    const [first] = accounts;
+    if (first !== undefined && isSuspect(first)) return [first];
+    return accounts.filter((next) => !isSuspect(next));
   }
 
   /** Returns the latest leased or finished tasks, whose rows are pending until the projection's next write. */
@@ -58,9 +60,10 @@ export class ReadyReader {
       const owners = new Set(after.map(({ owner }) => owner));
       for (const owner of owners) {
         // One slow query may be the database's fault, so only a repeated one is charged.
+        const isSuspectReadAlone = owners.size === 1 && this.#suspects.has(owner);
         if (elapsedMs < SLOW_MS) this.#suspects.delete(owner);
-        else if (owners.size > 1 || !this.#suspects.has(owner)) this.#suspects.set(owner, true);
-        else fair.chargeOwner(owner, elapsedMs * this.#slots());
+        else if (isSuspectReadAlone) fair.chargeOwner(owner, elapsedMs * this.#slots());
+        else this.#suspects.set(owner, true);
       }
     }
   };

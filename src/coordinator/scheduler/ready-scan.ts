@@ -19,6 +19,7 @@ export const PAGE_ROWS_MAX = 256;
 const PAGE_GROWTH = 4;
 
 export interface ReadyScanOptions {
+  /** Reads later pages. The scheduler passes its `ReadyReader` in src/coordinator/scheduler/ready-reader.ts. */
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly rank: SchedulingPolicy['rank'];
   readonly nowMs: number;
@@ -28,13 +29,13 @@ export interface ReadyScanOptions {
   /** Returns the tasks to omit from the next query. */
   readonly filter?: () => ReadyFilter;
   /** Called when the caller has processed the last task of a priority. */
-  readonly onLaneEnd?: (priority: number) => void;
+  readonly onLevelEnd?: (priority: number) => void;
   /** Start position for each priority. */
   readonly from: readonly ReadyKey[];
 }
 
-/** Scan state for one priority. */
-interface Lane {
+/** The progress of a scan through an owner's tasks of one priority. */
+interface PriorityLevel {
   readonly priority: number;
   rows: readonly ReadyTask[];
   /** Number of elements of `rows` that the scan has already yielded. */
@@ -45,44 +46,50 @@ interface Lane {
   after: ReadyKey | undefined;
 }
 
+const isPageUsed = ({ used, rows }: PriorityLevel): boolean => used === rows.length;
+
 export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<ReadyTask> {
   const { store, firstPage, pageRows, from, filter } = options;
-  const lanes = from.map((key): Lane => ({ priority: key.priority, rows: [], used: 0, pageRows, after: key }));
-  for (const lane of lanes) fill(lane, firstPage);
-  for (const { rows, priority } of lanes) if (rows.length === 0) options.onLaneEnd?.(priority);
+  const levels = from.map(
+    (key): PriorityLevel => ({ priority: key.priority, rows: [], used: 0, pageRows, after: key }),
+  );
+  for (const level of levels) fill(level, firstPage);
+  for (const { rows, priority } of levels) if (rows.length === 0) options.onLevelEnd?.(priority);
   for (;;) {
-    const lane = highest(lanes, options);
-    const row = lane?.rows[lane.used];
-    if (lane === undefined || row === undefined) return;
-    lane.used += 1;
+    const level = highest(levels, options);
+    const row = level?.rows[level.used];
+    if (level === undefined || row === undefined) return;
+    level.used += 1;
     yield row;
-    if (lane.used === lane.rows.length && lane.after !== undefined) {
-      lane.pageRows = Math.max(lane.pageRows, Math.min(PAGE_ROWS_MAX, lane.pageRows * PAGE_GROWTH));
-      fill(lane, await store.readyTasks([lane.after], lane.pageRows, filter?.()));
+    if (isPageUsed(level) && level.after !== undefined) {
+      level.pageRows = Math.max(level.pageRows, Math.min(PAGE_ROWS_MAX, level.pageRows * PAGE_GROWTH));
+      const page = await store.readyTasks([level.after], level.pageRows, filter?.());
+      fill(level, page);
     }
-    if (lane.used === lane.rows.length) options.onLaneEnd?.(lane.priority);
+    if (isPageUsed(level)) options.onLevelEnd?.(level.priority);
   }
 }
 
 /**
- * Fills `lane` with the rows of `page` whose priority is `lane.priority`. If there are fewer than `lane.pageRows` such
+ * Fills `level` with the rows of `page` whose priority is `level.priority`. If there are fewer than `level.pageRows` such
  * rows, that priority has no further pages.
  */
-function fill(lane: Lane, page: readonly ReadyTask[]): void {
-  lane.rows = page.filter((row) => row.priority === lane.priority);
-  lane.used = 0;
-  lane.after = lane.rows.length >= lane.pageRows ? lane.rows.at(-1) : undefined;
+function fill(level: PriorityLevel, page: readonly ReadyTask[]): void {
+  level.rows = page.filter((row) => row.priority === level.priority);
+  level.used = 0;
+  level.after = level.rows.length >= level.pageRows ? level.rows.at(-1) : undefined;
 }
 
-function highest(lanes: readonly Lane[], { rank, nowMs }: ReadyScanOptions): Lane | undefined {
-  let best: Lane | undefined;
+/** Returns the priority level whose next task has the highest rank. */
+function highest(levels: readonly PriorityLevel[], { rank, nowMs }: ReadyScanOptions): PriorityLevel | undefined {
+  let best: PriorityLevel | undefined;
   let bestRank = Number.NEGATIVE_INFINITY;
-  for (const lane of lanes) {
-    const head = lane.rows[lane.used];
+  for (const level of levels) {
+    const head = level.rows[level.used];
     if (head === undefined) continue;
     const headRank = rank(head.priority, head.createdAt.getTime(), nowMs);
     if (headRank > bestRank) {
-      best = lane;
+      best = level;
       bestRank = headRank;
     }
   }
@@ -138,14 +145,18 @@ export class ReadyMarks {
     this.#open.clear();
     this.#skipped.clear();
     this.#isFrozen = false;
+    if (this.#mustOverlap) this.#moveMarksBack();
+    this.#mustOverlap = false;
+    return this.#start.map((start) => this.#marks.get(start.priority) ?? start);
+  }
+
+  #moveMarksBack(): void {
     const latest = new Date(Math.max(0, this.#newestMs - MARK_LAG_MS));
-    for (const start of this.#mustOverlap ? this.#start : []) {
+    for (const start of this.#start) {
       const mark = this.#marks.get(start.priority);
       if (mark !== undefined && mark.createdAt > latest)
         this.#marks.set(start.priority, { ...start, createdAt: latest });
     }
-    this.#mustOverlap = false;
-    return this.#start.map((start) => this.#marks.get(start.priority) ?? start);
   }
 
   /** Records that the pass reached a task. Tasks of one priority must be visited in queue order. */

@@ -49,8 +49,11 @@ export class Reservations {
     this.#byTask = new Map([[row.id, { row, owner: row.owner, workerId }], ...this.#byTask]);
   }
 
-  /** Returns whether the task had a reservation. */
-  delete(taskId: string): boolean {
-    return this.#byTask.delete(taskId);
+  has(taskId: string): boolean {
+    return this.#byTask.has(taskId);
+  }
+
+  delete(taskId: string): void {
+    this.#byTask.delete(taskId);
   }
 }

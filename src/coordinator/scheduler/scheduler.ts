@@ -9,6 +9,8 @@
  *
  * The free slots of workers that are limited to owners, and lent spare slots, then go to those owners in rotation.
  *
+ * One task passes through `inserted`, `runPass`, `#giveOutSlots`, `#considerHead`, `#place` and `#lease`.
+ *
  * Four rules limit the load on the database: passes have a minimum interval; a slow pass that leased nothing is
  * followed by an equally long pause, up to one second; a freed slot triggers no pass if no owner has ready tasks; and
  * a slot that no task could use is not offered again until its worker or the queue may have changed.
@@ -35,7 +37,7 @@ import { type Account, FairQueue } from './fair-queue.ts';
 import type { Fleet } from './fleet.ts';
 import { addTasks, type SchedulingPolicy, type TaskView, type WorkerView } from './policy.ts';
 import { ReadyReader } from './ready-reader.ts';
-import { PAGE_ROWS_MAX, scanReady } from './ready-scan.ts';
+import { PAGE_ROWS_MAX, type ReadyScanOptions, scanReady } from './ready-scan.ts';
 import { Reservations } from './reservations.ts';
 import type { WorkerSpeeds } from './speeds.ts';
 
@@ -82,6 +84,8 @@ const PROPOSALS_MAX = 64;
  * is short compared with the time to generate a proof.
  */
 const PASS_MS_MIN = 4;
+/** Duration above which a pass is slow. */
+const SLOW_PASS_MS = 50;
 /**
  * Maximum pause after a slow pass that leased nothing. Up to this limit, the pause is as long as the pass. The limit is
  * needed because a pass can take very long if the process was suspended.
@@ -143,6 +147,7 @@ interface Scan {
 /** The working state of one scheduling pass. */
 interface Pass {
   readonly plan: ChunkPlan;
+  /** The tasks that have left the replicated state during the pass, whose rows may therefore be out of date. */
   readonly window: { has(taskId: string): boolean };
   readonly scans: Map<Account, Scan>;
   /** The circuits that the pass has looked up, by digest. The value is undefined for a blocked circuit. */
@@ -159,6 +164,9 @@ interface Pass {
   leased: number;
 }
 
+/** What a pass did with a task. The next pass must consider a `waiting` task again, but not an `ignored` one. */
+type Placement = 'planned' | 'waiting' | 'ignored';
+
 export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView => ({
   owner: row.owner,
   isDedicated: row.isDedicated,
@@ -168,6 +176,41 @@ export const taskViewOf = (row: ReadyTask, { cost }: ScheduledVersion): TaskView
   failures: row.failures?.recent ?? [],
   isAtRisk: row.attempt - (row.failures?.excused ?? 0) >= AT_RISK_ATTEMPTS,
 });
+
+/** Returns whether a worker is not limited to owners. Fair queuing charges only for time on such workers. */
+const isShared = ({ owners }: WorkerView): boolean => owners === undefined;
+
+/** Creates the scan of an owner whose first page has been read. The scan has no `head` until it is advanced. */
+function createScan(account: Account, activation: number, pass: Pass, options: ReadyScanOptions): Scan {
+  const onLevelEnd = (priority: number): void => {
+    const omitsOnlyBlockedTasks = scan.excluded.size > 0 && !scan.hasDeferred;
+    if (omitsOnlyBlockedTasks) account.marks.finish(priority);
+  };
+  const filter = (): ReadyFilter => ({
+    exceptCircuits: [...scan.excluded],
+    exceptUnconfirmed: scan.unconfirmed >= UNCONFIRMED_MAX,
+  });
+  const scan: Scan = {
+    account,
+    rows: scanReady({ ...options, onLevelEnd, filter }),
+    activation,
+    head: undefined,
+    skipped: 0,
+    unconfirmed: 0,
+    excluded: new Set(pass.excluded),
+    hasDeferred: false,
+  };
+  return scan;
+}
+
+/** Counts a task that the scan leaves for the next pass. */
+function countSkipped(scan: Scan, { failures }: ReadyTask): void {
+  scan.skipped += 1;
+  const awaitsConfirmation = failures?.recent.some(claimsUnprovable);
+  if (!awaitsConfirmation) return;
+  scan.unconfirmed += 1;
+  if (scan.unconfirmed >= UNCONFIRMED_MAX) scan.hasDeferred = true;
+}
 
 export class Scheduler {
   readonly counts: SchedulerCounts = { tasksAssigned: 0, assignmentsFailed: 0, pollCycles: 0 };
@@ -222,13 +265,17 @@ export class Scheduler {
     this.#begin();
   }
 
+  /** Schedules a pass that offers every free slot, including those that no task could use before. */
   wake(): void {
     this.#mustOfferAllSlots = true;
     this.#woken = true;
     this.#begin();
   }
 
-  /** Notifies the scheduler that an owner has new tasks. */
+  /**
+   * Notifies the scheduler that an owner has new tasks, which the next `runPass` reads. An SQL trigger announces each
+   * insert with `NOTIFY`. `Leader.start` in src/coordinator/leader.ts passes those notifications to this method.
+   */
   inserted(owner: string): void {
     this.fair.activate(owner).marks.inserted();
     this.wake();
@@ -239,6 +286,7 @@ export class Scheduler {
     return this.#results.hasRoom(owner) && this.#options.unverifiedOf(owner) < UNVERIFIED_MAX;
   }
 
+  /** Returns the opposite of `hasRoom`, and sets `isThrottled` if the owner has no room. */
   #mustThrottle({ owner }: Account): boolean {
     const isFull = !this.hasRoom(owner);
     this.isThrottled ||= isFull;
@@ -258,7 +306,9 @@ export class Scheduler {
 
   /** Releases the worker that a task had reserved, if any, when the task has ended while pending. */
   ended(taskId: string): void {
-    if (this.reservations.delete(taskId)) this.wake();
+    if (!this.reservations.has(taskId)) return;
+    this.reservations.delete(taskId);
+    this.wake();
   }
 
   /** Reads the first `rows` ready tasks of each of an owner's priorities, except those of blocked circuits. */
@@ -277,11 +327,14 @@ export class Scheduler {
   }
 
   get #isDue(): boolean {
-    return !this.#closed && (this.#woken || (this.#slotFreed && (this.fair.hasBacklog || this.#mustRescan)));
+    if (this.#closed) return false;
+    const mayHaveTasks = this.fair.hasBacklog || this.#mustRescan;
+    return this.#woken || (this.#slotFreed && mayHaveTasks);
   }
 
   #begin(): void {
-    if (!this.#isStarted || !this.#isDue || this.#running !== undefined || this.#pauseTimer !== undefined) return;
+    const isRunningOrPaused = this.#running !== undefined || this.#pauseTimer !== undefined;
+    if (!this.#isStarted || !this.#isDue || isRunningOrPaused) return;
     this.#running = this.#loop().finally(() => {
       this.#running = undefined;
       this.#begin();
@@ -295,7 +348,10 @@ export class Scheduler {
       const startedMs = this.#options.now();
       const leased = await this.#tryPass();
       const elapsedMs = this.#options.now() - startedMs;
-      if (leased === 0 && elapsedMs > 50) return this.#pauseFor(Math.min(elapsedMs, PAUSE_MS_MAX));
+      if (leased === 0 && elapsedMs > SLOW_PASS_MS) {
+        this.#pauseFor(Math.min(elapsedMs, PAUSE_MS_MAX));
+        return;
+      }
       if (elapsedMs < PASS_MS_MIN) await sleep(PASS_MS_MIN - elapsedMs);
     }
   }
@@ -327,8 +383,11 @@ export class Scheduler {
   /** Runs one pass and returns the number of chunks leased. Simulations call this instead of `start`. */
   async runPass(): Promise<number> {
     const { replica, fleet, encryptionKey, evicted, outboxMax, ownsDatabase } = this.#options;
-    if (!ownsDatabase() || replica.state.outbox.size >= outboxMax || !(await encryptionKey.isUsable())) return 0;
-    this.#unusableSlots = Math.max(0, this.#unusableSlots - fleet.refresh());
+    const isOutboxFull = replica.state.outbox.size >= outboxMax;
+    if (!ownsDatabase() || isOutboxFull) return 0;
+    if (!(await encryptionKey.isUsable())) return 0;
+    const changedSlots = fleet.refresh();
+    this.#unusableSlots = Math.max(0, this.#unusableSlots - changedSlots);
     if (this.#results.used > RESULT_BYTES_MAX / 4) this.#results = this.#countResults();
     if (fleet.index.freeSlots === 0) return 0;
     this.counts.pollCycles += 1;
@@ -386,9 +445,12 @@ export class Scheduler {
       if (!pass.circuits.has(row.circuitDigest)) await this.#lookUp(row, pass);
       if (!this.#mayContinue()) return;
       // The task may have been cancelled during the lookup.
-      if (!this.reservations.delete(row.id) || !this.#results.hasRoom(row.owner)) continue;
+      if (!this.reservations.has(row.id)) continue;
+      this.reservations.delete(row.id);
+      if (!this.#results.hasRoom(row.owner)) continue;
       pass.reserved.set(row.id, workerId);
-      this.#mustWait(row, this.fair.activate(row.owner), pass);
+      const account = this.fair.activate(row.owner);
+      this.#placeIfRunnable(row, account, pass);
     }
   }
 
@@ -402,14 +464,13 @@ export class Scheduler {
         return;
       }
       const scan = pass.scans.get(account);
-      if (account.isDedicated || (scan === undefined && this.#mustThrottle(account))) this.fair.setAside(account);
+      if (account.isDedicated) this.fair.setAside(account);
       else if (scan !== undefined) await this.#considerHead(scan, pass);
+      else if (this.#mustThrottle(account)) this.fair.setAside(account);
       else {
         const turns = this.fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
-        await this.#openScans(
-          turns.filter((next) => !next.isDedicated && !this.#mustThrottle(next)),
-          pass,
-        );
+        const eligible = turns.filter((next) => !next.isDedicated && !this.#mustThrottle(next));
+        await this.#openScans(eligible, pass);
       }
     }
   }
@@ -425,8 +486,8 @@ export class Scheduler {
       if (!pass.scans.has(account)) await this.#openScans(turns.slice(i, i + OWNERS_PER_QUERY_MAX), pass);
       const scan = pass.scans.get(account) as Scan;
       const { limitedTurn } = account;
-      while (scan.head !== undefined && account.limitedTurn === limitedTurn && canPlace(account))
-        await this.#considerHead(scan, pass);
+      const wasServed = (): boolean => account.limitedTurn !== limitedTurn;
+      while (scan.head !== undefined && !wasServed() && canPlace(account)) await this.#considerHead(scan, pass);
       if (scan.head !== undefined) turns.push(account);
     }
   }
@@ -436,16 +497,18 @@ export class Scheduler {
     const hasRoom = ({ owner }: Account): boolean => pass.plan.hasRoomForOwner(owner) && this.#mayContinue();
     await this.#openScans([...pass.accounts.values()].filter(hasRoom), pass);
     const canFill = ({ account, head }: Scan): boolean => head !== undefined && hasRoom(account);
-    for (let scans = [...pass.scans.values()]; scans.length > 0; scans = scans.filter(canFill)) {
+    let scans = [...pass.scans.values()];
+    while (scans.length > 0) {
       for (const scan of scans) if (canFill(scan)) await this.#considerHead(scan, pass);
+      scans = scans.filter(canFill);
     }
   }
 
   /** Reads the first pages of the owners that the pass has not yet scanned, in one query. */
   async #openScans(owners: readonly Account[], pass: Pass): Promise<void> {
     const { policy, fleet, wallNow } = this.#options;
-    const store = this.#reader;
-    const accounts = store.together([...new Set(owners)].filter((account) => !pass.scans.has(account)));
+    const unscanned = [...new Set(owners)].filter((account) => !pass.scans.has(account));
+    const accounts = this.#reader.together(unscanned);
     if (accounts.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
     const slots = accounts.reduce((max, account) => Math.max(max, fleet.index.freeSlotsFor(account)), 0);
@@ -457,30 +520,13 @@ export class Scheduler {
       from: account.marks.begin(),
     }));
     const positions = starts.flatMap(({ from }) => from);
-    const page = await store.readyTasks(positions, pageRows, { exceptCircuits: [...pass.excluded] });
-    const common = { store, rank: policy.rank, nowMs: wallNow(), pageRows };
+    const page = await this.#reader.readyTasks(positions, pageRows, { exceptCircuits: [...pass.excluded] });
+    const common = { store: this.#reader, rank: policy.rank, nowMs: wallNow(), pageRows };
     for (const { account, activation, from } of starts) {
       account.chunkRows = 0;
       const firstPage = page.filter(({ owner }) => owner === account.owner);
       account.isDedicated = firstPage[0]?.isDedicated === true;
-      const excluded = new Set(pass.excluded);
-      const onLaneEnd = (priority: number): unknown =>
-        excluded.size > 0 && !scan.hasDeferred && account.marks.finish(priority);
-      const filter = (): ReadyFilter => ({
-        exceptCircuits: [...excluded],
-        exceptUnconfirmed: scan.unconfirmed >= UNCONFIRMED_MAX,
-      });
-      const ready = scanReady({ ...common, from, firstPage, onLaneEnd, filter });
-      const scan: Scan = {
-        account,
-        rows: ready,
-        activation,
-        head: undefined,
-        skipped: 0,
-        unconfirmed: 0,
-        excluded,
-        hasDeferred: false,
-      };
+      const scan = createScan(account, activation, pass, { ...common, from, firstPage });
       pass.scans.set(account, scan);
       await this.#advance(scan);
     }
@@ -496,15 +542,19 @@ export class Scheduler {
     else this.fair.deactivate(account);
   }
 
-  /** Considers the next task of a scan. */
+  /** Tries to put the next task of a scan into a chunk, and advances the scan. */
   async #considerHead(scan: Scan, pass: Pass): Promise<void> {
     const { account, head: row } = scan;
     // An owner that was activated after its scan ended waits for the next pass.
-    if (row === undefined) return this.fair.setAside(account);
+    if (row === undefined) {
+      this.fair.setAside(account);
+      return;
+    }
     if (!this.#results.hasRoom(account.owner)) {
       this.isThrottled = true;
       scan.head = undefined;
-      return this.fair.setAside(account);
+      this.fair.setAside(account);
+      return;
     }
     if (!pass.circuits.has(row.circuitDigest)) {
       await this.#lookUp(row, pass);
@@ -513,20 +563,13 @@ export class Scheduler {
     if (pass.excluded.has(row.circuitDigest)) scan.excluded.add(row.circuitDigest);
     if (scan.hasDeferred) account.marks.freeze();
     account.marks.visit(row);
-    const held = this.#options.replica.state.tasks.get(row.id);
-    // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the projector
-    // has written its status to the database and the task has been evicted from the state.
-    const mustWait =
-      held !== undefined || pass.window.has(row.id)
-        ? held?.phase === 'pending'
-        : pass.reserved.has(row.id) || this.#mustWait(row, account, pass);
-    if (mustWait) scan.skipped += 1;
+    const placement = this.#placeIfReady(row, account, pass);
+    if (placement === 'waiting') countSkipped(scan, row);
     else account.marks.consume(row);
-    if (mustWait && row.failures?.recent.some(claimsUnprovable) && ++scan.unconfirmed >= UNCONFIRMED_MAX)
-      scan.hasDeferred = true;
     await this.#advance(scan);
     const { tasks } = pass.plan;
-    if (tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent)) await this.#leasePlan(pass);
+    const mustStopFilling = tasks >= PLANNED_MAX || (tasks > 0 && this.#lookahead.isSpent);
+    if (mustStopFilling) await this.#leasePlan(pass);
   }
 
   /** Leases the planned chunks. Each owner is then charged for its tasks, instead of for full chunks. */
@@ -535,7 +578,8 @@ export class Scheduler {
     pass.plannedMs.clear();
     const chunks = pass.plan.take();
     while (chunks.length > 0) {
-      const granted = await Promise.all(chunks.splice(0, PROPOSALS_MAX).map((chunk) => this.#lease(chunk, pass)));
+      const proposed = chunks.splice(0, PROPOSALS_MAX);
+      const granted = await Promise.all(proposed.map((chunk) => this.#lease(chunk, pass)));
       pass.leased += granted.filter(Boolean).length;
     }
   }
@@ -554,7 +598,8 @@ export class Scheduler {
     for (const task of replica.state.tasks.values()) {
       if (!('owner' in task.spec)) continue;
       const circuit = isLive(task) ? catalog.cached(task.spec.circuitDigest) : undefined;
-      results.count(task.spec.owner, circuit === undefined ? (task.publicSignals?.length ?? 0) : resultBytes(circuit));
+      const storedBytes = task.publicSignals?.length ?? 0;
+      results.count(task.spec.owner, circuit === undefined ? storedBytes : resultBytes(circuit));
     }
     return results;
   }
@@ -566,7 +611,9 @@ export class Scheduler {
     const circuit = this.#options.catalog.cached(digest);
     if (circuit === undefined || circuit.isSuspended) return undefined;
     const { keyBytes, proofBytes } = circuit.cost;
-    return keyBytes + proofBytes <= (this.#options.fleet.index.memoryBytesMax ?? -1) ? circuit : undefined;
+    const { memoryBytesMax } = this.#options.fleet.index;
+    const fitsSomeWorker = memoryBytesMax !== undefined && keyBytes + proofBytes <= memoryBytesMax;
+    return fitsSomeWorker ? circuit : undefined;
   }
 
   /** Checks the blocked circuits again, and returns the digests of those that remain blocked. */
@@ -591,54 +638,68 @@ export class Scheduler {
     pass.excluded.add(digest);
   }
 
-  /**
-   * Tries to put a task into a chunk, and returns whether the next pass must consider the task again. Returns false for
-   * a task of a blocked circuit, because the scheduler rescans the queue when the circuit is unblocked.
-   */
-  #mustWait(row: ReadyTask, account: Account, pass: Pass): boolean {
-    const circuit = pass.circuits.get(row.circuitDigest);
-    if (circuit === undefined) return false;
-    if (this.#isSupported(row) && this.#place(row, circuit, account, pass)) {
-      this.#results.count(row.owner, resultBytes(circuit));
-      return false;
-    }
-    if (pass.plan.tasks > 0) this.#lookahead.skipped();
-    return true;
+  /** Places a scanned task, unless its row is out of date or `#placeReserved` has already considered it. */
+  #placeIfReady(row: ReadyTask, account: Account, pass: Pass): Placement {
+    const held = this.#options.replica.state.tasks.get(row.id);
+    // A task that is `pending` in the replicated state awaits a retry. The task can be leased only after the projector
+    // has written its status to the database and the task has been evicted from the state.
+    if (held?.phase === 'pending') return 'waiting';
+    const isRowOutdated = held !== undefined || pass.window.has(row.id);
+    if (isRowOutdated) return 'ignored';
+    if (pass.reserved.has(row.id)) return 'waiting';
+    return this.#placeIfRunnable(row, account, pass);
   }
 
-  /** Starts a chunk with the task, or adds the task to a chunk. Returns false if neither is possible. */
-  #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): boolean {
+  /** Places a task, unless its circuit is blocked or its payload is unsupported. */
+  #placeIfRunnable(row: ReadyTask, account: Account, pass: Pass): Placement {
+    const circuit = pass.circuits.get(row.circuitDigest);
+    // The scheduler rescans the queue when the circuit is unblocked.
+    if (circuit === undefined) return 'ignored';
+    const placement = this.#isSupported(row) ? this.#place(row, circuit, account, pass) : 'waiting';
+    if (placement === 'planned') this.#results.count(row.owner, resultBytes(circuit));
+    else if (pass.plan.tasks > 0) this.#lookahead.skipped();
+    return placement;
+  }
+
+  /**
+   * Starts a chunk with the task, or else adds the task to a chunk, or else tries to reserve a worker for it. The chunks
+   * stay in `pass.plan` until `Scheduler.#leasePlan` in src/coordinator/scheduler/scheduler.ts takes them.
+   */
+  #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): Placement {
     const { policy, fleet, speeds, now } = this.#options;
-    const { circuitDigest, failures } = row;
     const task = taskViewOf(row, circuit);
-    const isSpread =
-      failures === undefined && fleet.index.freeSlots > 0 && pass.plan.isSpread(row, speeds.estimateMs(circuit));
-    const worker = isSpread ? undefined : this.#choose(task, row, pass);
+    const isRetry = row.failures !== undefined;
+    const prefersJoining = !isRetry && fleet.index.freeSlots > 0 && pass.plan.isSpread(row, speeds.estimateMs(circuit));
+    const worker = prefersJoining ? undefined : this.#choose(task, row, pass);
     if (worker !== undefined) {
       const mayChunk = fleet.takeSlot(worker, task);
-      const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, circuitDigest)) : 1;
+      const size = mayChunk ? plannedSize(row, circuit, worker, speeds.of(worker.id, row.circuitDigest)) : 1;
       pass.plan.start(row, worker, size);
       pass.accounts.set(row.owner, account);
       addTasks(worker, task, size);
       fleet.update(worker);
-      if (worker.owners !== undefined) this.fair.serveLimited(account);
-      else this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
+      if (isShared(worker)) this.#chargePlanned(account, size * speeds.estimateMs(circuit), pass);
+      else this.fair.serveLimited(account);
       this.#lookahead.refill(now());
-      return true;
+      return 'planned';
     }
-    const allow = (workers: readonly WorkerView[]) =>
+
+    const retryCandidates = (workers: readonly WorkerView[]) =>
       policy.candidates(task, [...workers, ...fleet.index.largest(task, 0)]);
-    if (pass.plan.join(row, failures && allow)) {
+    const hasJoined = pass.plan.join(row, isRetry ? retryCandidates : undefined);
+    if (hasJoined) {
       account.chunkRows += 2;
       this.#lookahead.matched();
-      return true;
+      return 'planned';
     }
-    if (fleet.index.freeSlotsFor(task) === 0 && !pass.reserved.has(row.id)) return false;
+
+    const mayReserve = fleet.index.freeSlotsFor(task) > 0 || pass.reserved.has(row.id);
+    if (!mayReserve) return 'waiting';
     const reserved = this.#reserve(task, row, account, pass);
     const proofMs = speeds.estimateMs(circuit);
-    if (reserved !== undefined && reserved.owners === undefined)
+    if (reserved !== undefined && isShared(reserved))
       this.#chargePlanned(account, chunkSize(reserved, proofMs) * proofMs, pass);
-    return false;
+    return 'waiting';
   }
 
   /** Chooses a connected worker with a free slot, from the index's shortlist and the worker that the task reserved. */
@@ -653,7 +714,9 @@ export class Scheduler {
 
   /** Returns the worker that the task had reserved when the pass started, as a list of at most one. */
   #reservedFor({ id }: ReadyTask, pass: Pass): WorkerView[] {
-    const worker = this.#options.fleet.index.get(pass.reserved.get(id) ?? '');
+    const workerId = pass.reserved.get(id);
+    if (workerId === undefined) return [];
+    const worker = this.#options.fleet.index.get(workerId);
     return worker === undefined ? [] : [worker];
   }
 
@@ -667,20 +730,23 @@ export class Scheduler {
     const { size } = this.reservations;
     // A free slot of the owner's limited workers must not give it a shared worker out of turn.
     const mayShare = fleet.index.sharedFreeSlots > 0 || pass.reserved.has(row.id);
-    const largest = fleet.index.largest(task, size).filter(({ owners }) => mayShare || owners !== undefined);
+    const largest = fleet.index.largest(task, size).filter((worker) => mayShare || !isShared(worker));
     const workers = policy.candidates(task, [...this.#reservedFor(row, pass), ...largest]);
-    const scan = pass.scans.get(account);
     const worker = policy.chooseReserved(task, this.reservations.allowed(row.owner, workers));
     if (worker !== undefined) {
       worker.freeSlots = 0;
       worker.isReserved = true;
       fleet.update(worker);
       this.reservations.add(row, worker.id);
-    } else if (scan !== undefined && task.failures.length === 0 && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
+      return worker;
+    }
+    const scan = pass.scans.get(account);
+    const isRetry = task.failures.length > 0;
+    if (scan !== undefined && !isRetry && !pass.plan.hasRoomForCircuit(task.circuitDigest)) {
       scan.excluded.add(task.circuitDigest);
       scan.hasDeferred = true;
     }
-    return worker;
+    return undefined;
   }
 
   /** Returns whether this release understands the task's payload, which a newer gateway may have written. */
@@ -700,6 +766,10 @@ export class Scheduler {
   /**
    * Leases a chunk, omitting tasks that were cancelled while the chunk was being filled. Returns whether the leases
    * were granted.
+   *
+   * This method only proposes the assignment. After the commit, `assignChunk` in src/coordinator/state/apply.ts
+   * creates the leases, and their `assigned` events make `Leader.#onEvent` in src/coordinator/leader.ts call
+   * `Deliveries.send` in src/coordinator/scheduler/deliveries.ts.
    */
   async #lease({ rows: chosen, worker }: Chunk, pass: Pass): Promise<boolean> {
     const { replica, retry, speeds, metrics, logger, wallNow } = this.#options;
@@ -707,8 +777,10 @@ export class Scheduler {
     const [first] = rows;
     if (first === undefined) return false;
     const estimatedMs = speeds.estimateMs(pass.circuits.get(first.circuitDigest) as ScheduledVersion);
-    if (worker.owners === undefined)
-      for (const { id } of rows) this.fair.chargeTask(pass.accounts.get(first.owner) as Account, id, estimatedMs);
+    if (isShared(worker)) {
+      const account = pass.accounts.get(first.owner) as Account;
+      for (const { id } of rows) this.fair.chargeTask(account, id, estimatedMs);
+    }
     const fieldsOf = (row: ReadyTask) => ({
       request_id: row.requestId,
       task_id: row.id,

@@ -91,7 +91,7 @@ export class WorkerIndex {
 
   /** Returns the owners whose `limitedFreeSlots` are not 0. */
   ownersWithFreeSlots(): string[] {
-    return [...this.#limited].flatMap(([owner, pool]) => (pool.freeSlots > 0 ? [owner] : []));
+    return [...this.#limited].filter(([, pool]) => pool.freeSlots > 0).map(([owner]) => owner);
   }
 
   /** The memory of the largest worker, or undefined if there is no worker. */
@@ -158,7 +158,9 @@ export class WorkerIndex {
 
   #poolsFor({ owner, isDedicated }: TaskOwner): Pool[] {
     const limited = this.#limited.get(owner);
-    return [...(limited === undefined ? [] : [limited]), ...(isDedicated ? [] : [this.#shared])];
+    const pools = limited === undefined ? [] : [limited];
+    if (!isDedicated) pools.push(this.#shared);
+    return pools;
   }
 }
 
@@ -234,7 +236,8 @@ class Pool {
     this.#workers.delete(workerId);
     this.#freeSlots -= indexed.freeSlots;
     const related = this.#byInvitation.get(indexed.view.invitation);
-    if (related?.delete(indexed.view) && related.size === 0) this.#byInvitation.delete(indexed.view.invitation);
+    related?.delete(indexed.view);
+    if (related?.size === 0) this.#byInvitation.delete(indexed.view.invitation);
     for (const heap of indexed.heaps) heap.delete(indexed.view);
     for (const digest of indexed.holding) {
       const heap = this.#holders.get(digest);
@@ -269,7 +272,9 @@ class Pool {
     for (const [invitation, workers] of this.#byInvitation) {
       if (task.failures.some((failure) => failure.invitation === invitation)) continue;
       for (const worker of workers) {
-        if (this.#policy.canRun(task, worker) && worker.admits(task) && found.push(worker) === SHORTLIST) return found;
+        if (!this.#policy.canRun(task, worker) || !worker.admits(task)) continue;
+        found.push(worker);
+        if (found.length === SHORTLIST) return found;
       }
     }
     return found;

@@ -68,6 +68,7 @@ export class TaskStreams implements TaskChannel {
     if (stream.unreadBytes + bytes > UNREAD_BYTES_MAX) return false;
     stream.unreadBytes += bytes;
     stream.unread += 1;
+    // The message crosses gRPC to the worker, where `Link.#onMessage` in src/worker/link.ts handles it.
     stream.call.write(message, () => {
       stream.unreadBytes -= bytes;
       stream.unread -= 1;
@@ -78,7 +79,9 @@ export class TaskStreams implements TaskChannel {
   /** Closes a worker's stream with `error`. If `sessionId` is given, a stream of any other session stays open. */
   end(workerId: string, error: ZkraftError, sessionId?: number): void {
     const stream = this.#streams.get(workerId);
-    if (stream === undefined || (sessionId !== undefined && stream.sessionId !== sessionId)) return;
+    if (stream === undefined) return;
+    const isOtherSession = sessionId !== undefined && stream.sessionId !== sessionId;
+    if (isOtherSession) return;
     this.#streams.delete(workerId);
     stream.call.emit('error', toServiceError(error));
   }

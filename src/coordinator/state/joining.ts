@@ -124,8 +124,8 @@ export function forgetWorker(state: CoordinatorState, workerId: string): StateEv
 
 /** Counts a worker's first invalid proof against its ephemeral invitation. Returns the name to quarantine, if any. */
 export function countBadWorker(state: CoordinatorState, workerId: string): string | undefined {
-  const { secretHash = '' } = state.joined.get(workerId) ?? {};
-  const { ephemeral } = state.invitations.get(secretHash) ?? {};
+  const secretHash = state.joined.get(workerId)?.secretHash ?? '';
+  const ephemeral = state.invitations.get(secretHash)?.ephemeral;
   if (ephemeral === undefined) return undefined;
   const recent = ephemeral.badWorkersAtMs.filter((atMs) => Math.abs(state.nowMs - atMs) < BAD_WORKERS.windowMs);
   recent.push(state.nowMs);
