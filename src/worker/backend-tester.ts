@@ -60,7 +60,9 @@ export class BackendTester {
     const waiter = (): void => onPassed(isFailing || this.#failedTests > failedTests);
     this.#waiting.add(waiter);
     this.request();
-    return () => void this.#waiting.delete(waiter);
+    return () => {
+      this.#waiting.delete(waiter);
+    };
   }
 
   /** Aborts a running test, which then has no result. */
@@ -92,11 +94,17 @@ export class BackendTester {
       }
       failingAloneSinceMs = error && isAlone ? (failingAloneSinceMs ?? startMs) : undefined;
       const spacingMs = isProving() ? Math.min(SPACING.msMax, SPACING.factor * (nowMs - startMs)) : 0;
+      const isBroken = failingAloneSinceMs !== undefined && nowMs - failingAloneSinceMs >= CONFIRMATION_MS;
       if (error === undefined) {
         logger.debug({ ms: Math.round(nowMs - startMs) }, 'the backend passed its test');
         this.#nextAtMs = nowMs + spacingMs;
-        for (const waiter of covered) if (this.#waiting.delete(waiter)) waiter();
-      } else if (nowMs - (failingAloneSinceMs ?? nowMs) >= CONFIRMATION_MS) return onBroken(error);
+        for (const waiter of covered) {
+          const isCancelled = !this.#waiting.has(waiter);
+          if (isCancelled) continue;
+          this.#waiting.delete(waiter);
+          waiter();
+        }
+      } else if (isBroken) return onBroken(error);
       else this.#nextAtMs = nowMs + Math.max(RETRY_MS, spacingMs);
     }
     this.#running = undefined;

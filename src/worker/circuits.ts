@@ -65,7 +65,9 @@ export interface CircuitsOptions {
    * also holds its proving key.
    */
   readonly loadedMax: number;
+  /** By default, `loadCircuit` in src/prover/artifacts/load.ts. */
   readonly loadCircuit: LoadCircuit;
+  /** Calls `Link.connected` in src/worker/link.ts. */
   readonly connected: (signal: AbortSignal) => Promise<Pick<Connection, 'fetchArtifact'>>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
@@ -125,7 +127,7 @@ export class Circuits {
     try {
       const stored = (await artifacts.blobs.list()).sort((a, b) => a.writtenAtMs - b.writtenAtMs);
       this.#disk.touch(stored);
-      const digests = new Set(stored.flatMap(({ digest, isPartial }) => (isPartial ? [] : digest)));
+      const digests = new Set(stored.filter(({ isPartial }) => !isPartial).map(({ digest }) => digest));
       for (const { digest } of stored.filter(({ bytes }) => bytes <= SCANNED_BYTES_MAX)) {
         // Skip every file that is not an intact manifest.
         const found = await artifacts.blobs
@@ -149,12 +151,15 @@ export class Circuits {
 
   /** Returns how many bytes of its proving files the worker has, for a circuit that a caller has asked to `get`. */
   downloadedBytes(digest: string): number {
-    const { manifest } = this.#described.get(digest) ?? {};
+    const manifest = this.#described.get(digest)?.manifest;
+    if (manifest === undefined) return 0;
     const isPending = [...this.#wanted].some((wanted) => wanted.digest === digest);
-    const { fetched } = [...this.#loads].findLast((load) => load.digest === digest) ?? {};
-    const bytesOf = (file: ManifestFile): number =>
-      !isPending || fetched?.has(file.digest) ? file.bytes : (this.#received.get(file.digest) ?? 0);
-    return (manifest ? provingFiles(manifest) : []).reduce((sum, file) => sum + bytesOf(file), 0);
+    const fetched = [...this.#loads].findLast((load) => load.digest === digest)?.fetched;
+    const bytesOf = (file: ManifestFile): number => {
+      const isComplete = !isPending || fetched?.has(file.digest);
+      return isComplete ? file.bytes : (this.#received.get(file.digest) ?? 0);
+    };
+    return provingFiles(manifest).reduce((sum, file) => sum + bytesOf(file), 0);
   }
 
   /** Returns a circuit's manifest without downloading its other files. */
@@ -204,8 +209,10 @@ export class Circuits {
 
   async #yieldToPreload({ manifest: { owner, files } }: Description, signal: AbortSignal): Promise<void> {
     const { afterPreload, artifacts } = this.#options;
-    if (afterPreload === undefined || owner === undefined || files.zkey.bytes < LARGE_BYTES) return;
-    if (!(await artifacts.blobs.has(files.zkey.digest))) await untilAborted(afterPreload, signal);
+    const isLargeRegisteredKey = owner !== undefined && files.zkey.bytes >= LARGE_BYTES;
+    if (afterPreload === undefined || !isLargeRegisteredKey) return;
+    const isCached = await artifacts.blobs.has(files.zkey.digest);
+    if (!isCached) await untilAborted(afterPreload, signal);
   }
 
   /** Stops the loads that no task waits for, if they could take bandwidth or disk space from one that a task needs. */
@@ -213,7 +220,8 @@ export class Circuits {
     if (this.#loads.size === 0) return;
     const wanted = new Set([...this.#wanted].map(({ digest }) => digest));
     const loading = new Set([...this.#loads].map(({ digest }) => digest));
-    if (![...wanted].some((digest) => loading.has(digest) || this.#loaded.get(digest) === undefined)) return;
+    const isLoaded = (digest: string): boolean => !loading.has(digest) && this.#loaded.get(digest) !== undefined;
+    if ([...wanted].every(isLoaded)) return;
     for (const { digest, stop } of this.#loads) {
       if (wanted.has(digest)) continue;
       this.#loaded.delete(digest);
@@ -223,8 +231,9 @@ export class Circuits {
 
   #description(digest: string, signal: AbortSignal): Promise<Description> {
     const cached = this.#described.get(digest);
+    if (cached !== undefined) return untilAborted(Promise.resolve(cached), signal);
     const read = () => this.#describe(digest).finally(() => this.#describing.delete(digest));
-    return untilAborted(cached ? Promise.resolve(cached) : shared(this.#describing, digest, read), signal);
+    return untilAborted(shared(this.#describing, digest, read), signal);
   }
 
   async #describe(digest: string): Promise<Description> {
@@ -246,7 +255,8 @@ export class Circuits {
     const loading = earlier.then(() => this.#load(description, load));
     const end = (): void => {
       this.#loads.delete(load);
-      if ((manifest.files.wasm?.bytes ?? 0) >= LOADED_BYTES_MAX) this.#loaded.delete(digest);
+      const isTooLargeToKeep = (manifest.files.wasm?.bytes ?? 0) >= LOADED_BYTES_MAX;
+      if (isTooLargeToKeep) this.#loaded.delete(digest);
       if (this.#ownerLoads.get(queue) === ended) this.#ownerLoads.delete(queue);
     };
     const ended: Promise<void> = loading.then(end, end);
@@ -357,7 +367,8 @@ export class Circuits {
   ): Promise<T> {
     const { connected, logger, backoff, clock, random } = this.#options;
     const open = async function* (offset: number) {
-      yield* (await connected(signal)).fetchArtifact(digest, offset);
+      const connection = await connected(signal);
+      yield* connection.fetchArtifact(digest, offset);
     };
     const onResume = (offset: number, { code, message }: ZkraftError): void =>
       logger.warn(
@@ -402,7 +413,9 @@ function shared<T>(
   if (result === undefined) {
     result = start();
     cache.set(key, result, owner, size);
-    result.catch(() => cache.get(key) === result && cache.delete(key));
+    result.catch(() => {
+      if (cache.get(key) === result) cache.delete(key);
+    });
   }
   return result;
 }

@@ -77,6 +77,7 @@ export interface ConnectionOptions {
   readonly credentials: ChannelCredentials | undefined;
 }
 
+/** The coordinator serves these calls with `createWorkerService` in src/coordinator/service/worker-service.ts. */
 export class Connection {
   readonly address: string;
   /** Promise that resolves with the reason when the connection closes. */
@@ -175,7 +176,11 @@ export class Connection {
     await this.#report({ $case: 'failure', value: report }, REPORT_MS);
   }
 
-  /** Opens the task stream. The connection closes when the stream ends for any reason. */
+  /**
+   * Opens the task stream. The connection closes when the stream ends for any reason. The leader writes each message
+   * with `TaskStreams.push` in src/coordinator/service/task-streams.ts, and `onMessage` passes it to
+   * `Link.#onMessage` in src/worker/link.ts.
+   */
   receiveTasks(onMessage: (message: ReceiveTasksResponse) => void): void {
     const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());
     this.#track(stream);
@@ -290,8 +295,11 @@ class ReportStream {
         );
         this.#settle(number)?.reject(error);
       };
-      this.#waiting.set(number, { resolve, reject, timer: setTimeout(onTimeout, deadlineMs) });
+      const timer = setTimeout(onTimeout, deadlineMs);
+      this.#waiting.set(number, { resolve, reject, timer });
       this.#call ??= this.#openCall();
+      // The report crosses gRPC to `createReportStreams` in src/coordinator/service/report-streams.ts. The response
+      // arrives at the `data` listener of `#openCall`.
       this.#call.write({ number, report });
     });
   }
@@ -322,6 +330,7 @@ class ReportStream {
     return call;
   }
 
+  /** Stops waiting for a report's response. Returns the report, if it was pending, for the caller to resolve or reject. */
   #settle(number: bigint): PendingReport | undefined {
     const waiting = this.#waiting.get(number);
     this.#waiting.delete(number);

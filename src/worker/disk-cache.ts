@@ -63,7 +63,8 @@ export class DiskCache {
   #hasRoom(files: readonly ManifestFile[], owner: string | undefined): boolean {
     const reservations = [...this.#reservations];
     if (bytesOf([...files, ...reservations.flatMap((each) => each.files)]) > this.#bytesMax) return false;
-    const held = reservations.flatMap((each) => (owner !== undefined && each.owner === owner ? each.files : []));
+    const own = reservations.filter((each) => owner !== undefined && each.owner === owner);
+    const held = own.flatMap((each) => each.files);
     return bytesOf([...files, ...held]) <= Math.max(this.#bytesMax / 2, bytesOf(files), bytesOf(held));
   }
 

@@ -66,7 +66,11 @@ async function* resumingChunks(options: DownloadOptions, offset: number): AsyncG
           if (total > bytesMax || received > total) {
             throw new ZkraftError('artifact_corrupt', `circuit file ${digest} is larger than expected`);
           }
-          if (chunk.length > 0) retries = failures = denials = 0;
+          if (chunk.length > 0) {
+            retries = 0;
+            failures = 0;
+            denials = 0;
+          }
           yield chunk;
         }
       }

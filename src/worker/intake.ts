@@ -50,11 +50,14 @@ export class AssignmentIntake {
   revoke(lease: Lease, outcome: 'cancelled' | 'preempted' | 'dropped', reason = ''): void {
     const { workerId, tasks, logger } = this.#options;
     const key = leaseKey(lease);
-    if (lease.workerId === workerId && tasks.revoke(key, outcome)) {
+    if (lease.workerId !== workerId) return;
+    const wasActive = tasks.revoke(key, outcome);
+    if (wasActive) {
       logger.debug({ lease: key, outcome, reason: reason.slice(0, 200) }, 'the coordinator revoked the lease');
     }
   }
 
+  /** Queues the new tasks of an assignment, unless the worker is draining or full. */
   receive(assignment: TaskAssignment, connection: Connection): void {
     const { tasks, reporter, clock, logger } = this.#options;
     const chunk = this.#leasedItems(assignment);
@@ -70,7 +73,8 @@ export class AssignmentIntake {
         );
       });
     };
-    const fresh = chunk.filter(({ lease }) => !tasks.has(leaseKey(lease)) && !reporter.isFinished(leaseKey(lease)));
+    const isDuplicate = (key: string): boolean => tasks.has(key) || reporter.isFinished(key);
+    const fresh = chunk.filter(({ lease }) => !isDuplicate(leaseKey(lease)));
     if (fresh.length === 0) {
       logger.debug(fields, 'received a duplicate assignment');
       acknowledge(first);
@@ -99,13 +103,14 @@ export class AssignmentIntake {
     const { workerId, logger } = this.#options;
     if (assignment.items.length === 0)
       logger.error('ignored an assignment without items; run the same release on the worker and the coordinators');
-    return assignment.items.flatMap((item) => {
+    const leased: LeasedItem[] = [];
+    for (const item of assignment.items) {
       const requestId = cleanRequestId(item.requestId);
       const lease = readLease(assignment, item, workerId);
-      if (typeof lease !== 'string') return [{ item, lease, requestId }];
-      logger.error({ request_id: requestId }, `ignored an assigned task: ${lease}`);
-      return [];
-    });
+      if (typeof lease === 'string') logger.error({ request_id: requestId }, `ignored an assigned task: ${lease}`);
+      else leased.push({ item, lease, requestId });
+    }
+    return leased;
   }
 
   /** Queues the valid items as one chunk, and reports each invalid item as failed. */
@@ -128,9 +133,11 @@ export class AssignmentIntake {
     for (const { item, lease, requestId } of chunk) {
       const fields = taskLogFields({ lease, requestId });
       try {
-        accepted.push({ lease, ...checkItem(assignment, item), requestId, ...shared });
+        const checked = checkItem(assignment, item);
+        const previous = accepted.at(-1);
+        accepted.push({ lease, ...checked, requestId, ...shared });
         // Consecutive tasks of one request share a log line.
-        if (requestId === accepted.at(-2)?.requestId) continue;
+        if (requestId === previous?.requestId) continue;
         logger.debug({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
         const { code, message } = ZkraftError.from(thrown);

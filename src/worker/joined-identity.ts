@@ -293,7 +293,7 @@ async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stor
       return await joinOnce(token, key, { ...options, signal });
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
-      // A response shows that the address is right. The leader may be busy with the joins of a large group.
+      // A response shows that the address is right. The leader may be busy with the joins of many workers.
       if (thrown instanceof RemoteError && thrown.isTyped) limitMs = 10 * timeoutMs;
       if (error.code === 'join_deferred') sinceMs = performance.now();
       else if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() - sinceMs > limitMs)
@@ -311,7 +311,7 @@ async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stor
 /**
  * Returns the pause before retry number `retry` (0 for the first) of a join. `jitter` is a random number in [0, 1].
  *
- * The attempts of a large group can time out because of their own load, and last far longer than the usual backoff. The
+ * The attempts of many workers can time out because of their own load, and last far longer than the usual backoff. The
  * retries are therefore spread over a growing multiple of `attemptMs`, the duration of the failed attempt.
  */
 export function joinPauseMs(retry: number, attemptMs: number, jitter: number): number {

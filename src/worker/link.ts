@@ -49,7 +49,10 @@ import { LeaderWatch } from './leader-watch.ts';
 import type { WorkerAccess, WorkerOptions } from './options.ts';
 import { leaseKey } from './report.ts';
 
-/** Callbacks through which `Link` reads the worker's state and delivers events. */
+/**
+ * Callbacks through which `Link` reads the worker's state and delivers events. They are defined in the constructor of
+ * `RunningWorker` in src/worker/worker.ts.
+ */
 export interface LinkHost {
   heldLeases(): Lease[];
   cachedCircuits(): CircuitRef[];
@@ -60,7 +63,9 @@ export interface LinkHost {
   backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
   slots(): { readonly now: number; readonly least: number; readonly peak: number };
+  /** Calls `AssignmentIntake.receive` in src/worker/intake.ts. */
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
+  /** Calls `AssignmentIntake.revoke` in src/worker/intake.ts. */
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
   onDrop(leases: readonly Lease[]): void;
@@ -160,7 +165,8 @@ export class Link {
     if (this.#draining) return { state: 'stopping', ...STOPPING_ADVICE };
     if (this.#connection === undefined)
       return this.#faults.explain(workerId, this.#everRegistered ? undefined : unjoinedDir);
-    if (this.#silentSinceMs === undefined || clock.nowMs() - this.#silentSinceMs < SILENCE_MS) return this.#leaderView;
+    const isLeaderSilent = this.#silentSinceMs !== undefined && clock.nowMs() - this.#silentSinceMs >= SILENCE_MS;
+    if (!isLeaderSilent) return this.#leaderView;
     const reason = `The leader at ${this.#connection.address} does not respond to heartbeats.`;
     return { state: 'disconnected', ...workerAdvice(reason, CHECK_NETWORK) };
   }
@@ -224,14 +230,12 @@ export class Link {
       this.#registered = false;
       this.#heartbeatAcknowledged = false;
       const access = this.#options.access();
-      const error = await this.#rejoinAfter(await this.#attempt(address, access), address);
+      const endReason = await this.#attempt(address, access);
+      const error = await this.#rejoinAfter(endReason, address);
       if (this.#stop.signal.aborted) return;
       if (error === undefined) {
-        await sleep(
-          clock,
-          backoffMs(this.#retries++, this.#options.backoff, this.#options.random()),
-          this.#stop.signal,
-        );
+        const waitMs = this.#nextBackoffMs();
+        await sleep(clock, waitMs, this.#stop.signal);
         continue;
       }
       // A redirect to the leader does not count as a failed registration.
@@ -239,7 +243,7 @@ export class Link {
       if (this.#registered) this.#host.onReconnect();
       else if (!isRedirect) this.#failures += 1;
       const timing = this.#retryTiming(error, this.#heartbeatAcknowledged);
-      const waitMs = timing === 'now' ? 0 : backoffMs(this.#retries++, this.#options.backoff, this.#options.random());
+      const waitMs = timing === 'now' ? 0 : this.#nextBackoffMs();
       const details = { coordinator: address, code: error.code, retry_in_ms: Math.round(waitMs) };
       const fault = describeFault(address, error, this.#registered ? undefined : access.credentials !== undefined);
       this.#faults.record(address, error, fault, clock.nowMs());
@@ -257,9 +261,11 @@ export class Link {
    * error that remains, if any. A stopping worker does not join, because it has lost its leases.
    */
   async #rejoinAfter(error: RemoteError, address: string): Promise<RemoteError | undefined> {
-    if (this.#draining || !error.isTyped || !['worker_revoked', 'unauthenticated'].includes(error.code)) return error;
+    const isIdentityRejected = error.isTyped && ['worker_revoked', 'unauthenticated'].includes(error.code);
+    if (this.#draining || !isIdentityRejected) return error;
     try {
-      return (await this.#options.rejoin?.(address, this.#stop.signal)) ? undefined : error;
+      const hasRejoined = await this.#options.rejoin?.(address, this.#stop.signal);
+      return hasRejoined ? undefined : error;
     } catch (thrown) {
       const { code, message, ...quotes } = ZkraftError.from(thrown);
       if (code !== 'join_token_rejected') return new RemoteError(code, message, { isTyped: true, quotes });
@@ -271,10 +277,11 @@ export class Link {
     // If the session had an acknowledged heartbeat, retry the same address first, unless that coordinator is no longer
     // the leader, quarantined this worker or timed out. A coordinator that timed out may be paused, so a retry would
     // probably time out too.
-    if (wasHealthy && !['not_leader', 'worker_quarantined', 'request_timeout'].includes(code)) return 'now';
+    const needsOtherAddress = ['not_leader', 'worker_quarantined', 'request_timeout'].includes(code);
+    if (wasHealthy && !needsOtherAddress) return 'now';
     // If the last known leader failed, later registrations carry that leader's term as `lostTerm`. A follower then
     // waits for a newer leader instead of redirecting the worker to the failed leader.
-    this.#leaderLost ||= this.#book.current === this.#lastLeader;
+    if (this.#book.current === this.#lastLeader) this.#leaderLost = true;
     return code === 'not_leader' ? this.#book.redirected(leaderGrpcAddress) : this.#book.failed();
   }
 
@@ -299,7 +306,8 @@ export class Link {
     const { registerRetries } = this.#options;
     // Treat a code in `FATAL_CODES` as fatal only if the error has an `ErrorDetail` (`isTyped`), which shows that a
     // coordinator sent the error. A proxy can return the same gRPC status codes.
-    if (!this.#everRegistered && error.isTyped && FATAL_CODES.has(error.code)) throw error;
+    const isMisconfigured = !this.#everRegistered && error.isTyped && FATAL_CODES.has(error.code);
+    if (isMisconfigured) throw error;
     if (error.code === 'worker_revoked') throw error;
     if (registerRetries > 0 && this.#failures >= registerRetries) {
       throw new ZkraftError(
@@ -326,7 +334,8 @@ export class Link {
       connection.receiveTasks((message) => this.#onMessage(message, connection));
       stopHeartbeats = this.#startHeartbeats(connection, intervalMs);
       const { least, peak } = this.#host.slots();
-      if (peak > least) this.announce();
+      const mayOfferOtherSlots = peak > least;
+      if (mayOfferOtherSlots) this.announce();
       this.#connection = connection;
       this.#wake();
       return await connection.ended;
@@ -371,7 +380,8 @@ export class Link {
     // The leader fits an invitation's limit to the registered slots, so they do not follow the prover's demand. But it
     // keeps only the assignments that have a slot, and some may date from a time with more.
     const { least, peak } = this.#host.slots();
-    const slots = Math.min(peak, Math.max(least, new Set(held.map(({ epoch }) => epoch)).size));
+    const heldAssignments = new Set(held.map(({ epoch }) => epoch)).size;
+    const slots = Math.min(peak, Math.max(least, heldAssignments));
     const response = await connection.register({
       workerId,
       protocol: WORKER_PROTOCOL,
@@ -418,7 +428,8 @@ export class Link {
   #recordResponse(condition: WorkerCondition | undefined): void {
     this.#silentSinceMs = undefined;
     const { state = 'active', reason = '', remedy = '', command = '' } = condition ?? {};
-    this.#leaderView = { state: printable(state), ...workerAdvice(...[reason, remedy, command].map(printable)) };
+    const advice = workerAdvice(printable(reason), printable(remedy), printable(command));
+    this.#leaderView = { state: printable(state), ...advice };
   }
 
   /**
@@ -437,6 +448,7 @@ export class Link {
     this.#term = term;
   }
 
+  /** Returns whether a message is from an older term, and logs it if so. */
   #isStale(term: bigint): boolean {
     if (term < this.#term) {
       this.#options.logger.warn(
@@ -445,20 +457,26 @@ export class Link {
       );
       return true;
     }
-    this.#term = term;
     return false;
   }
 
   #onMessage({ term, event }: ReceiveTasksResponse, connection: Connection): void {
     if (connection.isClosed || this.#isStale(term)) return;
-    // An assignment ends the reason for which the worker was idle.
-    if (event?.$case === 'assignment' && this.#leaderView.state === 'active') this.#leaderView = WORKING;
-    if (event?.$case === 'assignment') this.#host.onAssignment(event.value, connection);
-    else if (event?.$case === 'cancellation') this.#host.onCancellation(event.value);
-    else
-      this.#options.logger.warn(
-        'ignored a coordinator message of an unsupported kind; the coordinator may run a newer release',
-      );
+    this.#term = term;
+    switch (event?.$case) {
+      case 'assignment':
+        // An assignment ends the reason for which the worker was idle.
+        if (this.#leaderView.state === 'active') this.#leaderView = WORKING;
+        this.#host.onAssignment(event.value, connection);
+        break;
+      case 'cancellation':
+        this.#host.onCancellation(event.value);
+        break;
+      default:
+        this.#options.logger.warn(
+          'ignored a coordinator message of an unsupported kind; the coordinator may run a newer release',
+        );
+    }
   }
 
   /** Starts periodic heartbeats. Returns a function that stops them. */
@@ -508,6 +526,7 @@ export class Link {
         const { term, drop, followerAddresses, condition } = await connection.heartbeat(status, deadlineMs);
         this.#host.onHeartbeat(lagMs, true);
         if (connection.isClosed || this.#isStale(term)) return;
+        this.#term = term;
         this.#heartbeatAcknowledged = true;
         this.#recordResponse(condition);
         this.#resetBackoff();
@@ -521,6 +540,14 @@ export class Link {
         return;
       }
     }
+  }
+
+  /** Counts a retry, and returns the time to wait before it. */
+  #nextBackoffMs(): number {
+    const { backoff, random } = this.#options;
+    const waitMs = backoffMs(this.#retries, backoff, random());
+    this.#retries += 1;
+    return waitMs;
   }
 
   #resetBackoff(): void {
@@ -597,7 +624,8 @@ export class AddressBook {
     // Skip the next configured address if it is the one that just failed, which can happen after a redirect.
     if (this.current === failed) this.#index = (this.#index + 1) % this.#listed.length;
     this.#failures += 1;
-    return this.#failures % this.#listed.length === 0 ? this.#backOff() : 'now';
+    const hasTriedAll = this.#failures % this.#listed.length === 0;
+    return hasTriedAll ? this.#backOff() : 'now';
   }
 
   /** Handles a `not_leader` response. `leader` is the address in the response, if any. */

@@ -3,7 +3,10 @@ import { describeShares, type Logger, type WorkerHealth } from '../common/index.
 
 export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;
-/** The window of the rate. It holds ten rounds of proofs that take 30 s. */
+/**
+ * Period over which `proofsPerMinute` is averaged. In a short period, each slow proof would make the rate jump. In this
+ * one, a slot finishes ten proofs even if each takes 30 s.
+ */
 const RATE_WINDOW_MS = 300_000;
 /** Time without work after which the window starts again, so that the rate describes the current job. */
 const RATE_RESET_MS = 15_000;
@@ -47,7 +50,8 @@ export class Monitor {
       this.#announced = health;
       const fields = { state, ...(reason && { reason }), ...(remedy && { remedy }), ...(command && { command }) };
       const word = state === 'active' && reason !== null ? 'idle' : state;
-      this.#logger[state !== 'active' && remedy !== null ? 'warn' : 'info'](fields, `the worker is ${word}`);
+      const needsOperator = state !== 'active' && remedy !== null;
+      this.#logger[needsOperator ? 'warn' : 'info'](fields, `the worker is ${word}`);
     }
     this.#listener?.(health, isNews);
     this.#summaryMs ??= nowMs;
@@ -78,20 +82,27 @@ export class Monitor {
 
   #measure(sample: Sample): void {
     const samples = this.#samples;
-    if (sample.isBusy || sample.completed !== samples.at(-1)?.completed) this.#workedMs = sample.atMs;
+    const hasWorked = sample.isBusy || sample.completed !== samples.at(-1)?.completed;
+    if (hasWorked) this.#workedMs = sample.atMs;
     if (sample.atMs - this.#workedMs >= RATE_RESET_MS) samples.length = 0;
     samples.push(sample);
-    for (let [first, next] = samples; first !== undefined && next !== undefined; [first, next] = samples) {
+    for (;;) {
+      const [first, next] = samples;
+      if (first === undefined || next === undefined) return;
       const wasIdle = !next.isBusy && next.completed === first.completed;
-      if (!wasIdle && sample.atMs - first.atMs <= RATE_WINDOW_MS) return;
+      const isInWindow = sample.atMs - first.atMs <= RATE_WINDOW_MS;
+      if (!wasIdle && isInWindow) return;
       samples.shift();
     }
   }
 
   #isNews({ state, reason, remedy }: WorkerHealth): boolean {
-    // A search for the leader is news only once an attempt has failed.
+    // A worker is briefly disconnected whenever it starts or the leader changes. Announce that state only when it has a
+    // remedy, which shows that an attempt to reach the leader has failed.
     if (state === 'disconnected' && remedy === null) return false;
-    // A lightly used worker alternates between work and the same reason for being idle.
-    return state !== this.#announced?.state || (reason !== null && reason !== this.#announced.reason);
+    if (state !== this.#announced?.state) return true;
+    // A lightly used worker alternates between working, with no reason, and being idle for the same reason each time.
+    // Announce only a different reason, so that each task does not add two lines to the log.
+    return reason !== null && reason !== this.#announced.reason;
   }
 }

@@ -71,17 +71,23 @@ export type TaskResult =
 export interface TaskRunnerOptions {
   readonly concurrency: () => number;
   readonly queueMax: () => number;
+  /** Implemented by `PooledProver` in src/prover/prover.ts. */
   readonly prover: Prover;
   readonly tester?: BackendTester | undefined;
+  /** Calls `Circuits.get` in src/worker/circuits.ts. */
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
   /**
    * Called once per assignment when proving has outlasted its notice delay, or as soon as proving starts if loading the
-   * circuit took that long. `task` is an unfinished task that represents the whole assignment.
+   * circuit took that long. `task` is an unfinished task that represents the whole assignment. Calls
+   * `Reporter.reportStart` in src/worker/reporter.ts.
    */
   readonly onLongRunning: (task: Task) => void;
-  /** `expectsMore` is true for a quick proof that is not the last of its assignment. */
+  /**
+   * Passes a result to `Reporter.reportResult` in src/worker/reporter.ts. `expectsMore` is true for a quick proof that
+   * is not the last of its assignment.
+   */
   readonly onEnd: (task: Task, end: TaskResult, expectsMore?: boolean) => void;
   readonly onStageMs: (stage: Stage, ms: number) => void;
 }
@@ -163,7 +169,8 @@ export class TaskRunner {
 
   /** Returns whether the task is waiting for a slot or for its circuit. */
   isWaiting(key: string): boolean {
-    return this.#byKey.has(key) && this.#byKey.get(key)?.startedAtMs === undefined;
+    const chunk = this.#byKey.get(key);
+    return chunk !== undefined && chunk.startedAtMs === undefined;
   }
 
   /** Returns the manifest digests of the circuits for whose download or load an assignment waits. */
@@ -184,7 +191,7 @@ export class TaskRunner {
     const tasks = [first, ...more] as const;
     const unfinished = new Map(tasks.map((task) => [leaseKey(task.lease), task]));
     const chunk: Chunk = {
-      tasks: [...tasks],
+      tasks,
       unfinished,
       begun: new Set(),
       abort: new AbortController(),
@@ -234,7 +241,8 @@ export class TaskRunner {
     withheld?.end(result);
     const chunk = this.#byKey.get(key);
     if (chunk === undefined) return withheld !== undefined;
-    if (chunk.running && chunk.unfinished.size === 1) chunk.abort.abort(new RunAborted(result));
+    const isLastRunningTask = chunk.running && chunk.unfinished.size === 1;
+    if (isLastRunningTask) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
       // A restart stops the work on the revoked task, but also discards the chunk's other proofs in progress. After a
@@ -253,14 +261,19 @@ export class TaskRunner {
       chunk.running = true;
       if (this.#running === 0) this.#busy.sinceMs = this.#options.clock.nowMs();
       this.#running += 1;
-      void this.#run(chunk).then((result) => {
-        if (this.#running === 1) this.#busy.totalMs = this.busyMs;
-        this.#running -= 1;
-        for (const key of [...chunk.unfinished.keys()]) this.#finish(chunk, key, result);
-        this.startQueued();
-        if (this.#running === 0) for (const resolve of this.#idleWaiters.splice(0)) resolve();
-      });
+      void this.#run(chunk).then((result) => this.#freeSlot(chunk, result));
     }
+  }
+
+  /** Ends the unfinished tasks of a chunk that has run, and gives its slot to the next one. */
+  #freeSlot(chunk: Chunk, result: TaskResult): void {
+    if (this.#running === 1) this.#busy.totalMs = this.busyMs;
+    this.#running -= 1;
+    for (const key of [...chunk.unfinished.keys()]) this.#finish(chunk, key, result);
+    this.startQueued();
+    if (this.#running > 0) return;
+    for (const resolve of this.#idleWaiters) resolve();
+    this.#idleWaiters = [];
   }
 
   #finish(chunk: Chunk, key: string, result: TaskResult): void {
@@ -276,31 +289,41 @@ export class TaskRunner {
 
   #reportOrWithhold(chunk: Chunk, task: Task, result: TaskResult): void {
     const { tester, clock, onEnd } = this.#options;
+    if (result.kind === 'proved') {
+      const proofMs = clock.nowMs() - (chunk.lastProofAtMs ?? chunk.startedAtMs ?? 0);
+      chunk.lastProofAtMs = clock.nowMs();
+      const expectsMore = proofMs < QUICK_PROOF_MS && chunk.unfinished.size > 1 && !this.#draining;
+      onEnd(task, result, expectsMore);
+      return;
+    }
     const code = result.kind === 'failed' ? result.error.code : undefined;
     // The backend may hang, but the lease has no time left to wait for the test.
     if (code === 'prover_timeout') tester?.request();
-    if (result.kind === 'proved') {
-      const isQuick = clock.nowMs() - (chunk.lastProofAtMs ?? chunk.startedAtMs ?? 0) < QUICK_PROOF_MS;
-      chunk.lastProofAtMs = clock.nowMs();
-      onEnd(task, result, isQuick && chunk.unfinished.size > 1 && !this.#draining);
-    } else if (tester === undefined || code === undefined || !BACKEND_CODES.has(code)) onEnd(task, result);
+    const mayBeBackendFault = code !== undefined && BACKEND_CODES.has(code);
+    if (tester === undefined || !mayBeBackendFault) onEnd(task, result);
     else if (this.#draining) onEnd(task, released());
-    else {
-      const key = leaseKey(task.lease);
-      const end = (final: TaskResult): void => {
-        for (const cancel of cancels) cancel();
-        onEnd(task, final);
-        this.#withheld.delete(key);
-      };
-      const usedMs = clock.nowMs() - (chunk.startedAtMs ?? clock.nowMs());
-      const cancels = [
-        tester.afterPass((wasFailing) => end(wasFailing ? skipped('the backend failed a test') : result)),
-        clock.after(Math.max(0, TEST_WAIT_SHARE * task.leaseMs - usedMs), () => end(skipped(UNTESTED))),
-      ];
-      this.#withheld.set(key, { lease: task.lease, end });
-      // `leaseMs` applies only to a task that the leader knows to have started.
-      this.#reportStart(chunk, task);
-    }
+    else this.#withhold(tester, chunk, task, result);
+  }
+
+  /** Keeps a failure until the backend has passed a test, or until the lease has no more time to wait for one. */
+  #withhold(tester: BackendTester, chunk: Chunk, task: Task, failure: TaskResult): void {
+    const { clock, onEnd } = this.#options;
+    const key = leaseKey(task.lease);
+    const end = (result: TaskResult): void => {
+      cancelWait();
+      cancelTimeout();
+      onEnd(task, result);
+      this.#withheld.delete(key);
+    };
+    const usedMs = clock.nowMs() - (chunk.startedAtMs ?? clock.nowMs());
+    const waitMs = Math.max(0, TEST_WAIT_SHARE * task.leaseMs - usedMs);
+    const cancelWait = tester.afterPass((wasFailing) =>
+      end(wasFailing ? skipped('the backend failed a test') : failure),
+    );
+    const cancelTimeout = clock.after(waitMs, () => end(skipped(UNTESTED)));
+    this.#withheld.set(key, { lease: task.lease, end });
+    // `leaseMs` applies only to a task that the leader knows to have started.
+    this.#reportStart(chunk, task);
   }
 
   #reportStart(chunk: Chunk, task: Task): void {
@@ -308,15 +331,41 @@ export class TaskRunner {
     chunk.hasReportedStart = true;
   }
 
+  /** Reports the start of a chunk when its notice delay has passed. Returns a function that cancels the report. */
+  #scheduleStartReport(chunk: Chunk, fetchMs: number): () => void {
+    const { clock } = this.#options;
+    const report = (): void => {
+      const [unfinished] = chunk.unfinished.values();
+      if (unfinished) this.#reportStart(chunk, unfinished);
+    };
+    // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
+    // count the loading time as proving time.
+    if (fetchMs >= NOTICE_DELAY_MS) {
+      report();
+      return () => undefined;
+    }
+    let cancel = clock.after(NOTICE_DELAY_MS, () => {
+      const hasQuickProof = chunk.lastProofAtMs !== undefined;
+      if (hasQuickProof) cancel = clock.after(QUICK_NOTICE_DELAY_MS, report);
+      else report();
+    });
+    return () => cancel();
+  }
+
   /** Waits until the backend passes a test. Aborts the chunk at `deadlineMs`, and throws if the chunk is aborted. */
   async #untilPassed(tester: BackendTester, { abort }: Chunk, deadlineMs: number): Promise<void> {
     const { clock } = this.#options;
     const giveUp = (): void => abort.abort(new RunAborted(skipped(UNTESTED)));
-    const cancels = [clock.after(Math.max(0, deadlineMs - clock.nowMs()), giveUp)];
+    const cancelTimeout = clock.after(Math.max(0, deadlineMs - clock.nowMs()), giveUp);
+    let cancelWait = (): void => undefined;
+    const passed = new Promise((resolve) => {
+      cancelWait = tester.afterPass(resolve);
+    });
     try {
-      await untilAborted(new Promise((resolve) => cancels.push(tester.afterPass(resolve))), abort.signal);
+      await untilAborted(passed, abort.signal);
     } finally {
-      for (const cancel of cancels) cancel();
+      cancelTimeout();
+      cancelWait();
     }
   }
 
@@ -341,7 +390,8 @@ export class TaskRunner {
     try {
       const startMs = clock.nowMs();
       const artifacts = await circuit(first.circuit, abort.signal);
-      if (prover.loadedCircuits?.includes(artifacts.digest) === false) {
+      const mustLoadKey = prover.loadedCircuits?.includes(artifacts.digest) === false;
+      if (mustLoadKey) {
         const options = { signal: abort.signal, witnessLimits: first.witnessLimits, precompute: false };
         await this.#withGrace(prover.warm(artifacts, options), abort.signal);
       }
@@ -357,18 +407,7 @@ export class TaskRunner {
       chunk.startedAtMs = clock.nowMs();
       const [firstUnfinished = first] = chunk.unfinished.values();
       onStart(firstUnfinished);
-      const notify = (): void => {
-        const [unfinished] = chunk.unfinished.values();
-        if (unfinished) this.#reportStart(chunk, unfinished);
-      };
-      // If loading the circuit was slow, send the start report immediately. Without that report, the coordinator would
-      // count the loading time as proving time.
-      if (fetchMs >= NOTICE_DELAY_MS) notify();
-      else
-        cancelNotice = clock.after(NOTICE_DELAY_MS, () => {
-          if (chunk.lastProofAtMs === undefined) notify();
-          else cancelNotice = clock.after(QUICK_NOTICE_DELAY_MS, notify);
-        });
+      cancelNotice = this.#scheduleStartReport(chunk, fetchMs);
       let result: TaskResult | undefined;
       while (result === undefined) result = await this.#proveChunk(chunk, artifacts);
       return result;
@@ -400,8 +439,11 @@ export class TaskRunner {
       cancelRestart ??= clock.after(RESTART_DELAY_MS, () => stop.abort());
     };
     const remaining = [...chunk.unfinished.values()];
-    const [{ payload, witnessLimits, ownerTag: owner }] = chunk.tasks;
-    const onItemStart = (position: number): void => void chunk.begun.add(remaining[position]);
+    const { payload, witnessLimits, ownerTag: owner } = chunk.tasks[0];
+    const onItemStart = (position: number): void => {
+      chunk.begun.add(remaining[position]);
+    };
+    // For Merkle tasks, the work continues in `merkleOperations.prove` in src/tasks/merkle.ts, which calls the prover.
     const items = kindOf(payload).prove(remaining, {
       prover,
       circuit: artifacts,
@@ -431,7 +473,8 @@ export class TaskRunner {
       await this.#withGrace(Promise.resolve(items.return?.()), signal);
       if (hasTimedOut) return skipped('another task of its chunk timed out');
     } catch (error) {
-      if (signal.aborted && !chunk.abort.signal.aborted && chunk.unfinished.size > 0) return undefined;
+      const wasStoppedForRestart = signal.aborted && !chunk.abort.signal.aborted;
+      if (wasStoppedForRestart && chunk.unfinished.size > 0) return undefined;
       throw error;
     } finally {
       cancelRestart?.();

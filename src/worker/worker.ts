@@ -187,7 +187,10 @@ class RunningWorker implements Worker {
               downloadedBytes: BigInt(this.#circuits.downloadedBytes(digest)),
             })),
         figures: () => this.state(),
-        backendProblem: () => (this.#tester?.isFailing ? 'test_failed' : prover.gpuFailure ? 'gpu_stopped' : undefined),
+        backendProblem: () => {
+          if (this.#tester?.isFailing) return 'test_failed';
+          return prover.gpuFailure ? 'gpu_stopped' : undefined;
+        },
         slots: () => this.#slots,
         onAssignment: (assignment, connection) => this.#intake.receive(assignment, connection),
         onCancellation: ({ lease, reason }) => {

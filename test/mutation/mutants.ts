@@ -940,7 +940,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'untested-failure',
     description: 'A worker reports a crash or a rejected witness without testing its backend.',
-    edits: [{ file: 'src/worker/task-runner.ts', find: '!BACKEND_CODES.has(code)', replace: 'BACKEND_CODES.size > 0' }],
+    edits: [{ file: 'src/worker/task-runner.ts', find: 'BACKEND_CODES.has(code)', replace: 'BACKEND_CODES.size < 0' }],
   },
   {
     id: 'command-inherits-secrets',
