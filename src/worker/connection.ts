@@ -330,7 +330,7 @@ class ReportStream {
     return call;
   }
 
-  /** Stops waiting for a report's response. Returns the report, if it was pending, for the caller to resolve or reject. */
+  /** Stops waiting for a report's response. The caller must resolve or reject the returned report, if any. */
   #settle(number: bigint): PendingReport | undefined {
     const waiting = this.#waiting.get(number);
     this.#waiting.delete(number);

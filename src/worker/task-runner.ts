@@ -241,8 +241,8 @@ export class TaskRunner {
     withheld?.end(result);
     const chunk = this.#byKey.get(key);
     if (chunk === undefined) return withheld !== undefined;
-    const isLastRunningTask = chunk.running && chunk.unfinished.size === 1;
-    if (isLastRunningTask) chunk.abort.abort(new RunAborted(result));
+    const endsRunningChunk = chunk.running && chunk.unfinished.size === 1;
+    if (endsRunningChunk) chunk.abort.abort(new RunAborted(result));
     else {
       this.#finish(chunk, key, result);
       // A restart stops the work on the revoked task, but also discards the chunk's other proofs in progress. After a

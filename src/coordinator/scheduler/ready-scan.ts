@@ -71,8 +71,8 @@ export async function* scanReady(options: ReadyScanOptions): AsyncGenerator<Read
 }
 
 /**
- * Fills `level` with the rows of `page` whose priority is `level.priority`. If there are fewer than `level.pageRows` such
- * rows, that priority has no further pages.
+ * Fills `level` with the rows of `page` whose priority is `level.priority`. If there are fewer than `level.pageRows`
+ * such rows, that priority has no further pages.
  */
 function fill(level: PriorityLevel, page: readonly ReadyTask[]): void {
   level.rows = page.filter((row) => row.priority === level.priority);

@@ -274,7 +274,7 @@ export class Scheduler {
 
   /**
    * Notifies the scheduler that an owner has new tasks, which the next `runPass` reads. An SQL trigger announces each
-   * insert with `NOTIFY`. `Leader.start` in src/coordinator/leader.ts passes those notifications to this method.
+   * insert with `NOTIFY`. `Leader.#onInserted` in src/coordinator/leader.ts passes the notifications to this method.
    */
   inserted(owner: string): void {
     this.fair.activate(owner).marks.inserted();
@@ -662,8 +662,8 @@ export class Scheduler {
   }
 
   /**
-   * Starts a chunk with the task, or else adds the task to a chunk, or else tries to reserve a worker for it. The chunks
-   * stay in `pass.plan` until `Scheduler.#leasePlan` in src/coordinator/scheduler/scheduler.ts takes them.
+   * Starts a chunk with the task, or else adds the task to a chunk, or else tries to reserve a worker for it. The
+   * chunks stay in `pass.plan` until `Scheduler.#leasePlan` in src/coordinator/scheduler/scheduler.ts takes them.
    */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): Placement {
     const { policy, fleet, speeds, now } = this.#options;
