@@ -1,6 +1,6 @@
 /** Generates the command reference from the CLI's help output. */
 import { commandName, standardArguments } from '../../src/cli/parser.ts';
-import { COMMAND_GROUPS, program } from '../../src/cli/program.ts';
+import { COMMAND_SECTIONS, program } from '../../src/cli/program.ts';
 import { page } from './page.ts';
 
 export async function commandsPage(): Promise<string> {
@@ -34,7 +34,7 @@ export async function commandPaths(words: string[] = []): Promise<string[][]> {
 
 /** Lists the direct subcommands of a command. A caller that already has the command's `help` can pass it. */
 export async function subcommandsOf(words: readonly string[], help?: string): Promise<string[]> {
-  if (words.length === 0) return Object.values(COMMAND_GROUPS).flatMap((commands) => commands.map(commandName));
+  if (words.length === 0) return Object.values(COMMAND_SECTIONS).flatMap((commands) => commands.map(commandName));
   const block = (help ?? (await helpText(words))).split('\n\n').find((text) => text.startsWith('Commands:')) ?? '';
   return [...block.matchAll(/^ {2}zkraft(?: ([a-z-]+))+/gm)].map(([, name = '']) => name);
 }

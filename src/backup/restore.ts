@@ -250,10 +250,9 @@ async function checkDatabase(
     );
   }
   if (schemaVersion === schema_version) return;
-  const [age, first] =
-    schemaVersion < schema_version
-      ? ['older', 'zkraft admin migrate up']
-      : ['newer', 'ALTER SCHEMA zkraft RENAME TO zkraft_upgraded'];
+  const isOlder = schemaVersion < schema_version;
+  const age = isOlder ? 'older' : 'newer';
+  const first = isOlder ? 'zkraft admin migrate up' : 'ALTER SCHEMA zkraft RENAME TO zkraft_upgraded';
   throw new ZkraftError(
     'target_not_empty',
     `database ${name} has schema version ${schemaVersion}, ${age} than version ${schema_version} in the backup, so a restore could leave some of its objects behind`,

@@ -146,7 +146,8 @@ export class CircomBuild {
     await using sym = await open(this.files.sym);
     let position = 0;
     for await (const line of sym.readLines()) {
-      const name = names[position++];
+      const name = names[position];
+      position += 1;
       if (name === undefined) break;
       if (!name.startsWith('public[') && !line.endsWith(`,main.${name}`)) return false;
     }

@@ -1,4 +1,4 @@
-/** Defines commands, and groups of subcommands, for yargs. */
+/** Defines commands, with or without subcommands, for yargs. */
 import type { Arguments, Argv, CommandModule } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import { JSON_OPTION } from './options.ts';
@@ -43,17 +43,17 @@ export function defineCommand<Args extends { readonly json: boolean }>(
   return { command, describe, builder, handler: (argv) => void Object.assign(argv, { [BODY]: body }) };
 }
 
-export interface CommandGroup extends CommandModule {
+export interface ParentCommand extends CommandModule {
   readonly subcommands: readonly CommandModule[];
 }
 
 /** Defines a command that requires one of `subcommands`. `example` is a command line and its description. */
-export function commandGroup(
+export function parentCommand(
   command: string,
   describe: string,
   subcommands: CommandModule[],
   example: readonly [string, string],
-): CommandGroup {
+): ParentCommand {
   const builder = (yargs: Argv) =>
     yargs
       .command(subcommands)

@@ -56,8 +56,10 @@ export async function registerFolded(
 ): Promise<void> {
   const { client, terminal, signal } = context;
   const { estimateFolding, foldKey, openFile, openZkey } = await loadProver();
-  if (circuit.files.r1cs === undefined || openZkey(openFile(plain, 'zkey')).isFolded)
-    return void (await register(plain));
+  if (circuit.files.r1cs === undefined || openZkey(openFile(plain, 'zkey')).isFolded) {
+    await register(plain);
+    return;
+  }
   const { circuit_id: id, circuit_version: version } = circuit;
   let advice = 'can make proofs faster';
   if (circuit.built_in) {
@@ -78,7 +80,8 @@ export async function registerFolded(
           (error: ZkraftError) =>
             ['zkey_invalid', 'key_refused'].includes(error.code) ? plain : Promise.reject(error),
         );
-        return void (await register(path));
+        await register(path);
+        return;
       }
     } finally {
       await rm(directory, { recursive: true, force: true });

@@ -88,7 +88,8 @@ export async function readStdin(noun: string, { terminal, signal }: InputContext
 
 /** Parses one tree depth: from 2 to 254 if `kind` is sparse, and otherwise from 1 to 32. */
 export function parseDepth(text: string, flag: string, kind?: string): number {
-  const [min, max] = kind === 'sparse' ? [2, SPARSE_DEPTH_MAX] : [1, 32];
+  const min = kind === 'sparse' ? 2 : 1;
+  const max = kind === 'sparse' ? SPARSE_DEPTH_MAX : 32;
   if (/^[1-9]\d*$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
   throw new ZkraftError('invalid_depth', `--${flag} must be an integer from ${min} to ${max}, got ${text}`, {
     field: flag,

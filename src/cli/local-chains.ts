@@ -98,8 +98,9 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   progress.count(0, planned.length, 'links');
   const proved = proveTransition(prover, planned, circuitOf, { signal });
   for await (const { link, proof, publicSignals, calldata } of proved) {
-    const line = JSON.stringify({ position: position++, link, proof, public_signals: publicSignals, calldata });
+    const line = JSON.stringify({ position, link, proof, public_signals: publicSignals, calldata });
     await writeOut(out, (path) => appendFile(path, `${line}\n`));
+    position += 1;
     progress.count(position, planned.length, 'links');
   }
   const state = { depth: tree.depth, root: String(tree.root), size: tree.leafCount, sequence: tree.sequence };

@@ -5,13 +5,13 @@ import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
-import { type CommandGroup, selectedCommand } from './command.ts';
+import { type ParentCommand, selectedCommand } from './command.ts';
 import { usageError } from './options.ts';
 import { type Parsed, report } from './run.ts';
 import { fill, Terminal, wrapText } from './terminal.ts';
 
-/** Top-level commands by the title of their group in `zkraft --help`. */
-export type CommandGroups = Readonly<Record<string, readonly CommandModule[]>>;
+/** Top-level commands by the title of their section in `zkraft --help`. */
+export type CommandSections = Readonly<Record<string, readonly CommandModule[]>>;
 
 interface YargsInternals {
   getInternalMethods(): { getHasOutput(): boolean; getUsageInstance(): { cacheHelpMessage(): void } };
@@ -31,9 +31,9 @@ export const commandName = ({ command }: Pick<CommandModule, 'command'>): string
   String(command).split(' ')[0] as string;
 
 /** Parses `args`, which exclude the program name. Prints the help, completions or usage error that they call for. */
-export function parse(groups: CommandGroups, args: readonly string[]): Parsed {
+export function parse(sections: CommandSections, args: readonly string[]): Parsed {
   try {
-    return selectedCommand(createParser(groups, args).parseSync(), args);
+    return selectedCommand(createParser(sections, args).parseSync(), args);
   } catch (thrown) {
     return report(new Terminal(args.includes('--json')), ZkraftError.from(thrown));
   }
@@ -43,13 +43,13 @@ export function parse(groups: CommandGroups, args: readonly string[]): Parsed {
  * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
  */
 export function createParser(
-  groups: CommandGroups,
+  sections: CommandSections,
   args: readonly string[],
   columns = process.stdout.columns || 100,
 ): Argv {
   const argv = standardArguments(args);
   const width = Math.min(COLUMNS_MAX, columns);
-  const commands = Object.values(groups).flat();
+  const commands = Object.values(sections).flat();
   const parser: Argv = yargs(argv)
     .scriptName('zkraft')
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
@@ -83,11 +83,11 @@ export function createParser(
       .command(commands)
       .demandCommand(1, 'a command is required; see zkraft --help');
   }
-  // yargs cannot group commands, so the overview is plain text. This parser accepts no command.
+  // yargs cannot list commands in sections, so the overview is plain text. This parser accepts no command.
   return parser
     .usage('$0 COMMAND\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
     .hide('help')
-    .epilogue(overview(groups))
+    .epilogue(overview(sections))
     .demandCommand(1, 0, 'a command is required; see zkraft --help');
 }
 
@@ -115,10 +115,10 @@ export function standardArguments(args: readonly string[]): string[] {
   return argv.includes('--help-all') ? [...argv, '--help'] : argv;
 }
 
-function overview(groups: CommandGroups): string {
-  const width = Math.max(...Object.values(groups).flatMap((group) => group.map((c) => commandName(c).length)));
+function overview(sections: CommandSections): string {
+  const width = Math.max(...Object.values(sections).flatMap((section) => section.map((c) => commandName(c).length)));
   return [
-    ...Object.entries(groups).flatMap(([title, commands]) => [
+    ...Object.entries(sections).flatMap(([title, commands]) => [
       `${title}:`,
       ...commands.map((command) => `  ${commandName(command).padEnd(width)}  ${command.describe}`),
       '',
@@ -171,24 +171,24 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
   return usageError(`${text} (see zkraft ${path.join(' ')} --help)`);
 }
 
-/** Returns the commands that `rest` names in another group than `path`, such as `admin workers ls` for `worker ls`. */
+/** Returns the commands that `rest` names under another parent than `path`, such as `admin workers ls` for `worker ls`. */
 function findElsewhere(
-  commands: readonly Partial<CommandGroup>[],
+  commands: readonly Partial<ParentCommand>[],
   path: readonly string[],
   rest: readonly string[],
-  group: readonly string[] = [],
+  parents: readonly string[] = [],
 ): string[][] {
-  // Compare only groups with a similar name, so that `trees cancel` does not suggest cancelling a task.
-  const isSimilar = (group.at(-1) ?? '').startsWith(path.findLast((name) => name !== 'admin') ?? '');
+  // Compare only parents with a similar name, so that `trees cancel` does not suggest cancelling a task.
+  const isSimilar = (parents.at(-1) ?? '').startsWith(path.findLast((name) => name !== 'admin') ?? '');
   const found = isSimilar ? commandPath(commands, rest) : [];
-  if (found.length > 0) return [[...group, ...found]];
+  if (found.length > 0) return [[...parents, ...found]];
   return commands.flatMap((command) =>
-    findElsewhere(command.subcommands ?? [], path, rest, [...group, commandName(command)]),
+    findElsewhere(command.subcommands ?? [], path, rest, [...parents, commandName(command)]),
   );
 }
 
 /** Returns the leading arguments that name a command and its subcommands. */
-function commandPath(commands: readonly Partial<CommandGroup>[], [name = '', ...rest]: readonly string[]): string[] {
+function commandPath(commands: readonly Partial<ParentCommand>[], [name = '', ...rest]: readonly string[]): string[] {
   const command = commands.find((command) => commandName(command) === name);
   return command ? [name, ...commandPath(command.subcommands ?? [], rest)] : [];
 }

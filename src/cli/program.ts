@@ -21,11 +21,11 @@ import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
 import { resetAnnouncement } from './network.ts';
-import { type CommandGroups, createParser, parse } from './parser.ts';
+import { type CommandSections, createParser, parse } from './parser.ts';
 import { runAsProcess } from './run.ts';
 
 /** All top-level commands. */
-export const COMMAND_GROUPS: CommandGroups = {
+export const COMMAND_SECTIONS: CommandSections = {
   Start: [dev, login, status],
   'Use a network': [submit, tasks, circuits, trees, webhooks],
   'Work locally': [setup, ceremony, prove, verify, calldata, bench, info],
@@ -33,7 +33,8 @@ export const COMMAND_GROUPS: CommandGroups = {
 };
 
 /** Builds a parser for all commands. `argv` excludes the program name, and `columns` is the width of the help text. */
-export const program = (argv: readonly string[], columns?: number): Argv => createParser(COMMAND_GROUPS, argv, columns);
+export const program = (argv: readonly string[], columns?: number): Argv =>
+  createParser(COMMAND_SECTIONS, argv, columns);
 
 /**
  * Runs a command line and resolves to its exit code. It neither ends the process nor handles signals. The command uses
@@ -41,9 +42,9 @@ export const program = (argv: readonly string[], columns?: number): Argv => crea
  */
 export async function main(argv: readonly string[]): Promise<number> {
   resetAnnouncement();
-  const parsed = parse(COMMAND_GROUPS, argv);
+  const parsed = parse(COMMAND_SECTIONS, argv);
   return typeof parsed === 'number' ? parsed : await parsed(new AbortController().signal);
 }
 
 /** Runs a command line as the `zkraft` executable, which handles signals and ends the process. */
-export const runExecutable = (argv: readonly string[]): Promise<void> => runAsProcess(parse(COMMAND_GROUPS, argv));
+export const runExecutable = (argv: readonly string[]): Promise<void> => runAsProcess(parse(COMMAND_SECTIONS, argv));

@@ -79,8 +79,8 @@ export class ProofCollector {
       const ids = [first, ...others].slice(0, IDS_SHOWN_MAX).join(', ');
       const more =
         others.length < IDS_SHOWN_MAX ? '' : ` and ${others.length + 1 - IDS_SHOWN_MAX} more (zkraft tasks ls)`;
-      const [tasks, id] =
-        others.length === 0 ? [`task ${ids} continues`, first] : [`tasks ${ids}${more} continue`, 'ID'];
+      const tasks = others.length === 0 ? `task ${ids} continues` : `tasks ${ids}${more} continue`;
+      const id = others.length === 0 ? first : 'ID';
       const remedy = `to collect the proofs, ${resume(id)}; to cancel, run zkraft tasks cancel ${id}`;
       throw new ZkraftError(code, `${isInterrupted ? 'interrupted' : 'timed out'}, but ${tasks}`, { cause, remedy });
     }

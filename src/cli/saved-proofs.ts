@@ -101,7 +101,8 @@ async function* inLines(path: string): AsyncGenerator<SavedProof> {
     } catch {
       // `savedProof` reports the line.
     }
-    yield savedProof(result, `line ${++number} of ${path}`, offset / size);
+    number += 1;
+    yield savedProof(result, `line ${number} of ${path}`, offset / size);
     offset += line.length + 1;
   }
 }

@@ -6,7 +6,7 @@ import type { Argv, CommandModule } from 'yargs';
 import { type Logger, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
-import type { RunningService, ServiceGroup } from '../launch/lifecycle.ts';
+import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
 import { defineCommand } from './command.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
 import { stopped } from './run.ts';
@@ -27,10 +27,10 @@ export function serviceCommand(definition: {
   readonly flags?: (yargs: Argv) => void;
   /** Converts those flags to settings flags. */
   readonly settingsFrom?: (argv: Readonly<Record<string, unknown>>) => Promise<Record<string, unknown>>;
-  /** Starts the service. Adds each opened resource to `group`, which closes the resources on shutdown. */
+  /** Starts the service. Adds each opened resource to `services`, which closes the resources on shutdown. */
   readonly start: (
     config: Config,
-    group: ServiceGroup,
+    services: ServiceStack,
     logger: Logger,
     signal: AbortSignal,
     terminal: Terminal,
@@ -62,10 +62,10 @@ export function serviceCommand(definition: {
       // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
       const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
       const events = hasJsonLogs ? new Terminal(true) : terminal;
-      const { ServiceGroup } = await import('../launch/lifecycle.ts');
-      const group = new ServiceGroup(logger);
+      const { ServiceStack } = await import('../launch/lifecycle.ts');
+      const services = new ServiceStack(logger);
       try {
-        const service = group.add(await definition.start(config, group, logger, signal, events));
+        const service = services.add(await definition.start(config, services, logger, signal, events));
         const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
         const announce = (event: string, text: string): void =>
           events.event({ event, service: service.name, ...service.addresses }, [
@@ -80,7 +80,7 @@ export function serviceCommand(definition: {
         logger.fatal({ code: error.code, ...(error.code === 'internal' && { err: error.cause }) }, error.message);
         return error.row.exit;
       } finally {
-        await group.close();
+        await services.close();
       }
       events.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
       return 0;

@@ -168,13 +168,14 @@ function releaseLines(workers: readonly ClusterWorker[], leaderVersion: string |
 
 /** Says why workers have no tasks. Each reason appears once, because a fleet usually shares it. */
 function reasonLines(workers: readonly ClusterWorker[]): string[] {
-  const groups = new Map<string, { readonly first: string; readonly others: number }>();
+  const byReason = new Map<string, { readonly first: string; others: number }>();
   for (const { worker_id, reason } of workers) {
     if (reason === null) continue;
-    const { first = worker_id, others = -1 } = groups.get(reason) ?? {};
-    groups.set(reason, { first, others: others + 1 });
+    const known = byReason.get(reason);
+    if (known) known.others += 1;
+    else byReason.set(reason, { first: worker_id, others: 0 });
   }
-  const lines = [...groups]
+  const lines = [...byReason]
     .slice(0, WORKERS_SHOWN_MAX)
     .flatMap(([reason, { first, others }]) =>
       wrapText(`${shorten(first)}${others > 0 ? ` and ${plural(others, 'other')}` : ''}: ${reason}`, COLUMNS),

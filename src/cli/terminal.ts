@@ -87,7 +87,9 @@ export class Terminal {
       update: (fraction, stage) => show(fraction, meter.describeStage(fraction, stage, performance.now())),
       count: (done, total, unit) => show(done / total, meter.describeCount(done, total, unit, performance.now())),
       stop: () => {
-        if (this.#bars.delete(progress)) bars.stop();
+        if (!this.#bars.has(progress)) return;
+        this.#bars.delete(progress);
+        bars.stop();
       },
     };
     this.#bars.add(progress);
@@ -129,7 +131,9 @@ export class Terminal {
         if (this.#bars.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
       },
       stop: (): void => {
-        if (this.#bars.delete(line)) stream.write(ERASE_LINE);
+        if (!this.#bars.has(line)) return;
+        this.#bars.delete(line);
+        stream.write(ERASE_LINE);
       },
     };
     this.#bars.add(line);

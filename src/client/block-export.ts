@@ -266,8 +266,10 @@ export class BlockExport {
           const sha256 = sha256Hex(bytes);
           await this.#put(blockFile(sha256), bytes);
           this.#damaged.delete(sha256);
-          blocks[next++] = { sha256, root: this.#hasher.rootOf(await this.#hasher.block(pageRoots)) };
-          onProgress?.(++done, total);
+          blocks[next] = { sha256, root: this.#hasher.rootOf(await this.#hasher.block(pageRoots)) };
+          next += 1;
+          done += 1;
+          onProgress?.(done, total);
         }
       }
       if (next < end) {

@@ -155,14 +155,17 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
     let next = 0;
     let done = 0;
     async function downloadBlocks(): Promise<void> {
-      for (let index = next++; index < head.blocks.length; index = next++) {
+      while (next < head.blocks.length) {
+        const index = next;
+        next += 1;
         const count = leavesInBlock(size, index);
         const bytes = await host.block(head.blocks[index] as Block, count);
         if (options.checkAll) await hashBlock(index, bytes, 0, count);
         const position = positionIn(bytes, count, wanted);
         if (position >= 0 && index < (found?.index ?? Number.POSITIVE_INFINITY)) found = { index, bytes, position };
         host.checkCancelled();
-        options.onProgress?.(++done / head.blocks.length);
+        done += 1;
+        options.onProgress?.(done / head.blocks.length);
       }
     }
     const downloads = Array.from({ length: DOWNLOADS_MAX }, downloadBlocks);
@@ -179,13 +182,10 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
     const from = (found.position >> heights.page) << heights.page;
     const { pages, block } = await hashBlock(found.index, found.bytes, from, from + 2 ** heights.page);
     const nodeAt = (height: number, index: number): bigint => {
-      const [levels, end] =
-        height < heights.page
-          ? [pages, heights.page]
-          : height < heights.block
-            ? [block, heights.block]
-            : [top, heights.root];
-      return levels[height]?.[index % 2 ** (end - height)] as bigint;
+      const nodeIn = (levels: typeof top, end: number) => levels[height]?.[index % 2 ** (end - height)] as bigint;
+      if (height < heights.page) return nodeIn(pages, heights.page);
+      if (height < heights.block) return nodeIn(block, heights.block);
+      return nodeIn(top, heights.root);
     };
     return pathOf(head, nodeAt, hasher.zeroRoots, found.index * BLOCK_LEAVES + found.position);
   } finally {

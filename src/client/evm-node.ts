@@ -95,7 +95,9 @@ export class RangeLimit {
   recordSuccess(blocks: number): void {
     this.#served = Math.max(this.#served, blocks);
     if (this.#served >= this.#refused) this.#refused = Number.POSITIVE_INFINITY;
-    const target = ++this.#ranges % RANGES_PER_PROBE === 0 ? this.#refused : (this.#served + this.#refused) / 2;
+    this.#ranges += 1;
+    const isProbeDue = this.#ranges % RANGES_PER_PROBE === 0;
+    const target = isProbeDue ? this.#refused : (this.#served + this.#refused) / 2;
     this.blocks = Math.floor(Math.min(this.#blocksMax, target, Math.max(this.blocks, 2 * blocks)));
   }
 

@@ -273,10 +273,13 @@ class Follower {
     // Another follower began a sync after this one had read the tree.
     if (error.code === 'tree_syncing' && this.#isLoaded) return;
     if (error instanceof Mismatch) {
-      if (this.#mismatches.push(error) === MISMATCHES_MAX) throw error;
+      this.#mismatches.push(error);
+      if (this.#mismatches.length === MISMATCHES_MAX) throw error;
     } else {
       const isWrongUrl = error instanceof RpcError && error.reason === 'denied' && this.#source === undefined;
-      if (!error.retryable || isWrongUrl || (++this.#failures === FAILURES_MAX && this.#settings.once)) throw error;
+      if (!error.retryable || isWrongUrl) throw error;
+      this.#failures += 1;
+      if (this.#failures === FAILURES_MAX && this.#settings.once) throw error;
     }
     this.#settings.onRetry?.(error);
   }
@@ -328,7 +331,8 @@ class Follower {
     this.#isLoaded = false;
     const cursor = parseCursor(tree.cursor);
     if (tree.cursor !== null && cursor?.source !== this.#source) {
-      const [theirs, ours] = [cursor?.source, this.#source].map((source) => source?.split(':')[0]);
+      const theirs = cursor?.source.split(':')[0];
+      const ours = this.#source?.split(':')[0];
       const other = theirs === ours ? 'another contract or group' : `chain ${theirs}, not chain ${ours}`;
       const problem = cursor === undefined ? 'has the cursor of another program' : `follows ${other}`;
       throw new ZkraftError('invalid_request', `the tree ${problem}`, {

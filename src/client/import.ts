@@ -477,7 +477,8 @@ async function addEntries(
         : 'The tree has the same entries as before the import';
       throw new ZkraftError(code, `${message}. ${outcome}`, { field, quotes });
     }
-    if (changes++ === 0) base = tree.version - 1;
+    if (changes === 0) base = tree.version - 1;
+    changes += 1;
     onProgress?.({ imported: skipped + to, count: entries.size, tree });
   }
   if (changes === 0 && root !== undefined && tree.root !== String(root)) {

@@ -269,8 +269,10 @@ export class JobDirectory {
       }
     };
     const append = ({ proof, publicSignals, named_public_signals, taskId, code, error }: JobResult): void => {
+      const row = rows[done];
+      done += 1;
       const line = JSON.stringify({
-        row: rows[done++],
+        row,
         status: proof === undefined ? 'failed' : 'completed',
         task_id: taskId,
         circuit_version: proof && this.pins.circuit_version,
@@ -353,7 +355,10 @@ class Tally {
     const same = this.failures.find((failure) => failure.code === code && failure.error === error);
     if (same === undefined) {
       if (this.failures.length < REASONS_MAX) this.failures.push({ code, error, count: 1, rows: [row] });
-    } else if (same.count++ < REASON_ROWS_MAX) same.rows.push(row);
+    } else {
+      if (same.count < REASON_ROWS_MAX) same.rows.push(row);
+      same.count += 1;
+    }
   }
 }
 
@@ -364,7 +369,8 @@ async function scanResults(path: string, rows: readonly number[]) {
   if (await exists(path)) {
     let bytes = 0;
     for await (const line of readLines(path)) {
-      const row = rows[count++];
+      const row = rows[count];
+      count += 1;
       const result = parseObject<{ row?: number; status?: string }>(line);
       if (row === undefined || result?.row !== row) {
         const message = `line ${count} of ${path} is damaged`;
@@ -387,7 +393,9 @@ async function* mergeLines(path: string, retryPath: string, retried: ReadonlySet
   let text = '';
   try {
     for await (const line of readLines(path)) {
-      text += `${retried.has(row++) ? (await replacements.next()).value : line}\n`;
+      const latest = retried.has(row) ? (await replacements.next()).value : line;
+      text += `${latest}\n`;
+      row += 1;
       if (row % 256 !== 0) continue;
       yield Buffer.from(text, 'latin1');
       text = '';

@@ -148,7 +148,8 @@ export async function checkRows<Item>(
       for (const row of batch) {
         if (row.number !== numbers[next]) continue;
         yield { row: row.number, item: convert(row) };
-        if (++next === numbers.length) return;
+        next += 1;
+        if (next === numbers.length) return;
       }
     }
   }

@@ -402,7 +402,7 @@ interface Pipeline<Item> {
 }
 
 /** Consecutive rows of a pass. `offset` is the place of the first one in `JobPass.rows`. */
-interface Group<Item> {
+interface RowSlice<Item> {
   readonly offset: number;
   readonly members: { readonly row: number; readonly item: Item }[];
 }
@@ -417,21 +417,21 @@ interface Batch {
 }
 
 /** Divides a pass into batches, and yields those that lack results. Every run divides a pass in the same way. */
-async function* groupsOf<Item>({ job, kind }: Pipeline<Item>, pass: JobPass): AsyncGenerator<Group<Item>, void> {
-  let group: Group<Item> = { offset: 0, members: [] };
+async function* slicesOf<Item>({ job, kind }: Pipeline<Item>, pass: JobPass): AsyncGenerator<RowSlice<Item>, void> {
+  let slice: RowSlice<Item> = { offset: 0, members: [] };
   let bytes = 0;
   for await (const member of kind.rows.read(pass.rows)) {
     const rowBytes = jsonOf(member.item).length + kind.pathsPerRow * PATH_BYTES;
-    const size = group.members.length;
+    const size = slice.members.length;
     if (size === job.pins.batch_rows || (size > 0 && bytes + rowBytes > BATCH_BYTES_MAX)) {
-      if (group.offset + size > pass.done) yield group;
-      group = { offset: group.offset + size, members: [] };
+      if (slice.offset + size > pass.done) yield slice;
+      slice = { offset: slice.offset + size, members: [] };
       bytes = 0;
     }
-    group.members.push(member);
+    slice.members.push(member);
     bytes += rowBytes;
   }
-  yield group;
+  yield slice;
 }
 
 /** Describes the gateway's rejection of one item of a batch in the terms of the template. Rethrows any other error. */
@@ -475,7 +475,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     return kind.submit(items, pin, shared, { signal: submitting.signal, retriesMax, idempotencyKey });
   }
 
-  async function submit({ offset, members }: Group<Item>): Promise<Batch> {
+  async function submit({ offset, members }: RowSlice<Item>): Promise<Batch> {
     const batch = { offset, size: members.length, rejected: new Map<number, JobResult>() };
     for (let first = members[0]; first !== undefined; first = members[0]) {
       const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${members.length}`;
@@ -552,7 +552,8 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     let next = first;
     const after = first === 0 ? {} : { after: first - 1 };
     for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
-      if (result.position !== next++) return;
+      if (result.position !== next) return;
+      next += 1;
       yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
     }
   }
@@ -574,7 +575,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     if (taskId !== undefined) await client.cancelTask(taskId, { signal: submitting.signal });
   }
 
-  const groups = groupsOf(pipeline, pass);
+  const slices = slicesOf(pipeline, pass);
   /** The window, oldest first. A place after the last batch of the pass resolves to undefined. */
   const batches: Promise<Batch | undefined>[] = [];
   let lastTurn: Promise<unknown> = Promise.resolve();
@@ -589,7 +590,7 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
     const turn = lastTurn.then(async () => {
       // Until a batch has determined the circuit version, submit one at a time.
       await (circuitOf(job) === undefined ? previous : earlier);
-      return await groups.next();
+      return await slices.next();
     });
     lastTurn = turn;
     const batch = turn.then(({ done, value }) => (done ? undefined : submit(value)));
@@ -617,6 +618,6 @@ async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise
       clearTimeout(timer);
     }
     submitting.abort();
-    await groups.return();
+    await slices.return();
   }
 }

@@ -259,7 +259,7 @@ function eventMapping(source: TreeSource & ContractEvent, abi: Abi) {
   if (source.leafArg === undefined) throw invalidOption('leafArg', 'is required with an event');
   if (![undefined, 0, 1].includes(firstIndex)) throw invalidOption('firstIndex', 'must be 0 or 1');
   const { inputs } = compileEvent(event, abi, (problem) => invalidOption('event', problem));
-  const [leafPosition = 0, indexAt, rootAt] = (['leafArg', 'indexArg', 'rootArg'] as const).map((field) => {
+  const positionOf = (field: 'leafArg' | 'indexArg' | 'rootArg'): number | undefined => {
     if (source[field] === undefined) return undefined;
     const position = inputs.findIndex(({ name }, i) => source[field] === name || source[field] === String(i));
     const input = inputs[position];
@@ -270,7 +270,10 @@ function eventMapping(source: TreeSource & ContractEvent, abi: Abi) {
     if (/^(uint\d+|bytes32|address)$/.test(type)) return position;
     const arrays = field === 'leafArg' ? ', or an array of them that is not indexed' : '';
     throw invalidOption(field, `has the type ${input.type}, but must be a uint, bytes32 or address${arrays}`);
-  });
+  };
+  const leafPosition = positionOf('leafArg') ?? 0;
+  const indexAt = positionOf('indexArg');
+  const rootAt = positionOf('rootArg');
   if (rootCheck && (rootAt ?? source.rootCall) === undefined) throw rootMissing('there is no rootArg (--root-arg)');
   // A root confirms the position of its leaves, wherever the contract starts to count.
   const isIndexUsed = indexAt !== undefined && !(rootCheck && rootAt !== undefined && firstIndex === undefined);
@@ -341,17 +344,20 @@ function compileEvent(text: string, abi: Abi, reject: Reject) {
     const example = '"Added(uint256 indexed leaf, uint32 index)"';
     throw reject(`needs a declaration such as ${example}, but has "${declaration}": ${messageOf(error)}`);
   }
-  const [name = '', inputs] = [item.name, (item.inputs ?? []) as readonly Parameter[]];
+  const name = item.name ?? '';
+  const inputs = (item.inputs ?? []) as readonly Parameter[];
   // Without names, the library takes and returns arguments and structs as lists.
   const unnamed = JSON.stringify(inputs, (key, value) => (key === 'name' ? undefined : value));
   const coderOf = (json: string) => Object.values(abi.events([{ ...item, inputs: JSON.parse(json) }]))[0] as EventCoder;
   const declared = coderOf(unnamed);
   // Decode strings as bytes, because the library rejects invalid UTF-8, which any caller of a contract can supply.
   const lenient = coderOf(unnamed.replaceAll('"type":"string', '"type":"bytes'));
-  const [topic, lenientTopic] = [declared, lenient].map((coder) => coder.topics(inputs.map(() => null))[0] as string);
+  const firstTopicOf = (coder: EventCoder) => coder.topics(inputs.map(() => null))[0] as string;
+  const topic = firstTopicOf(declared);
+  const lenientTopic = firstTopicOf(lenient);
   const toArgs = structReader(inputs);
   return {
-    topic: topic as string,
+    topic,
     /** The names of the event and of its arguments, for messages. */
     signature: `${name}(${inputs.map((input, i) => input.name ?? i).join(', ')})`,
     inputs,
@@ -374,7 +380,7 @@ function compileEvent(text: string, abi: Abi, reject: Reject) {
     },
     decode({ topics, data }: Log): MappedEvent {
       try {
-        return { name, args: toArgs(lenient.decode([lenientTopic as string, ...topics.slice(1)], data)) };
+        return { name, args: toArgs(lenient.decode([lenientTopic, ...topics.slice(1)], data)) };
       } catch {
         throw new Error(`the log does not have the declared arguments of ${name}; check which of them are indexed`);
       }

@@ -5,7 +5,7 @@
  * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. If a gateway fails, the
  * request goes to another one (see gateways.ts). A request that is not idempotent takes effect at most once.
  *
- * Each request waits for its turn in a lane (see lane.ts). A rate-limited request has had no effect, so it waits for
+ * Each request waits for its turn in a queue (see request-queue.ts). A rate-limited request has had no effect, so it waits for
  * another turn, which does not count as a retry.
  *
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
@@ -24,7 +24,7 @@ import {
   ZkraftError,
 } from '../common/core/index.ts';
 import { GatewaySelector } from './gateways.ts';
-import { Lane } from './lane.ts';
+import { RequestQueue } from './request-queue.ts';
 import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';
 
@@ -214,7 +214,7 @@ export class Transport {
   readonly #options: ClientOptions;
   readonly #fetch: typeof globalThis.fetch;
   readonly #retry: Required<RetryOptions>;
-  readonly #lanes = new Map<string, Lane>();
+  readonly #queues = new Map<string, RequestQueue>();
 
   constructor(options: ClientOptions) {
     this.#selector = new GatewaySelector(options.url, (gateway, signal) => this.#probe(gateway, signal));
@@ -232,67 +232,71 @@ export class Transport {
   async send(request: Request, only?: URL): Promise<GatewayResponse> {
     const retriesMax = request.retriesMax ?? this.#retry.retriesMax;
     const { signal } = request;
-    const lane = this.#laneOf(request);
+    const queue = this.#queueOf(request);
     const startMs = performance.now();
     // A request may wait for as long as all its attempts could take.
     const patienceMs = request.hasDeadline ? Number.POSITIVE_INFINITY : (retriesMax + 1) * this.timeoutMs;
     const leftMs = (): number => startMs + patienceMs - performance.now();
     const tried = new Set<URL>();
     for (let retries = 0, rejections = 0; ; ) {
-      if (!lane.tryEnter() && !(await waitForTurn(lane, signal, leftMs(), retries + rejections > 0)))
-        throw signal?.aborted ? cancelled(signal) : noTurn(lane, startMs);
+      const isRetry = retries + rejections > 0;
+      const hasTurn = queue.tryEnter() || (await waitForTurn(queue, signal, leftMs(), isRetry));
+      if (!hasTurn) throw signal?.aborted ? cancelled(signal) : noTurn(queue, startMs);
       let failure: unknown;
       try {
-        const sent = request.waitMs === undefined ? request : asLongPoll(request, request.waitMs * lane.coverage);
+        const sent = request.waitMs === undefined ? request : asLongPoll(request, request.waitMs * queue.coverage);
         return await (only ? this.#attempt(only, sent, false) : this.#attemptWithFailover(sent, tried));
       } catch (thrown) {
         failure = thrown;
         if (thrown instanceof Failure && thrown.isRateLimit && !signal?.aborted) {
           const { error, afterMs } = thrown;
           if (afterMs > RETRY_AFTER_MS_MAX) throw error;
-          lane.slowDown(error, afterMs);
+          queue.slowDown(error, afterMs);
           if (retriesMax === 0) throw error;
           const backoff = backoffMs(error.details.rate ? 0 : rejections, this.#retry, Math.random());
           const delayMs = Math.max(backoff, afterMs);
-          if (delayMs > leftMs()) throw noTurn(lane, startMs);
-          // The request keeps its place meanwhile, which slows the lane even if the rejection names no rate.
+          if (delayMs > leftMs()) throw noTurn(queue, startMs);
+          // The request keeps its place meanwhile, which slows the queue even if the rejection names no rate.
           await pauseShared(delayMs, signal);
           rejections += 1;
           continue;
         }
       } finally {
-        lane.leave();
+        queue.leave();
       }
       const mayWaitForKeys = retriesMax > 0 && performance.now() - startMs < PREPARING_MS_MAX;
       if (mayWaitForKeys && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
-        lane.slowDown(failure.error, 0);
+        queue.slowDown(failure.error, 0);
         this.#options.onPreparing?.(failure.error.problem);
         await pauseShared(Math.max(failure.afterMs, this.#retry.initialMs), signal);
-      } else await this.#backOff(failure, retries++, retriesMax, signal);
+      } else {
+        await this.#backOff(failure, retries, retriesMax, signal);
+        retries += 1;
+      }
     }
   }
 
   /**
-   * Returns the lane of a request. The gateway limits reads, submissions and cancellations separately, so none of them
+   * Returns the queue of a request. The gateway limits reads, submissions and cancellations separately, so none of them
    * waits behind another, and nothing waits behind long polls.
    */
-  #laneOf({ method, path, waitMs }: Pick<Request, 'method' | 'path' | 'waitMs'>): Lane {
+  #queueOf({ method, path, waitMs }: Pick<Request, 'method' | 'path' | 'waitMs'>): RequestQueue {
     const isPoll = waitMs !== undefined;
     const key = isPoll ? 'poll' : `${path.endsWith('/cancel') ? 'DELETE' : method} ${path.split(/[/?]/, 3)[2]}`;
     const pollsMax = pageOrigin() === undefined ? LONG_POLLS_MAX : PAGE_LONG_POLLS_MAX;
-    const lane = this.#lanes.get(key) ?? new Lane(isPoll ? pollsMax : REQUESTS_MAX);
-    this.#lanes.set(key, lane);
-    return lane;
+    const queue = this.#queues.get(key) ?? new RequestQueue(isPoll ? pollsMax : REQUESTS_MAX);
+    this.#queues.set(key, queue);
+    return queue;
   }
 
   /** Whether a new long poll would have to wait for its turn. */
   get arePollsBusy(): boolean {
-    return this.#laneOf({ method: 'GET', path: '', waitMs: 1 }).isFull;
+    return this.#queueOf({ method: 'GET', path: '', waitMs: 1 }).isFull;
   }
 
   /** Returns the last rejection that has delayed the submissions of tasks since `sinceMs` (`performance.now()`), if any. */
   submissionLimit(sinceMs: number): ZkraftError | undefined {
-    return rejectionSince(this.#laneOf({ method: 'POST', path: 'api/v1/tasks' }), sinceMs);
+    return rejectionSince(this.#queueOf({ method: 'POST', path: 'api/v1/tasks' }), sinceMs);
   }
 
   /** Waits until a failed request may be retried. Rejects with its error if it may not. */
@@ -489,20 +493,20 @@ export class Transport {
   }
 }
 
-/** Waits to enter a lane. Resolves to false if `signal` aborts or `timeoutMs` passes first. */
-async function waitForTurn(lane: Lane, signal: AbortSignal | undefined, timeoutMs: number, isRetry: boolean) {
+/** Waits to enter a queue. Resolves to false if `signal` aborts or `timeoutMs` passes first. */
+async function waitForTurn(queue: RequestQueue, signal: AbortSignal | undefined, timeoutMs: number, isRetry: boolean) {
   const deadline = new AbortController();
   const timer = setTimeout(() => deadline.abort(), checkTimeout(timeoutMs));
-  return await lane.enter(eitherSignal(signal, deadline.signal), isRetry).finally(() => clearTimeout(timer));
+  return await queue.enter(eitherSignal(signal, deadline.signal), isRetry).finally(() => clearTimeout(timer));
 }
 
-const rejectionSince = ({ rejection }: Lane, sinceMs: number): ZkraftError | undefined =>
+const rejectionSince = ({ rejection }: RequestQueue, sinceMs: number): ZkraftError | undefined =>
   rejection !== undefined && rejection.atMs >= sinceMs ? rejection.error : undefined;
 
 /** Returns the error of a request that has waited in vain for its turn since `startMs`. */
-function noTurn(lane: Lane, startMs: number): ZkraftError {
+function noTurn(queue: RequestQueue, startMs: number): ZkraftError {
   const waited = `the request waited ${Math.round((performance.now() - startMs) / 1_000)} s for its turn`;
-  const limit = rejectionSince(lane, startMs);
+  const limit = rejectionSince(queue, startMs);
   if (limit !== undefined) return new ZkraftError(limit.code, `${waited}: ${limit.message}`, { quotes: limit });
   return new ZkraftError('request_timeout', `${waited} behind this client's other requests`, {
     remedy: 'check the gateway, send fewer requests at once, or raise the client option timeoutMs',
@@ -529,7 +533,10 @@ export async function readBytes(response: Response, bytesMax: number): Promise<U
     const { done, value } = await reader.read();
     if (done) break;
     bytes += value.length;
-    if (bytes > bytesMax) return void (await reader.cancel());
+    if (bytes > bytesMax) {
+      await reader.cancel();
+      return undefined;
+    }
     chunks.push(value);
   }
   return concatBytes(chunks);
@@ -594,13 +601,13 @@ export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean):
       remedy: 'check the gateway and the network, then retry',
     });
   }
-  const [problem, remedy] =
-    certificateFault({ cause }) === 'untrusted'
-      ? [
-          `the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name`,
-          'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS',
-        ]
-      : [`${origin} cannot be reached or the connection was lost`, 'check that the gateway is running there'];
+  const isUntrusted = certificateFault({ cause }) === 'untrusted';
+  const problem = isUntrusted
+    ? `the certificate of ${origin} is not from a trusted CA, or the CA does not permit that name`
+    : `${origin} cannot be reached or the connection was lost`;
+  const remedy = isUntrusted
+    ? 'give the current CA certificate to zkraft login --ca-file, or to a Node.js program in NODE_EXTRA_CA_CERTS'
+    : 'check that the gateway is running there';
   // A browser does not tell a script whether a request was blocked or failed.
   const page = pageOrigin();
   const cors =

@@ -28,7 +28,8 @@ function changeCounter() {
   const places: Record<RowChange, string[]> = { added: [], changed: [], moved: [], removed: [] };
   const changes = { added: 0, changed: 0, moved: 0, removed: 0, places };
   function count(change: RowChange, place?: () => string): void {
-    if (changes[change]++ < PLACES_MAX && place) places[change].push(place());
+    changes[change] += 1;
+    if (changes[change] <= PLACES_MAX && place) places[change].push(place());
   }
   return { changes, count };
 }
@@ -132,7 +133,10 @@ export async function duplicateFinder(client: TreeClient, tree: Tree, start: num
   const stored = new Float64Array(start);
   let end = 0;
   for await (const page of download(client.treeLeaves, { ...tree, size: start }, options)) {
-    for (const leaf of page) stored[end++] = fingerprintOf(BigInt(leaf));
+    for (const leaf of page) {
+      stored[end] = fingerprintOf(BigInt(leaf));
+      end += 1;
+    }
   }
   stored.sort();
   const zero = BigInt(tree.zero_value);

@@ -77,11 +77,14 @@ import type {
 } from './api-types.ts';
 import type { FieldElement, Reference, WitnessFile } from './values.ts';
 
-/** Of the fields `Group` of `Body`, requires `Needed`, allows `Allowed` and forbids the others. */
-type Choice<Body, Group extends keyof Body, Needed extends Group, Allowed extends Group = never> = Required<
-  Pick<Body, Needed>
-> &
-  Pick<Body, Allowed> & { [Field in Exclude<Group, Needed | Allowed>]?: undefined };
+/** Of the fields `Alternatives` of `Body`, requires `Needed`, allows `Allowed` and forbids the others. */
+type Choice<
+  Body,
+  Alternatives extends keyof Body,
+  Needed extends Alternatives,
+  Allowed extends Alternatives = never,
+> = Required<Pick<Body, Needed>> &
+  Pick<Body, Allowed> & { [Field in Exclude<Alternatives, Needed | Allowed>]?: undefined };
 
 type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'path';
 type SelectionField = 'leaf_index' | 'leaf_indices' | 'key' | 'items' | 'external_hash';

@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 
 const TRANSFER_GROWTH_PERCENT = 300;
 
-/** With 0, V8 chooses the growth. */
+/** The growth while no file is transferred. 0 is the flag's default, which leaves the decision to V8's own heuristics. */
 let usualPercent = 0;
 let transfers = 0;
 
@@ -22,10 +22,12 @@ export function setHeapGrowth(percent: number): void {
  * heap after every 6 to 10 MiB of the file, which triples a leader's CPU time and nearly doubles a worker's.
  */
 export async function* withRoomForBuffers<Chunk>(chunks: AsyncIterable<Chunk>): AsyncGenerator<Chunk> {
-  if (transfers++ === 0) apply();
+  transfers += 1;
+  if (transfers === 1) apply();
   try {
     yield* chunks;
   } finally {
-    if (--transfers === 0) apply();
+    transfers -= 1;
+    if (transfers === 0) apply();
   }
 }

@@ -16,15 +16,15 @@ export function addressKey(address: string): string {
   const plain = unmapAddress(address);
   if (isIP(plain) !== 6) return isIP(plain) === 4 ? plain : 'unknown';
   const [head = '', tail] = (plain.split('%', 1)[0] ?? '').split('::');
-  const groups = head === '' ? [] : head.split(':');
+  const hextets = head === '' ? [] : head.split(':');
   if (tail !== undefined) {
-    const tailGroups = tail === '' ? [] : tail.split(':');
-    // A trailing IPv4 address takes the place of two of the eight 16-bit groups of an IPv6 address.
-    const groupCount = tail.includes('.') ? 7 : 8;
-    while (groups.length + tailGroups.length < groupCount) groups.push('0');
-    groups.push(...tailGroups);
+    const tailHextets = tail === '' ? [] : tail.split(':');
+    // A trailing IPv4 address takes the place of two of the eight hextets (16-bit fields) of an IPv6 address.
+    const hextetCount = tail.includes('.') ? 7 : 8;
+    while (hextets.length + tailHextets.length < hextetCount) hextets.push('0');
+    hextets.push(...tailHextets);
   }
-  const prefix = groups.slice(0, 4).map((group) => Number.parseInt(group, 16).toString(16));
+  const prefix = hextets.slice(0, 4).map((hextet) => Number.parseInt(hextet, 16).toString(16));
   return `${prefix.join(':')}::/64`;
 }
 

@@ -90,7 +90,8 @@ function matches(entry: string, host: string, port: string | undefined): boolean
   if (onlyPort !== port) return false;
   if (pattern === '*') return true;
   if (isIP(host) === 0) return `.${host}`.endsWith(pattern.replace(/^(\*?\.)?/, '.'));
-  const [family, bitsMax] = isIP(host) === 4 ? (['ipv4', 32] as const) : (['ipv6', 128] as const);
+  const family = isIP(host) === 4 ? 'ipv4' : 'ipv6';
+  const bitsMax = family === 'ipv4' ? 32 : 128;
   const [, network = pattern, bits = bitsMax] = /^(.*)\/(\d+)$/.exec(pattern) ?? [];
   if (isIP(network) !== isIP(host) || Number(bits) > bitsMax) return false;
   const range = new BlockList();
@@ -138,10 +139,11 @@ function tunnelling(agent: http.Agent): http.Agent {
   const create = (agent.createConnection as (options: Options) => Duplex).bind(agent);
   const createConnection = (options: Options, done: (error: Error | null, socket?: Duplex) => void) => {
     if (options.tunnel === undefined) return create(options);
-    return void options
+    void options
       .tunnel()
       .then((socket) => (agent instanceof https.Agent ? create({ ...options, socket }) : socket))
       .then((socket) => done(null, socket), done);
+    return undefined;
   };
   return Object.assign(agent, { createConnection });
 }

@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { hideFromGit, type Logger, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
-import type { ServiceGroup } from '../launch/lifecycle.ts';
+import type { ServiceStack } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
@@ -44,14 +44,14 @@ export async function createDataDirectory(dir: string, field: string, subdirecto
 }
 
 /**
- * Starts the directory's database, migrates it and publishes the keys. Closing `group` closes the
+ * Starts the directory's database, migrates it and publishes the keys. Closing `services` closes the
  * store and stops the database.
  */
-export async function startDatabase(group: ServiceGroup, options: DatabaseOptions): Promise<PreparedDatabase> {
+export async function startDatabase(services: ServiceStack, options: DatabaseOptions): Promise<PreparedDatabase> {
   const { dir, logger, signal, onProgress } = options;
   onProgress(0, 'starting PostgreSQL');
   const postgres = await startLocalDatabase(dir, options.database ?? 'server', { logger, signal });
-  group.addClosable('postgres', () => postgres.stop());
+  services.addClosable('postgres', () => postgres.stop());
   const failed = postgres.exited.then((error) => Promise.reject(error));
   // Prevent an unhandled rejection: the promise also rejects during a normal shutdown, when it may have no handler.
   failed.catch(() => {});
@@ -59,7 +59,7 @@ export async function startDatabase(group: ServiceGroup, options: DatabaseOption
   const { connectionString } = postgres;
   await migrate(connectionString, 'up');
   const store = await openStoreWithKeyFile(dir, { ...options.store, connectionString, logger });
-  group.addClosable('store', () => store.close());
+  services.addClosable('store', () => store.close());
   await publishKeys(store, { ...options, onProgress: (fraction, stage) => onProgress(0.1 + 0.9 * fraction, stage) });
   return { postgres, store, failed };
 }

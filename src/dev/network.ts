@@ -11,7 +11,7 @@ import { isPortFree, type Logger, lockHolder, replaceFile, sha256Hex, ZkraftErro
 import { type Config, flagOf, type SettingKey } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
-import { ServiceGroup, waitForWorkers } from '../launch/lifecycle.ts';
+import { ServiceStack, waitForWorkers } from '../launch/lifecycle.ts';
 import { createLightProver } from '../launch/light-prover.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
@@ -103,7 +103,7 @@ async function untilCapacityIsPublished(store: Store, signal: AbortSignal | unde
 export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   const { config, logger, signal } = options;
   const dataDir = resolve(config.get('data.dir'));
-  const group = new ServiceGroup(logger);
+  const services = new ServiceStack(logger);
   const step = (fraction: number, stage: string): void => {
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
@@ -111,7 +111,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
   await checkAvailable(config);
   try {
     await createDataDirectory(dataDir, 'data.dir');
-    const { postgres, store, failed } = await startDatabase(group, {
+    const { postgres, store, failed } = await startDatabase(services, {
       ...options,
       dir: dataDir,
       depths: options.depths ?? [],
@@ -122,26 +122,26 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     // The gateway and the coordinator share a separate prover, so that their hashing and verification calls do not
     // queue behind the worker's proofs.
     const light = await createLightProver(config);
-    group.addClosable('light prover', () => light.close());
+    services.addClosable('light prover', () => light.close());
     const prover = await createWorkerProver(config, logger, signal);
-    group.addClosable('prover', () => prover.close());
+    services.addClosable('prover', () => prover.close());
 
     // The gateway blocks the event loop while it compiles its schemas, which would time out the coordinator's queries.
     step(0.9, 'starting the gateway');
     const hasAllDepths = options.depths === undefined;
     const keyProvider = new OnDemandKeys({ dir: join(dataDir, 'artifacts'), store, logger, hasAllDepths });
-    const gateway = group.add(await launchGateway(config, { store, logger, keyProvider }));
+    const gateway = services.add(await launchGateway(config, { store, logger, keyProvider }));
     // This closes before the gateway, which would otherwise wait for the requests that wait for keys.
-    group.addClosable('on-demand keys', () => keyProvider.close());
+    services.addClosable('on-demand keys', () => keyProvider.close());
     step(0.94, 'starting the coordinator');
-    const coordinator = group.add(
+    const coordinator = services.add(
       await withFreePorts(devClusterConfig(config), (settings) =>
         launchCoordinator(settings, { store, verifier: light, logger, log: { dir: devRaftDir(dataDir), raftPort: 0 } }),
       ),
     );
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
-    const worker = group.add(
+    const worker = services.add(
       await launchWorker(devClusterConfig(config), {
         prover,
         logger,
@@ -163,7 +163,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     };
     const recordFile = join(dataDir, RECORD_FILES.dev);
     await replaceFile(recordFile, `${JSON.stringify(record, null, 2)}\n`);
-    group.addClosable('record', () => rm(recordFile, { force: true }));
+    services.addClosable('record', () => rm(recordFile, { force: true }));
     step(1, 'ready');
     return {
       gatewayUrl,
@@ -174,10 +174,10 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
       database: postgres,
       databaseUrl,
       done: Promise.race([coordinator.done, worker.done, failed].filter((done) => done !== undefined)),
-      close: () => group.close(),
+      close: () => services.close(),
     };
   } catch (error) {
-    await group.close();
+    await services.close();
     throw error;
   }
 }

@@ -38,7 +38,9 @@ export class OnDemandKeys implements KeyProvider {
   provide(circuitId: string): Promise<void> | undefined {
     if (this.#setups.has(circuitId) || !this.#offers(circuitId)) return this.#setups.get(circuitId);
     const setup = Promise.allSettled(this.#setups.values()).then(() => this.#setUp(circuitId));
-    const forget = (): void => void this.#setups.delete(circuitId);
+    const forget = (): void => {
+      this.#setups.delete(circuitId);
+    };
     setup.then(forget, () => setTimeout(forget, FAILURE_KEPT_MS).unref());
     this.#setups.set(circuitId, setup);
     return setup;

@@ -70,7 +70,10 @@ export interface AccessOptions {
   readonly isOptional?: boolean;
 }
 
-/** Adds authentication, rate limiting and the scope check to every route of `api`. */
+/**
+ * Adds authentication, rate limiting and the scope check to every route of `api`. Fastify runs them as an `onRequest`
+ * hook. A request that passes continues in the hooks of `addAdmission` in src/gateway/admission.ts.
+ */
 export function addAccessControl(api: HttpServer, options: AccessOptions): void {
   const { authenticator, settings, metrics } = options;
   const rateLimit = {
@@ -95,9 +98,10 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     metrics.rateLimited.inc({ by: isKnown && options.byKey ? 'key' : 'address' });
     reply.header('retry-after', String(seconds));
     const { requestsPerSecond: rate, burst } = isKnown ? rateLimit : failureLimit;
-    const [subject, remedy] = isKnown
-      ? ['', 'submit many tasks as one batch, or ask the operator to raise rate_limit.requests_per_second']
-      : [' for requests without a valid API key', 'and check the API keys of the clients at this address'];
+    const subject = isKnown ? '' : ' for requests without a valid API key';
+    const remedy = isKnown
+      ? 'submit many tasks as one batch, or ask the operator to raise rate_limit.requests_per_second'
+      : 'and check the API keys of the clients at this address';
     throw new ZkraftError(
       'rate_limited',
       `rate limit${subject} exceeded (${rate} requests per second, burst ${burst})`,
@@ -119,6 +123,12 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   api.addHook('onRoute', ({ url, config }) => {
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
   });
+  /** Returns the time that an address must wait before a lookup. If that is 0, the lookup has been counted. */
+  const takeLookup = (address: string, nowMs: number): number => {
+    const blockedMs = failures.peek(address, nowMs);
+    if (blockedMs > 0) return blockedMs;
+    return lookups.take(address, nowMs);
+  };
   const check = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
     if (options.token && isBearerOf(options.token, request)) return;
     const address = `address ${addressKey(request.ip)}`;
@@ -127,8 +137,9 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     let isInvalidKey = false;
     let identity: Identity | undefined;
     try {
+      // The implementation is `createAuthenticator` in src/gateway/authentication.ts.
       identity = await authenticator.authenticate(singleHeader(request, 'authorization'), () => {
-        enforceLimit(request, reply, false, () => failures.peek(address, nowMs) || lookups.take(address, nowMs));
+        enforceLimit(request, reply, false, () => takeLookup(address, nowMs));
         isLookedUp = true;
       });
       isInvalidKey = identity === undefined;
@@ -145,25 +156,31 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     request.owner = identity.owner;
     request.keyId = identity.keyId;
     request.mayReadLeaves = hasScope(identity.scopes, 'leaves');
-    request.scopes =
-      !options.byKey && options.isLocal ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
+    const grantsLocalScopes = !options.byKey && options.isLocal;
+    request.scopes = grantsLocalScopes ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
     request.isAdmin = hasScope(request.scopes, 'admin');
     if (options.isOptional) return;
     request.client = options.byKey ? `key ${identity.owner}` : address;
-    const { scope: needed } = request.routeOptions.config;
-    const scope =
-      typeof needed === 'object' ? (needed.find((one) => hasScope(request.scopes, one)) ?? needed[0]) : needed;
+    const scope = requiredScope(request);
     // Count each scope separately, so that polling for results does not block submissions, and nothing blocks deletions.
     const bucketKey = `${request.client} ${isDeletion(request) ? 'cancel' : scope}`;
     enforceLimit(request, reply, true, () => buckets.take(bucketKey, performance.now()));
     checkScope(request.scopes, scope, options.byKey);
-    if (!options.byKey && !['GET', 'HEAD'].includes(request.method)) checkOrigin(request, reply);
+    const changesData = !['GET', 'HEAD'].includes(request.method);
+    if (!options.byKey && changesData) checkOrigin(request, reply);
   };
   const tryCheck: typeof check = async (request, reply) => {
     if (options.byKey && request.headers.authorization === undefined) return;
     await withTimeout(check(request, reply), OPTIONAL_CHECK_MS, () => new Error('timeout')).catch(() => {});
   };
   api.addHook('onRequest', options.isOptional ? tryCheck : check);
+}
+
+/** Returns the scope of a request's route. Of several alternatives, prefers one that the request has. */
+function requiredScope({ routeOptions, scopes }: FastifyRequest): Scope | 'any' | undefined {
+  const { scope } = routeOptions.config;
+  if (typeof scope !== 'object') return scope;
+  return scope.find((alternative) => hasScope(scopes, alternative)) ?? scope[0];
 }
 
 /**

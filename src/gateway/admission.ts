@@ -182,11 +182,12 @@ export class RequestAdmission {
   };
 
   /**
-   * Reserves part of the owner's quotas until the response is ready, and fails as `QuotaAccount.reserve` does. The amount
+   * Reserves part of the owner's quotas until the response is ready, and fails as `QuotaAccount.#reserve` does. The amount
    * is then returned, unless the handler has called `keepQuota`.
    */
   async reserveQuota(tasks: number, bytes: number): Promise<void> {
-    (await this.prepareQuota(tasks, bytes))(tasks);
+    const reserve = await this.prepareQuota(tasks, bytes);
+    reserve(tasks);
   }
 
   /** Runs the queries of `reserveQuota`, and returns a function that makes the reservation without using the database. */
@@ -265,7 +266,10 @@ export class RequestAdmission {
       this.#quota = undefined;
       this.leaveSlot();
     }
-    if (this.#isAnswered && this.#isClosed) for (const grant of this.#held.splice(0)) grant.release();
+    const hasEnded = this.#isAnswered && this.#isClosed;
+    if (!hasEnded) return;
+    const grants = this.#held.splice(0);
+    for (const grant of grants) grant.release();
   }
 
   async #wait(name: ResourceName, key?: string): Promise<Grant> {
@@ -283,7 +287,12 @@ const bySocket = new WeakMap<Socket, Set<RequestAdmission>>();
 export const isConnectionInUse = (socket: Socket): boolean =>
   [...(bySocket.get(socket) ?? [])].some(({ isCounted }) => isCounted);
 
-/** Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client. */
+/**
+ * Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client.
+ *
+ * Fastify runs the steps in this order: `onRequest`, `readJson`, the route's schema, `preHandler`, the route's handler
+ * and `onSend`. For the handler of a Merkle task, see `addMerkleRoute` in src/gateway/tasks/routes.ts.
+ */
 export function addAdmission(api: HttpServer, resources: Resources, quotas: Quotas, waitMs: number): void {
   const context = { resources, quotas, waitMs, untilAccepted: watchAccepts(api.server) };
   /** A response that waits behind a pipelined one is not closed with its socket, so the socket is watched too. */
@@ -306,7 +315,8 @@ export function addAdmission(api: HttpServer, resources: Resources, quotas: Quot
     const admission = new RequestAdmission(context, request.client, request.owner);
     request.admission = admission;
     const { socket } = request.raw;
-    const open = requestsOf(socket).add(admission);
+    const open = requestsOf(socket);
+    open.add(admission);
     reply.raw.once('close', () => {
       open.delete(admission);
       admission.settle('closed');
@@ -322,7 +332,8 @@ export function addAdmission(api: HttpServer, resources: Resources, quotas: Quot
     if (admission === undefined) return;
     // Only the response to a read can be large, and only a read can still be rejected without an effect.
     const bytes = typeof payload === 'string' || payload instanceof Uint8Array ? payload.length : 0;
-    if (method === 'GET' && bytes > SMALL_BYTES) admission.reserve(2 * bytes);
+    const isLargeRead = method === 'GET' && bytes > SMALL_BYTES;
+    if (isLargeRead) admission.reserve(2 * bytes);
     admission.settle('answered');
   });
 }

@@ -13,8 +13,9 @@ import { type OwnerQuota, storageQuotaExceeded } from '../store/index.ts';
 export interface QuotaOptions {
   /** Maximum pending tasks of an owner that has no limit of its own. */
   readonly max: number;
-  /** Counts an owner's pending tasks. */
+  /** Counts an owner's pending tasks, with `TaskStore.countPendingOf` in src/store/tasks/tasks.ts. */
   readonly count: (owner: string) => Promise<number>;
+  /** Reads an owner's limits and daily usage, with `OwnerStore.quota` in src/store/admin/owners.ts. */
   readonly quota?: (owner: string) => Promise<OwnerQuota | undefined>;
   /** The storage quota, and a function that reads the bytes that count against it. */
   readonly storage?: { readonly bytesMax: number; read(owner: string): Promise<number> } | undefined;
@@ -123,10 +124,14 @@ export class QuotaAccount {
 
   async #count(): Promise<void> {
     const startedMs = performance.now();
-    const previous = this.#counts;
-    // If the count fails, keep the previous estimate. Without an estimate, the owner's limits are unknown.
-    this.#counts = await this.#readCounts(this.#stored.tasks).catch((error) => previous ?? Promise.reject(error));
-    const hasFailed = this.#counts === previous;
+    let hasFailed = false;
+    try {
+      this.#counts = await this.#readCounts(this.#stored.tasks);
+    } catch (error) {
+      // Keep the previous estimate. Without an estimate, the owner's limits are unknown.
+      if (this.#counts === undefined) throw error;
+      hasFailed = true;
+    }
     const endedMs = performance.now();
     const durationMs = endedMs - startedMs;
     const pauseMs = hasFailed ? Math.min(FAILURE_PAUSE_MS_MAX, 5 * durationMs) : PAUSE_FACTOR * durationMs;
@@ -150,7 +155,10 @@ export class QuotaAccount {
   #needsMeasurement(bytes: number, bytesMax: number): boolean {
     const last = this.#measurement;
     const unmeasured = this.#stored.bytes - last.storedBytes + this.#reserved.bytes + bytes;
-    return performance.now() >= last.dueMs || unmeasured > Math.min(bytesMax * UNMEASURED_SHARE, bytesMax - last.bytes);
+    const isDue = performance.now() >= last.dueMs;
+    const exceedsShare = unmeasured > bytesMax * UNMEASURED_SHARE;
+    const mayExceedQuota = unmeasured > bytesMax - last.bytes;
+    return isDue || exceedsShare || mayExceedQuota;
   }
 
   async #measure(storage: NonNullable<QuotaOptions['storage']>): Promise<void> {

@@ -24,7 +24,7 @@ export interface RunningService {
 
 const CLOSE_MS_MAX = 20_000;
 
-export class ServiceGroup {
+export class ServiceStack {
   readonly #services: RunningService[] = [];
   readonly #logger: Logger;
   #closing: Promise<void> | undefined;

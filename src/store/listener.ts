@@ -43,12 +43,13 @@ export class Listener {
     if (others) others.add(subscription);
     else this.#channels.set(channel, new Set([subscription]));
     const client = this.#client;
+    const isOpeningOrScheduled = this.#opening !== undefined || this.#timer !== undefined;
     if (client) {
       client
         .query(`LISTEN ${channel}`)
         .then(() => subscription.resync())
         .catch(() => this.#drop(client));
-    } else if (!this.#opening && !this.#timer) {
+    } else if (!isOpeningOrScheduled) {
       this.#open();
     }
     return () => {
@@ -71,6 +72,8 @@ export class Listener {
     client.on('error', () => this.#drop(client));
     client.on('end', () => this.#drop(client));
     client.on('notification', ({ channel, payload }) => {
+      // A new task continues in `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
+      // A finished task continues in `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.
       for (const { notified } of this.#channels.get(channel) ?? []) notified(payload ?? '');
     });
     this.#listen(client).catch((error: unknown) => {
@@ -89,17 +92,8 @@ export class Listener {
 
   async #listen(client: Client): Promise<void> {
     await client.connect();
-    // Repeat the loop to include channels that were added while the LISTEN statements were running.
-    const subscribed = new Set<string>();
-    for (let more = true; more; ) {
-      more = false;
-      for (const channel of this.#channels.keys()) {
-        if (subscribed.has(channel)) continue;
-        await client.query(`LISTEN ${channel}`);
-        subscribed.add(channel);
-        more = true;
-      }
-    }
+    // The iterator of a Map also visits the channels that are added while a LISTEN statement is running.
+    for (const channel of this.#channels.keys()) await client.query(`LISTEN ${channel}`);
     this.#opening = undefined;
     if (this.#closed) {
       await client.end();

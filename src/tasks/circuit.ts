@@ -103,10 +103,12 @@ export async function encodeSignals(input: CircuitInput, bytesMax = SIGNALS_BYTE
     record.writeUInt32BE(length, valuesAt - 4);
     for (let i = 0; i < length; i++) {
       writeElement(record, valuesAt + i * ELEMENT_BYTES, valueAt(i, 'input.'));
-      if (++converted % VALUES_PER_TURN === 0) await nextTurn();
+      converted += 1;
+      if (converted % VALUES_PER_TURN === 0) await nextTurn();
     }
     signals.set(name, { name, nameHash: signalNameHash(name), length, record });
-    if (++converted % VALUES_PER_TURN === 0) await nextTurn();
+    converted += 1;
+    if (converted % VALUES_PER_TURN === 0) await nextTurn();
   }
   return [...signals].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, signal]) => signal);
 }

@@ -81,7 +81,7 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
   for (const input of listed) {
     // Extend the range of given values for as long as it has no gap.
     end = Math.max(end, input.position);
-    for (let each = located[next]; each !== undefined && each.position <= end; each = located[++next]) {
+    for (let each = located[next]; each !== undefined && each.position <= end; each = located[next]) {
       const previous = located[next - 1];
       if (previous && each.position < previous.position + previous.signal.length) {
         throw signalError(
@@ -90,6 +90,7 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
         );
       }
       end = Math.max(end, each.position + each.signal.length);
+      next += 1;
     }
     if (end < input.position + input.length) missing.push(input);
   }

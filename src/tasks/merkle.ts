@@ -37,7 +37,8 @@ export function merkleTask(path: MerklePath, externalHash: bigint): TaskContent<
 export function readMerkleTask(task: TaskContent<MerklePayload>): PathStatement {
   const [index, leaf, ...siblings] = readElements(task.input);
   if (index === undefined || leaf === undefined) throw invalidInput('must start with a leaf index and a leaf');
-  if (index >> BigInt(siblings.length) !== 0n) throw invalidInput(`must have a leaf index below 2^${siblings.length}`);
+  const isInTree = index >> BigInt(siblings.length) === 0n;
+  if (!isInTree) throw invalidInput(`must have a leaf index below 2^${siblings.length}`);
   const { root, externalHash } = task.payload;
   return { path: { root: BigInt(root), leaf, leafIndex: Number(index), siblings }, externalHash: BigInt(externalHash) };
 }
@@ -85,10 +86,15 @@ export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> 
     const paths = tasks.map(readMerkleTask);
     const only = paths.length === 1 ? paths[0] : undefined;
     const onStage = () => onItemStart?.(0);
+    if (only === undefined) {
+      // Continues in `PooledProver.proveMerkleBatch` in src/prover/prover.ts.
+      yield* prover.proveMerkleBatch(circuit, { paths }, { signal, owner, onItemStart });
+      return;
+    }
     // Unlike a batch item, a single proof can be split across idle threads.
-    if (only !== undefined)
-      yield { position: 0, result: await prover.proveMerkle(circuit, only, { signal, owner, onStage }) };
-    else yield* prover.proveMerkleBatch(circuit, { paths }, { signal, owner, onItemStart });
+    // Continues in `PooledProver.proveMerkle` in src/prover/prover.ts.
+    const result = await prover.proveMerkle(circuit, only, { signal, owner, onStage });
+    yield { position: 0, result };
   },
 
   remainderBytes: ELEMENT_BYTES,

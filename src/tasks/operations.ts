@@ -48,6 +48,10 @@ const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
 export const environmentFault = (code: ErrorCode): Fault =>
   INFRASTRUCTURE_ERRORS.has(code) ? 'infrastructure' : 'worker';
 
+/**
+ * The implementations are `merkleOperations` in src/tasks/merkle.ts, `circuitOperations` in src/tasks/circuit.ts and
+ * `transitionOperations` in src/tasks/transition.ts.
+ */
 export interface TaskOperations<Payload, Description> {
   /** Returns whether a JSON object is a valid payload of this kind and has no extra fields. Must be deterministic. */
   isPayload(fields: Readonly<Record<string, unknown>>): boolean;

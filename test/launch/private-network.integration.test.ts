@@ -12,7 +12,7 @@ import { writeCa, writeCertificate } from '../../src/deploy/certs.ts';
 import { raftStates } from '../../src/dev/cluster/control.ts';
 import { checkSettings, type ServiceCommand } from '../../src/launch/check-settings.ts';
 import { launchCoordinator } from '../../src/launch/coordinator.ts';
-import { ServiceGroup } from '../../src/launch/lifecycle.ts';
+import { ServiceStack } from '../../src/launch/lifecycle.ts';
 import { listenHost } from '../../src/launch/raft.ts';
 import { s3OptionsOf } from '../../src/launch/s3.ts';
 import { openStore } from '../../src/store/index.ts';
@@ -106,12 +106,12 @@ describe('coordinators that share a settings file', () => {
 
   it('three nodes form a plaintext cluster, and a worker that knows only the first node outlives that node', async (t) => {
     t.mock.method(dns.promises, 'lookup', async () => [{ address: '127.0.0.1', family: 4 }]);
-    const group = new ServiceGroup(silentLogger);
-    t.after(() => group.close());
+    const services = new ServiceStack(silentLogger);
+    t.after(() => services.close());
     const postgres = await startTestPostgres();
-    group.addClosable('postgres', () => postgres.stop());
+    services.addClosable('postgres', () => postgres.stop());
     const store = await openStore({ encryptionKeys, connectionString: await postgres.createDatabase() });
-    group.addClosable('store', () => store.close());
+    services.addClosable('store', () => store.close());
     const [raftPorts, grpcPorts] = [await Promise.all(NODES.map(freePort)), await Promise.all(NODES.map(freePort))];
     const file = sharedFile(raftPorts);
     const nodes = await Promise.all(
@@ -125,7 +125,7 @@ describe('coordinators that share a settings file', () => {
           'metrics-host': '127.0.0.1',
         };
         const dependencies = { store, verifier: fakeProver(), logger: silentLogger };
-        return group.add(await launchCoordinator(loadConfig({ file, env, flags }), dependencies));
+        return services.add(await launchCoordinator(loadConfig({ file, env, flags }), dependencies));
       }),
     );
     const states = () => raftStates(nodes.map(({ addresses }) => addresses.http as string));
@@ -135,7 +135,7 @@ describe('coordinators that share a settings file', () => {
       flushMs: 0,
       softwareVersion: VERSION,
     });
-    group.addClosable('worker', () => worker.abort());
+    services.addClosable('worker', () => worker.abort());
     await worker.ready;
     await nodes[0]?.close();
     await eventually(() => /^coordinator-[23]:/.test(worker.state().coordinator ?? ''));

@@ -122,9 +122,9 @@ describe('SchedulingStore', () => {
     }
     assert.deepEqual(seen.map(({ id }) => id).toSorted(), ids.toSorted());
     for (const priority of [3, 2, 1, 0]) {
-      const lane = seen.filter((row) => row.priority === priority).map(key);
-      assert.equal(lane.length, 10);
-      assert.deepEqual(lane, lane.toSorted());
+      const level = seen.filter((row) => row.priority === priority).map(key);
+      assert.equal(level.length, 10);
+      assert.deepEqual(level, level.toSorted());
     }
   });
 

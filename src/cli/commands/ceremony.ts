@@ -20,7 +20,7 @@ import type {
   Transcript,
 } from '../../prover/internal.ts';
 import { warnOfPtau } from '../circom-build.ts';
-import { commandGroup, defineCommand } from '../command.ts';
+import { defineCommand, parentCommand } from '../command.ts';
 import { parseThreads } from '../inputs.ts';
 import { checkNewKey, plainPath, runOnKey, THREADS_OPTION } from '../key-files.ts';
 import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../options.ts';
@@ -187,7 +187,7 @@ const verify = defineCommand(
   },
 );
 
-export const ceremony = commandGroup(
+export const ceremony = parentCommand(
   'ceremony',
   'Create and verify a production key in a phase 2 ceremony',
   [init, contribute, beacon, verify],

@@ -21,7 +21,7 @@ import {
   publicInputNames,
   warnOfPtau,
 } from '../circom-build.ts';
-import { commandGroup } from '../command.ts';
+import { parentCommand } from '../command.ts';
 import { registerFolded } from '../folding.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readBytes, readJson } from '../inputs.ts';
@@ -463,7 +463,7 @@ const discardUpload = gatewayCommand(
   },
 );
 
-export const circuits = commandGroup(
+export const circuits = parentCommand(
   'circuits',
   "Register circuits, and manage a network's circuit versions and keys",
   [

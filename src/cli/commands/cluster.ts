@@ -7,7 +7,7 @@ import { plural, ZkraftError } from '../../common/index.ts';
 import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
-import { commandGroup, defineCommand } from '../command.ts';
+import { defineCommand, parentCommand } from '../command.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
@@ -287,7 +287,7 @@ const down = defineCommand(
   },
 );
 
-export const cluster = commandGroup(
+export const cluster = parentCommand(
   'cluster',
   'Prepare a cluster on several hosts, or run one on this machine',
   [init, up, status, down],

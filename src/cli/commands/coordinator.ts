@@ -20,7 +20,7 @@ export const coordinator = serviceCommand({
       'Run a single-node coordinator',
     ],
   ],
-  start: async (config, group, logger) => {
+  start: async (config, services, logger) => {
     const { keepHeapSmall, keepPausesShort } = await import('../../launch/gc-tuning.ts');
     keepHeapSmall();
     keepPausesShort();
@@ -29,10 +29,10 @@ export const coordinator = serviceCommand({
     const { createLightProver } = await import('../../launch/light-prover.ts');
     const { launchCoordinator } = await import('../../launch/coordinator.ts');
     const store = await openServiceStore(config, logger);
-    group.addClosable('store', () => store.close());
+    services.addClosable('store', () => store.close());
     await checkKeyAtStartup('coordinator', config, store, logger);
     const verifier = await createLightProver(config);
-    group.addClosable('verifier', () => verifier.close());
+    services.addClosable('verifier', () => verifier.close());
     return launchCoordinator(config, { store, verifier, logger });
   },
 });

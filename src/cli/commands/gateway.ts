@@ -25,7 +25,7 @@ export const gateway = serviceCommand({
       'Serve the API on port 8080',
     ],
   ],
-  start: async (config, group, logger) => {
+  start: async (config, services, logger) => {
     const { keepOldHeapLarge, keepPausesShort } = await import('../../launch/gc-tuning.ts');
     keepPausesShort();
     keepOldHeapLarge();
@@ -33,7 +33,7 @@ export const gateway = serviceCommand({
     const { checkKeyAtStartup } = await import('../../launch/encryption.ts');
     const { launchGateway } = await import('../../launch/gateway.ts');
     const store = await openServiceStore(config, logger);
-    group.addClosable('store', () => store.close());
+    services.addClosable('store', () => store.close());
     await checkKeyAtStartup('gateway', config, store, logger);
     return launchGateway(config, { store, logger });
   },

@@ -437,7 +437,8 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
   let count = 0;
   for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
-    checkProvableLeaf(tree.leaf(leafIndex), `indices[${count++}]`);
+    checkProvableLeaf(tree.leaf(leafIndex), `indices[${count}]`);
+    count += 1;
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   await checkProofFiles(argv, context, circuit);

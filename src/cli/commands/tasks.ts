@@ -1,7 +1,7 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
 import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
-import { commandGroup } from '../command.ts';
+import { parentCommand } from '../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
 import { facts, table } from '../terminal.ts';
@@ -140,12 +140,13 @@ const watch = gatewayCommand(
       const { timestamp, id, type, data } = event;
       const cells = [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code, metadataText(data)];
       terminal.event(event, [cells.filter(Boolean).join('  ')]);
-      if (--remaining <= 0) return;
+      remaining -= 1;
+      if (remaining <= 0) return;
     }
   },
 );
 
-export const tasks = commandGroup(
+export const tasks = parentCommand(
   'tasks',
   'List, show, cancel and watch your tasks',
   [ls, show, cancel, resubmit, rm, watch],
@@ -161,7 +162,8 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
     Error: task.error && `${task.error} [${task.code}${task.fault ? `, ${task.fault} fault` : ''}]`,
     Waiting: task.waiting_reason,
     Items: Object.entries(task.counts ?? {})
-      .flatMap(([status, count]) => (count === 0 ? [] : `${count} ${status}`))
+      .filter(([, count]) => count !== 0)
+      .map(([status, count]) => `${count} ${status}`)
       .join(', '),
     'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
     Circuit: task.circuit_id,

@@ -21,7 +21,7 @@ import {
   systemCodeOf,
   ZkraftError,
 } from '../../common/index.ts';
-import { commandGroup, defineCommand } from '../command.ts';
+import { defineCommand, parentCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
 import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import {
@@ -255,7 +255,8 @@ const importFile = gatewayCommand(
       const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
       throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
     });
-    const [action, sent] = 'written' in counts ? ['Entries set', counts.written] : ['Leaves appended', counts.appended];
+    const action = 'written' in counts ? 'Entries set' : 'Leaves appended';
+    const sent = 'written' in counts ? counts.written : counts.appended;
     const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
     const others = tree.size - start - sent - counts.skipped;
     const where = unit === 'entries' ? ', which the file does not have' : " after the file's last leaf";
@@ -681,7 +682,8 @@ const exportTree = gatewayCommand(
     const { version, size, root, sync_base } =
       number === undefined ? tree : await client.treeVersion(id, number, { signal });
     checkSynced({ ...tree, version, sync_base });
-    const [one, many] = tree.kind === 'sparse' ? ['entry', 'entries'] : ['leaf', 'leaves'];
+    const one = tree.kind === 'sparse' ? 'entry' : 'leaf';
+    const many = tree.kind === 'sparse' ? 'entries' : 'leaves';
     const progress = argv.out === undefined && process.stdout.isTTY ? undefined : terminal.progress('Exporting');
     let done = 0;
     async function* lines(start: number): AsyncGenerator<string> {
@@ -774,7 +776,7 @@ const deleteTree = gatewayCommand(
   },
 );
 
-export const trees = commandGroup(
+export const trees = parentCommand(
   'trees',
   'Store Merkle trees, and compute roots, paths and transitions',
   [
@@ -804,15 +806,17 @@ export const trees = commandGroup(
 /** Warns if the leaves or entries of a tree cannot be proved, because the network has no keys for its depth. */
 async function warnOfMissingKeys({ kind, depth }: Tree, { client, terminal, signal }: GatewayContext): Promise<void> {
   if (kind === 'lean') return;
-  const [family, flag, contents] =
-    kind === 'sparse' ? ['merkle-sparse', '--circuit merkle-sparse-', 'entries'] : ['merkle', '--depth ', 'leaves'];
+  const isSparse = kind === 'sparse';
+  const family = isSparse ? 'merkle-sparse' : 'merkle';
+  const flag = isSparse ? '--circuit merkle-sparse-' : '--depth ';
+  const contents = isSparse ? 'entries' : 'leaves';
   // The command has succeeded, so skip the check if the list is unavailable, as it is without the read scope.
   const circuits = await client.circuits({ signal, retriesMax: 0 }).catch(() => undefined);
   const depths = circuits
     ?.flatMap(({ circuit_id }) => new RegExp(`^${family}-(\\d+)$`).exec(circuit_id)?.[1] ?? [])
     .map(Number)
     // A shallower sparse tree might not separate the keys.
-    .filter((other) => kind !== 'sparse' || other >= depth);
+    .filter((other) => !isSparse || other >= depth);
   if (depths === undefined || depths.includes(depth)) return;
   if ((await client.health({ signal, retriesMax: 0 }).catch(() => undefined))?.generates_keys) return;
   const others =

@@ -66,7 +66,9 @@ export const verify = defineCommand(
         signal.throwIfAborted();
         progress.update(entry.fraction, 'verifying');
         counts[entry.proof === undefined ? 'unproved' : 'proofs'] += 1;
-        if (entry.proof !== undefined && batch.push(entry) === BATCH_PROOFS) invalid = await firstInvalid();
+        if (entry.proof === undefined) continue;
+        batch.push(entry);
+        if (batch.length === BATCH_PROOFS) invalid = await firstInvalid();
         if (invalid !== undefined) break;
       }
       invalid ??= await firstInvalid();

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { commandGroup } from '../command.ts';
+import { parentCommand } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
 import { readBytes } from '../inputs.ts';
 import { argument, PAGE_OPTIONS, stringOption, usageError } from '../options.ts';
@@ -164,7 +164,7 @@ const rm = gatewayCommand(
   },
 );
 
-export const webhooks = commandGroup(
+export const webhooks = parentCommand(
   'webhooks',
   'Manage the endpoints that receive your events',
   [add, ls, show, update, rotate, test, deliveries, retry, rm],

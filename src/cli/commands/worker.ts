@@ -53,7 +53,7 @@ export const worker = serviceCommand({
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     ['$0 worker --threads 4 --worker-memory-mb 8192', 'Leave CPUs and memory to other programs'],
   ],
-  start: async (config, group, logger, signal, terminal) => {
+  start: async (config, services, logger, signal, terminal) => {
     extendShutdown(config.settings['worker.drain_timeout']);
     const line = terminal.statusLine();
     const output = config.get('logging.output');
@@ -76,10 +76,10 @@ export const worker = serviceCommand({
     const { joined, prover } = await whileStarting(config, async () => {
       // A worker that cannot prove must not use its invitation.
       const prover = await createWorkerProver(config, logger, signal).catch(recordAndThrow);
-      group.addClosable('prover', () => prover.close());
+      services.addClosable('prover', () => prover.close());
       await recordFailure(config.get('data.dir'), undefined);
       const joined = await openJoinedIdentity(config, logger, signal).catch(recordAndThrow);
-      if (joined !== undefined) group.addClosable('identity', () => joined.close());
+      if (joined !== undefined) services.addClosable('identity', () => joined.close());
       return { joined, prover };
     });
     const display = line && {
@@ -93,7 +93,7 @@ export const worker = serviceCommand({
     if (line !== undefined) {
       const hint = logsToTerminal && !logger.isLevelEnabled('info') ? kernelHint(config, prover) : undefined;
       terminal.note([...bannerLines(service.health()), ...factLines({ Hint: hint })].join('\n'));
-      group.addClosable('status line', async () => {
+      services.addClosable('status line', async () => {
         line.stop();
         terminal.note(closingLines(service.health()).join('\n'));
       });

@@ -138,7 +138,8 @@ export class ZkraftError extends Error {
   }
 
   /**
-   * Returns this error for a caller that knows `field` by another name. The message starts with that name.
+   * Returns a copy of this error that names `field` as the invalid field, such as `inputs[3]` in place of `input`.
+   * If the message starts with the old name, the new name replaces it. Otherwise, the new name is added as a prefix.
    * @internal
    */
   withField(field: string): ZkraftError {

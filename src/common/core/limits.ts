@@ -13,4 +13,5 @@ export const QUICK_PROOF_MS = 200;
 /** Maximum length of a ceremony's beacon, as in snarkjs. */
 export const BEACON_BYTES_MAX = 255;
 /** A beacon is hashed 2^N times, where N is in this range. */
-export const [ITERATIONS_EXP_MIN, ITERATIONS_EXP_MAX] = [10, 63];
+export const ITERATIONS_EXP_MIN = 10;
+export const ITERATIONS_EXP_MAX = 63;

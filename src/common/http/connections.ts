@@ -42,7 +42,10 @@ export function limitConnections(server: Server, limits: ConnectionLimits, logge
   const endpointsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 
   server.prependListener('connection', (socket: Socket) => {
-    if (socket.remoteAddress === undefined) return void socket.destroy();
+    if (socket.remoteAddress === undefined) {
+      socket.destroy();
+      return;
+    }
     const address = addressOf(socket);
     const endpoints = endpointsOf(socket);
     const connections = open.get(address) ?? new Map<string, Connection>();
@@ -54,9 +57,13 @@ export function limitConnections(server: Server, limits: ConnectionLimits, logge
       oldest.grant.release();
       oldest.socket.destroy();
     }
-    if (!shares.hasRoom(address)) return void socket.destroy();
+    if (!shares.hasRoom(address)) {
+      socket.destroy();
+      return;
+    }
     const connection = { socket, grant: shares.acquire(address) };
-    open.set(address, connections.set(endpoints, connection));
+    connections.set(endpoints, connection);
+    open.set(address, connections);
     socket.once('close', () => {
       connection.grant.release();
       if (connections.get(endpoints) === connection) connections.delete(endpoints);

@@ -29,7 +29,8 @@ class Suspects {
   readonly #places: string[] = [];
 
   add(table: RowTable, row: Row): void {
-    if (this.count++ < ROWS_LISTED_MAX) this.#places.push(`row ${row.number} (${table.locate(row)})`);
+    this.count += 1;
+    if (this.count <= ROWS_LISTED_MAX) this.#places.push(`row ${row.number} (${table.locate(row)})`);
   }
 
   toString(): string {
@@ -40,7 +41,10 @@ class Suspects {
 
 /**
  * Returns a view of a table that checks the columns which are selected through it. At the end of its first complete
- * pass, it calls `onWarning` at most once. A length is suspect if at least half of a column's values have 40 digits.
+ * pass, it calls `onWarning` at most once.
+ *
+ * An address has 40 hexadecimal digits, so a value with a few more or fewer may be mistyped. Such values are reported
+ * only in a column of addresses, which is one where at least half of the values have exactly 40 digits.
  */
 export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefined): RowTable {
   if (onWarning === undefined) return table;
@@ -82,7 +86,8 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
       isChecked = true;
       const problems: string[] = [];
       for (const { name, values, addresses, lengths, checksums } of columns) {
-        if (lengths.count > 0 && 2 * addresses >= values) {
+        const isAddressColumn = 2 * addresses >= values;
+        if (lengths.count > 0 && isAddressColumn) {
           problems.push(`column ${name} has ${ADDRESS_DIGITS} hexadecimal digits in other rows, but not in ${lengths}`);
         }
         if (checksums.count > 0) problems.push(`column ${name} has a wrong EIP-55 checksum in ${checksums}`);

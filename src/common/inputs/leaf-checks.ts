@@ -108,15 +108,12 @@ export function checkRoot(
   // The root of a lean tree with one leaf is that leaf.
   const root = tree.size === 1 ? 'a root' : `the root ${tree.root}`;
   const { option, pass } = wording;
-  const [expected, remedy] = isExportWrong
-    ? [
-        'the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon',
-        `${pass} ${option('leaves-only')} to accept a different root`,
-      ]
-    : [
-        option('resulting-root'),
-        `check the tree's shape, the columns, the order of the rows (${option('index-column')}) and that no row is missing`,
-      ];
+  const expected = isExportWrong
+    ? 'the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon'
+    : option('resulting-root');
+  const remedy = isExportWrong
+    ? `${pass} ${option('leaves-only')} to accept a different root`
+    : `check the tree's shape, the columns, the order of the rows (${option('index-column')}) and that no row is missing`;
   const message = `with ${name}, a tree with ${shapeFlags(tree, wording)} and size ${tree.size} has ${root}, which differs from ${expected}`;
   throw new ZkraftError('tree_root_mismatch', message, { field: isExportWrong ? 'leaves' : 'resulting_root', remedy });
 }

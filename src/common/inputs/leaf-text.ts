@@ -190,7 +190,8 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
 
 /** Returns the columns of the keys and of the values if a file leaves no doubt about them, and otherwise no column. */
 export function entryColumnsOf({ columns, first, shape }: RowTable): [keys?: string, values?: string] {
-  const [keys, values] = ['key', 'value'].map((name) => columns.find((column) => column.toLowerCase() === name));
+  const keys = columns.find((column) => column.toLowerCase() === 'key');
+  const values = columns.find((column) => column.toLowerCase() === 'value');
   if (keys !== undefined && values !== undefined) return [keys, values];
   if (shape === 'map' && columns.join() === 'address,value') return ['address', 'value'];
   // The members of such an object are not columns: it maps keys to values.
@@ -232,7 +233,10 @@ export async function readLeafTable(file: RowFile, options: LeafOptions = {}): P
   // An array of arrays is a list of tuples if a column is selected, and may otherwise be the levels of a tree.
   if (!hasColumns && !warning && !table.shape && table.format === 'json' && Array.isArray(table.first?.value)) {
     const levels: unknown[] = [];
-    for await (const rows of table.batches()) if (levels.push(...rows.map(({ value }) => value)) > LEVELS_MAX) break;
+    for await (const rows of table.batches()) {
+      levels.push(...rows.map(({ value }) => value));
+      if (levels.length > LEVELS_MAX) break;
+    }
     if (isTree(levels)) table = await readRows(file, { rows: unwrapLevels(levels) });
   }
   return { table, exported, warning };
@@ -274,7 +278,9 @@ function elementReader(
       return parseElement(value, '');
     } catch (error) {
       const field = part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`;
-      const [column, summary] = table.columns.length > 1 ? [`column ${selector} of `, `; ${table.summary}`] : ['', ''];
+      const hasSeveralColumns = table.columns.length > 1;
+      const column = hasSeveralColumns ? `column ${selector} of ` : '';
+      const summary = hasSeveralColumns ? `; ${table.summary}` : '';
       const remedy = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
       const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? `${(error as Error).message}${textAdvice(value)}`}${summary}${remedy}`;
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });

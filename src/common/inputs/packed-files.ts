@@ -358,11 +358,9 @@ interface KeyShape {
 /** Reads the header section of a BN254 Groth16 key. The key's parser explains what is wrong with any other header. */
 function shapeOf(header: Buffer): KeyShape | undefined {
   if (header.length !== 660) return undefined;
-  const [wires, publics, domain] = [72, 76, 80].map((at) => G1_BYTES * header.readUInt32LE(at)) as [
-    number,
-    number,
-    number,
-  ];
+  const wires = G1_BYTES * header.readUInt32LE(72);
+  const publics = G1_BYTES * header.readUInt32LE(76);
+  const domain = G1_BYTES * header.readUInt32LE(80);
   return {
     lengths: { 3: publics + G1_BYTES, 5: wires, 6: wires, 7: 2 * wires, 8: wires - publics - G1_BYTES, 9: domain },
     delta: header.subarray(468, 468 + G1_BYTES),

@@ -137,7 +137,10 @@ function listNames(names: readonly string[]): string {
 export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
   const { format, description, shape, parse } = await detect(file, options);
   const start: Parsed[] = [];
-  for await (const batch of parse(textsOf(file))) if (start.push(...batch.slice(0, 2)) >= 2) break;
+  for await (const batch of parse(textsOf(file))) {
+    start.push(...batch.slice(0, 2));
+    if (start.length >= 2) break;
+  }
   const value = start[0]?.value;
   const [cells, next] = format === 'csv' ? start.map((row) => row.value as string[]) : [];
   const header = cells && isHeader(cells, next) ? cells : undefined;
@@ -189,7 +192,10 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     let number = header ? -1 : 0;
     for await (const batch of parse(textsOf(file, onRead))) {
       for (let at = 0; at < batch.length; at += BATCH_ROWS) {
-        const rows = batch.slice(at, at + BATCH_ROWS).map(({ value, line }) => ({ value, line, number: number++ }));
+        const rows = batch
+          .slice(at, at + BATCH_ROWS)
+          .map(({ value, line }, i) => ({ value, line, number: number + i }));
+        number += rows.length;
         yield rows.filter((row) => row.number >= 0);
       }
     }

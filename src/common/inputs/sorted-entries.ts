@@ -62,7 +62,10 @@ export class SortedEntries {
     for await (const batch of entries.#source.batches()) {
       if (signal?.aborted) throw new ZkraftError('cancelled', 'reading the entries was cancelled');
       checkEntryCount(count + batch.length);
-      for (const { key, value, place } of batch) entries.#put(count++, key, value, place);
+      for (const { key, value, place } of batch) {
+        entries.#put(count, key, value, place);
+        count += 1;
+      }
     }
     const order = new Float64Array(count);
     for (let record = 0; record < count; record++) order[record] = record;
@@ -174,7 +177,8 @@ export class SortedEntries {
         throw new ZkraftError('invalid_entry', message, { field: 'entries', remedy: 'keep only one of them' });
       }
       if (bit > closest.bit) closest = { bit, previous, record };
-      order[size++] = record;
+      order[size] = record;
+      size += 1;
     }
     if (closest.bit >= depth - 1) throw collision(both(closest.previous, closest.record), closest.bit, depth);
     this.repeated = order.length - size;
@@ -218,7 +222,9 @@ function openIterable(source: EntrySource): OpenEntries {
           `${locate(place)}.value`,
           'invalid_entry',
         );
-        if (batch.push({ key, value, place: place++ }) === BLOCK_RECORDS) yield batch.splice(0);
+        batch.push({ key, value, place });
+        place += 1;
+        if (batch.length === BLOCK_RECORDS) yield batch.splice(0);
       }
     }
     yield batch;

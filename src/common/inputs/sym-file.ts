@@ -35,14 +35,17 @@ export async function readDeclarations(file: SymFile, onChunk: () => void, check
   for await (const lines of readLines(file, onChunk)) {
     for (const line of lines) {
       const [, signal, wire, component = '', element = ''] = LINE.exec(line) ?? [];
-      if (Number(signal) !== ++lineNumber) {
+      lineNumber += 1;
+      if (Number(signal) !== lineNumber) {
         const message = `line ${lineNumber} of the sym file is not "${lineNumber},wire,component,main.name"`;
         const remedy = 'use the .sym file that circom --sym writes';
         throw new ZkraftError('file_invalid', message, { field: 'sym', remedy });
       }
       main ||= component;
       if (component !== main) return declarations;
-      if (checksOrder && wire !== '-1' && Number(wire) !== ++wires) {
+      const hasWire = wire !== '-1';
+      if (hasWire) wires += 1;
+      if (checksOrder && hasWire && Number(wire) !== wires) {
         const message = `line ${lineNumber} of the sym file is not in the order of the wires, as in a file from circom 1`;
         throw new ZkraftError('file_invalid', message, { field: 'sym', remedy: 'omit --sym' });
       }

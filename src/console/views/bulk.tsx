@@ -79,13 +79,14 @@ export function BulkDialog({ verb, title, targets, onClose }: BulkRequest & { on
       if (outcomes.has(task.task_id)) continue;
       signal.throwIfAborted();
       report({ text: `${formatCount(i)} of ${formatCount(tasks.length)}`, fraction: i / tasks.length });
-      setCount(outcomes.set(task.task_id, await apply(client, verb, task, signal)).size);
+      outcomes.set(task.task_id, await apply(client, verb, task, signal));
+      setCount(outcomes.size);
     }
     setDone(true);
   }
 
-  const groups = Object.keys(TONES).map((name) => [...outcomes.values()].filter(({ kind }) => kind === name));
-  const totals = groups.flatMap((group) => (group[0] ? `${formatCount(group.length)} ${group[0].kind}` : []));
+  const byKind = Object.keys(TONES).map((name) => [...outcomes.values()].filter(({ kind }) => kind === name));
+  const totals = byKind.filter((same) => same.length > 0).map((same) => `${formatCount(same.length)} ${same[0]?.kind}`);
   return (
     <Dialog title={title} onClose={onClose}>
       <div className="stack">
@@ -102,7 +103,7 @@ export function BulkDialog({ verb, title, targets, onClose }: BulkRequest & { on
         )}
         {count > 0 && (
           <Table
-            rows={groups.flat().slice(0, OUTCOMES_SHOWN)}
+            rows={byKind.flat().slice(0, OUTCOMES_SHOWN)}
             keyOf={({ target }) => target.task_id}
             columns={[
               {

@@ -62,7 +62,8 @@ async function previewOf(file: File): Promise<Preview> {
   const { table } = found;
   const rows: NonNullable<typeof table.first>[] = [];
   for await (const batch of table.batches()) {
-    if (rows.push(...batch.slice(0, PREVIEW.rows - rows.length)) === PREVIEW.rows) break;
+    rows.push(...batch.slice(0, PREVIEW.rows - rows.length));
+    if (rows.length === PREVIEW.rows) break;
   }
   const samples = table.columns.slice(0, PREVIEW.columns).map((column) => {
     const values = rows.map(table.column(column, 'the preview')).map((value) => {

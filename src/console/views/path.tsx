@@ -17,7 +17,8 @@ export const canProve = ({ kind, zero_value: zeroValue, size }: Tree, can: Acces
 export function PathCard({ tree }: { tree: Tree }) {
   const canRead = useAccess().can('leaves');
   const contents = contentsOf(tree.kind);
-  const [title, Lookup] = tree.kind === 'sparse' ? ['Key lookup', KeyLookup] : ['Leaf path', LeafLookup];
+  const title = tree.kind === 'sparse' ? 'Key lookup' : 'Leaf path';
+  const Lookup = tree.kind === 'sparse' ? KeyLookup : LeafLookup;
   return (
     <Card title={title}>
       {canRead ? (
@@ -86,10 +87,9 @@ function Path({ tree, target, version }: { tree: Tree; target: number | string; 
   return (
     <Loaded reading={reading}>
       {(path) => {
-        const [subject, claim] =
-          path.kind === 'sparse'
-            ? [{ key: path.key }, path.exists ? 'presence' : 'absence']
-            : [{ leaf_index: path.leaf_index }, `leaf ${path.leaf_index}`];
+        const subject = path.kind === 'sparse' ? { key: path.key } : { leaf_index: path.leaf_index };
+        const keyClaim = (exists: boolean) => (exists ? 'presence' : 'absence');
+        const claim = path.kind === 'sparse' ? keyClaim(path.exists) : `leaf ${path.leaf_index}`;
         const request = { tree_id: treeId, version: path.version, ...subject };
         const prove: Action = async ({ client, signal }) =>
           taskPath((await client.submitMerkleTask(request, { signal })).task_id);
@@ -189,7 +189,8 @@ function Drawing({ root, steps, end }: DrawingProps) {
 }
 
 function Node({ x, y, value, name }: { x: number; y: number; value: string; name?: string }) {
-  const [width, height] = name ? [230, LAYOUT.box + 6] : [116, LAYOUT.box];
+  const width = name ? 230 : 116;
+  const height = name ? LAYOUT.box + 6 : LAYOUT.box;
   return (
     <g className={name ? 'node end' : 'node'} transform={`translate(${x} ${y})`}>
       <title>{value}</title>

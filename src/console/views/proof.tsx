@@ -81,21 +81,17 @@ export function SignalTable<Row>({
 /** Says in words what the public signals of a built-in sparse circuit mean. Other circuits have no statement. */
 export function Statement({ circuit_id: circuitId, named_public_signals: named }: CompletedTask) {
   if (!/^merkle-sparse-\d+$/.test(circuitId)) return null;
-  const [root, key, value] = ['root', 'key', 'value'].map((name) => (
-    <code key={name} title={named[name]}>
-      {abbreviate(named[name] ?? '')}
-    </code>
-  ));
+  const signal = (name: string) => <code title={named[name]}>{abbreviate(named[name] ?? '')}</code>;
   const exists = named.exists === '1';
   return (
     <Notice tone="neutral" title={exists ? 'Proof of presence' : 'Proof of absence'}>
-      The sparse tree with the root {root}{' '}
+      The sparse tree with the root {signal('root')}{' '}
       {exists ? (
         <>
-          has the key {key}, with the value {value}
+          has the key {signal('key')}, with the value {signal('value')}
         </>
       ) : (
-        <>does not have the key {key}</>
+        <>does not have the key {signal('key')}</>
       )}
       .
     </Notice>

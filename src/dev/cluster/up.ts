@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
 import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
-import { ServiceGroup, waitForWorkers } from '../../launch/lifecycle.ts';
+import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
@@ -78,7 +78,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     for (const [section, values] of Object.entries(options.settings?.[kind] ?? {}))
       settings[section] = { ...settings[section], ...values };
   }
-  const group = new ServiceGroup(logger);
+  const services = new ServiceStack(logger);
   const step = (fraction: number, stage: string): void => {
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
@@ -97,7 +97,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       await replaceFile(settingsFile(dir, name), stringify(settings));
     }
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
-    const { postgres, store, failed } = await startDatabase(group, { ...options, dir, onProgress });
+    const { postgres, store, failed } = await startDatabase(services, { ...options, dir, onProgress });
     await store.close();
 
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
@@ -147,7 +147,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     });
     // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.
     const stopAll = async (): Promise<void> => void (await Promise.all(processes.map((child) => child.stop())));
-    group.addClosable('processes', stopAll, PROCESSES_STOP_MS);
+    services.addClosable('processes', stopAll, PROCESSES_STOP_MS);
     signal?.addEventListener('abort', () => void stopAll(), { once: true });
     step(0.8, 'starting the coordinators');
     const isCoordinator = (i: number): boolean => plan[i]?.kind === 'coordinator';
@@ -172,12 +172,12 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       kill: (name) => processes.find((_, i) => plan[i]?.name === name)?.kill(),
       done: failed,
       close: async () => {
-        await group.close();
+        await services.close();
         removeRecord(dir);
       },
     };
   } catch (error) {
-    await group.close();
+    await services.close();
     if (readClusterRecord(dir)?.pid === process.pid) removeRecord(dir);
     throw error;
   }

@@ -161,7 +161,11 @@ export class Multiplexer {
     const at = { P: 5, B: secondField, D: afterKind, C: afterKind }[type];
     if (at === undefined || original[at] === 0) return original;
     const ownName = stringAt(original, at);
-    const statement = session.statements.get(ownName) ?? { name: `s${this.#statementCount++}`, changesSession };
+    let statement = session.statements.get(ownName);
+    if (statement === undefined) {
+      statement = { name: `s${this.#statementCount}`, changesSession };
+      this.#statementCount += 1;
+    }
     if (type === 'P') session.statements.set(ownName, statement);
     if (type === 'C') session.statements.delete(ownName);
     session.mayHaveChanged ||= statement.changesSession;

@@ -233,7 +233,8 @@ export class Validators {
 
   /** Calls `copy`, which continues an unfinished file in `directory`, until no outage interrupts it. */
   async #resume<T>({ lease, stop: { signal } }: Attempt, directory: string, copy: () => Promise<T>): Promise<T> {
-    for (let [retry, copiedBytes] = [0, 0]; ; retry++) {
+    let copiedBytes = 0;
+    for (let retry = 0; ; retry++) {
       try {
         return await copy();
       } catch (thrown) {

@@ -98,8 +98,8 @@ async function post({ url, headers: own, id, body, secrets, isAllowed }: Webhook
     'webhook-timestamp': String(Math.floor(now.getTime() / 1_000)),
     'webhook-signature': secrets.map((secret) => new Webhook(secret).sign(id, now, body)).join(' '),
   };
-  const [send, Agent] =
-    protocol === 'https:' ? [httpsRequest, RequestFilteringHttpsAgent] : [httpRequest, RequestFilteringHttpAgent];
+  const send = protocol === 'https:' ? httpsRequest : httpRequest;
+  const Agent = protocol === 'https:' ? RequestFilteringHttpsAgent : RequestFilteringHttpAgent;
   const options = { method: 'POST', headers, agent: new Agent(filter), signal };
   return await new Promise<IncomingMessage>((resolve, reject) => {
     send(href, options, resolve).on('error', reject).end(body);

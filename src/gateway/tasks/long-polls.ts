@@ -10,6 +10,8 @@ export interface LongPollDependencies {
 /**
  * Runs `wait` as one of the client's long polls, outside its slot, and returns its result. If the client disconnects or the
  * server shuts down, aborts the wait and falls back to `current`, the state that the caller read before waiting.
+ *
+ * For a single task, `wait` calls `TaskStore.waitTerminal` in src/store/tasks/tasks.ts.
  */
 export async function longPoll<T>(
   request: FastifyRequest,
@@ -33,14 +35,18 @@ export async function longPoll<T>(
   // caller was reading the current state.
   if (socket.destroyed || closing.aborted) onStop();
   const { signal } = stop;
+  const outcomeOf = (value: T) => {
+    if (isDone(value)) return 'ended';
+    if (closing.aborted) return 'closed';
+    return signal.aborted ? 'gone' : 'timeout';
+  };
   try {
     const value = await wait(signal).catch((thrown: unknown) => {
       // An abort is not an error: return the last known state, and the client can poll again.
       if (signal.aborted) return current;
       throw thrown;
     });
-    const outcome = isDone(value) ? 'ended' : closing.aborted ? 'closed' : signal.aborted ? 'gone' : 'timeout';
-    metrics.longPolls.inc({ outcome });
+    metrics.longPolls.inc({ outcome: outcomeOf(value) });
     return value;
   } finally {
     socket.removeListener('close', onStop);

@@ -72,6 +72,7 @@ type Selected = ({ readonly leafIndex: number } | { readonly key: bigint }) & {
 
 type SelectedLeaf = Extract<Selected, { leafIndex: number }>;
 
+/** Where the paths come from. `MerkleRequests.#source` in src/gateway/tasks/merkle-request.ts selects the implementation. */
 interface Source {
   /** Canonical form of the source that the client specified. This value is part of the request hash. */
   readonly identity: readonly unknown[];
@@ -108,6 +109,7 @@ export class MerkleRequests {
     ]);
     return {
       hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
+      // Called by `submit` in src/gateway/tasks/submission.ts.
       resolve: async () => {
         const { paths, ...found } = await source.read();
         const items = await mapItems<Selected, NewBatchItem>(
@@ -215,7 +217,8 @@ export class MerkleRequests {
       identity: ['path', body.depth, sha256Hex(packElements([path.root, path.leaf, ...path.siblings]))],
       read: async () => {
         const circuit = await this.#circuit(path.siblings.length, body);
-        if ((await this.#deps.hasher.rootOf(path)) === path.root) return { circuit, paths: [path] };
+        const root = await this.#deps.hasher.rootOf(path);
+        if (root === path.root) return { circuit, paths: [path] };
         throw fieldError(
           'wrong_path',
           'path',
@@ -227,7 +230,8 @@ export class MerkleRequests {
   }
 
   #circuit(depth: number, body: MerkleBody, kind?: 'fixed' | 'sparse'): Promise<PinnedCircuit> {
-    if ((body.depth ?? depth) === depth) return this.#deps.circuits.merkle(depth, body.circuit_version, kind);
+    const matchesDepth = body.depth === undefined || body.depth === depth;
+    if (matchesDepth) return this.#deps.circuits.merkle(depth, body.circuit_version, kind);
     throw fieldError('invalid_depth', 'depth', `is ${body.depth}, but the tree has depth ${depth}`, 'omit depth');
   }
 }

@@ -175,7 +175,8 @@ export class RequestPaths {
     for (const selector of selectors) {
       const current = opened.get(selector.tree) ?? (await within(selector, this.#deps.trees.get(owner, selector.tree)));
       const tree = opened.get(current.id) ?? current;
-      opened.set(selector.tree, tree).set(tree.id, tree);
+      opened.set(selector.tree, tree);
+      opened.set(tree.id, tree);
       const { version = tree.version, root } = selector.at;
       const at = root === undefined || (root === tree.root && tree.syncBase === undefined) ? { version } : { root };
       const key = sourceKey(tree.id, at);
@@ -190,14 +191,14 @@ export class RequestPaths {
     const { trees, hasher } = this.#deps;
     const { owner, admission } = this.#submitter;
     for (let from = 0, at = first; from < selectors.length; from += READ_PATHS_MAX) {
-      const group = selectors.slice(from, from + READ_PATHS_MAX);
-      const targets = group.map(({ target }) => target);
+      const slice = selectors.slice(from, from + READ_PATHS_MAX);
+      const targets = slice.map(({ target }) => target);
       const reading = trees.paths(owner, stored.id, at, targets, hasher, admission.reservePeak);
-      const { version, root, shape, paths } = await within(group[0] as Selector, reading);
+      const { version, root, shape, paths } = await within(slice[0] as Selector, reading);
       at = { version };
       const tree = this.#trees.get(sourceKey(stored.id, at)) ?? describeTree({ ...stored, version, root });
       this.#trees.set(sourceKey(stored.id, at), tree);
-      for (const [i, selector] of group.entries()) {
+      for (const [i, selector] of slice.entries()) {
         const path = paths[i] as TreePath | SparsePath;
         let { siblings } = path;
         if (shape.kind === 'sparse') {

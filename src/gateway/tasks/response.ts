@@ -16,8 +16,10 @@ export const taskNotFound = (subject = 'task', field = 'id', advice = 'check the
   });
 
 /** Returns the response fields that identify the tree version of a Merkle task or a transition chain. */
-export const treeOf = ({ trees: [tree] = [] }: Pick<TaskRow, 'trees'>) =>
-  tree === undefined ? {} : { tree_id: tree.id, version: tree.version };
+export function treeOf({ trees }: Pick<TaskRow, 'trees'>) {
+  const tree = trees?.[0];
+  return tree === undefined ? {} : { tree_id: tree.id, version: tree.version };
+}
 
 /** Returns whether a task was submitted with `paths`, or with a key of a sparse tree. */
 export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>): boolean =>

@@ -94,6 +94,11 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addDeleteRoute(api, deps);
 }
 
+/**
+ * Adds `POST /tasks/merkle`. Before the handler, a request passes the hooks of
+ * `addAccessControl` in src/gateway/access.ts and `addAdmission` in src/gateway/admission.ts.
+ * The response has only the task's ID and status. For the proof, see `addStatusRoute` in src/gateway/tasks/routes.ts.
+ */
 function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   const requests = new MerkleRequests(deps);
   api.post(
@@ -195,12 +200,16 @@ const submitHooks = (deps: TaskRouteDependencies) => ({
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
     if (request.errorCode === 'circuit_preparing') return;
     if (reply.statusCode === 202) deps.checks.recordSubmission();
-    if (reply.statusCode === 202) deps.metrics.submissions.inc({ outcome: 'created' });
-    else if (reply.statusCode === 200) deps.metrics.submissions.inc({ outcome: 'repeated' });
-    else deps.metrics.submissions.inc({ outcome: reply.statusCode >= 500 ? 'failed' : 'refused' });
+    deps.metrics.submissions.inc({ outcome: submissionOutcome(reply.statusCode) });
     if (reply.statusCode >= 500) request.log.warn({ code: request.errorCode }, 'task submission failed');
   },
 });
+
+function submissionOutcome(statusCode: number) {
+  if (statusCode === 202) return 'created';
+  if (statusCode === 200) return 'repeated';
+  return statusCode >= 500 ? 'failed' : 'refused';
+}
 
 /** Stores a submission, sets the status and headers of the response, and returns the response body. */
 async function accept(
@@ -235,6 +244,7 @@ async function accept(
   });
 }
 
+/** Adds `GET /tasks/{id}`, which returns the proof. With `wait`, the request stays open until the task has finished. */
 function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   api.get(
     '/tasks/:id',
@@ -354,20 +364,18 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
       const read = () => deps.batches.batchResults(request.owner, id, { after, limit });
       let page = await read();
-      if (waitMs > 0 && page?.items.length === 0 && after < page.size - 1) {
+      const isNextItemUnfinished = page?.items.length === 0 && after < page.size - 1;
+      if (waitMs > 0 && isNextItemUnfinished) {
         // Many polls can wake at once, so each waits for one item and then reads its page in a slot.
         const wait = (signal: AbortSignal) => deps.batches.waitItem(request.owner, id, after + 1, waitMs, signal);
-        if (await longPoll(request, deps, false, wait, (isFinished) => isFinished)) {
+        const hasFinished = await longPoll(request, deps, false, wait, (isFinished) => isFinished);
+        if (hasFinished) {
           await request.admission.enterSlot();
           page = await read();
         }
       }
       if (page === undefined) throw batchNotFound();
-      let values = 0;
-      const items = page.items.filter(({ link, publicSignals }) => {
-        values += link?.type === 'append' ? link.leaves.length : (publicSignals?.length ?? 0) / ELEMENT_BYTES;
-        return values <= RESULTS_VALUES_MAX;
-      });
+      const items = withinValueLimit(page.items);
       const lastPosition = after + items.length;
       const results = [];
       // The lookup is cached. The items share one version, except in a transition chain.
@@ -380,6 +388,16 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       });
     },
   );
+}
+
+/** Returns the first items that together have at most `RESULTS_VALUES_MAX` values. */
+function withinValueLimit(items: readonly ItemResult[]): readonly ItemResult[] {
+  let values = 0;
+  for (const [i, { link, publicSignals }] of items.entries()) {
+    values += link?.type === 'append' ? link.leaves.length : (publicSignals?.length ?? 0) / ELEMENT_BYTES;
+    if (values > RESULTS_VALUES_MAX) return items.slice(0, i);
+  }
+  return items;
 }
 
 function describeBatchItem(row: ItemResult, circuit: PinnedCircuit | undefined): schemas.BatchResultJson {
@@ -432,9 +450,10 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
       const { cursor, status, batch_id: batchId, metadata } = request.query;
       const limit = Number(request.query.limit);
       const after = cursor === undefined ? undefined : readCursor(cursor);
-      const matches = batchId
-        ? undefined
-        : metadata && (await tasks.searchMetadata('tasks', request.owner, metadata, after));
+      const searchesMetadata = metadata !== undefined && !batchId;
+      const matches = searchesMetadata
+        ? await tasks.searchMetadata('tasks', request.owner, metadata, after)
+        : undefined;
       const rows = await tasks.list(request.owner, {
         limit,
         ...(status === undefined ? {} : { status }),
@@ -581,8 +600,10 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
           await request.admission.reserveQuota(1, bytes);
         },
       });
-      if (found === undefined)
-        throw (await batches.findBatch(request.owner, id)) ? batchNotResubmittable() : taskNotFound();
+      if (found === undefined) {
+        const batch = await batches.findBatch(request.owner, id);
+        throw batch ? batchNotResubmittable() : taskNotFound();
+      }
       const { task, outcome } = found;
       if (outcome === 'rejected') {
         const error = new ZkraftError(
@@ -646,7 +667,8 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
         const remedy = 'cancel it or wait for it to finish, then delete it';
         return sendStatusConflict(reply, new ZkraftError('task_not_finished', message, { remedy }), row);
       }
-      if (!(await tasks.deleteFinished(owner, id, request.id, request.keyId))) throw taskNotFound();
+      const isDeleted = await tasks.deleteFinished(owner, id, request.id, request.keyId);
+      if (!isDeleted) throw taskNotFound();
       request.log.info({ task_id: id, owner }, 'task deleted');
       return reply.send(successBody(request, { task_id: id }));
     },

@@ -26,6 +26,8 @@ export interface TaskRequest {
   /**
    * Reads the stored data that the request refers to, such as a circuit and a tree. This is a separate step, because a
    * retry must find its original task by `hash` even if that data is gone.
+   *
+   * For a Merkle task, the implementation is part of `MerkleRequests.parse` in src/gateway/tasks/merkle-request.ts.
    */
   resolve(): Promise<ResolvedRequest>;
   /** For a request with paths, describes the trees of the accepted task, which an earlier request may have created. */
@@ -132,7 +134,8 @@ export async function submit(
 
   let newBatch: NewBatch;
   try {
-    await admission.reserveQuota((content.kind === 'batch' ? content.items : content.circuitDigests).length, 0);
+    const proofs = content.kind === 'batch' ? content.items.length : content.circuitDigests.length;
+    await admission.reserveQuota(proofs, 0);
     newBatch = await planBatch(submission, content);
     await admission.reserveQuota(0, submissionBytes(newBatch.items, newBatch));
   } catch (error) {
@@ -171,7 +174,8 @@ async function findOriginal(
 ): Promise<SubmittedTask | BatchRow | undefined> {
   if (idempotencyKey === undefined) return undefined;
   const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, withMetadata(request.hash, metadata));
-  return id === undefined ? undefined : ((await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id)));
+  if (id === undefined) return undefined;
+  return (await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id));
 }
 
 /**
@@ -184,7 +188,8 @@ export function contentHash({ circuit, trees, content }: Omit<ResolvedRequest, '
   // Tree versions are immutable, so the range and the circuits determine the links of a chain.
   if (content.kind === 'chain')
     return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();
-  for (const { payload, input } of content.kind === 'batch' ? content.items : [content.task]) {
+  const items = content.kind === 'batch' ? content.items : [content.task];
+  for (const { payload, input } of items) {
     hash.update(JSON.stringify([payload, input.length])).update(input);
   }
   return hash.digest();

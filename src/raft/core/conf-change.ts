@@ -130,7 +130,8 @@ function* fieldsOf(data: Uint8Array): Generator<{ readonly field: number; readon
   const varint = (): number => {
     let value = 0;
     for (let scale = 1; ; scale *= 128) {
-      const byte = data[at++];
+      const byte = data[at];
+      at += 1;
       if (byte === undefined || scale > 2 ** 49)
         throw new RaftConfigError('configuration change: truncated or overlong varint');
       value += (byte % 128) * scale;

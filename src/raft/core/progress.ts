@@ -227,7 +227,8 @@ export class Inflights {
   freeUpTo(index: LogIndex): void {
     for (let next = this.#queue[this.#head]; next !== undefined && next.index <= index; ) {
       this.#bytes -= next.bytes;
-      next = this.#queue[++this.#head];
+      this.#head += 1;
+      next = this.#queue[this.#head];
     }
     if (this.#head > 64 && this.#head * 2 > this.#queue.length) {
       this.#queue = this.#queue.slice(this.#head);

@@ -314,14 +314,14 @@ const QUEUE = `SELECT ${QUEUE_LENGTHS} FROM task_counts WHERE $1::text IS NULL O
 
 /** Reads the newest rows of `table` for each of the statuses. */
 const newestOf = (table: string, condition: string, statuses: string): string => `
-  SELECT found.* FROM unnest(${statuses}::text[]) AS lane (status), LATERAL (
+  SELECT found.* FROM unnest(${statuses}::text[]) AS wanted (status), LATERAL (
     SELECT id, created_at, ${table === 'batches'} AS is_batch FROM ${table}
-    WHERE owner = $1 AND ${condition} AND ${newestWith('status', 'lane.status', { time: '$4', id: '$5', limit: '$6' })}) AS found`;
+    WHERE owner = $1 AND ${condition} AND ${newestWith('status', 'wanted.status', { time: '$4', id: '$5', limit: '$6' })}) AS found`;
 
 /** The conditions are the predicate or the leading columns of the index that each case needs. */
 function newestSubmissions(circuitId: string | undefined, statuses: string): string {
-  const [ofCircuit, isSingle] =
-    circuitId === undefined ? ['$2::text IS NULL', 'NOT is_item'] : ['circuit_id = $2', 'batch_id IS NULL'];
+  const ofCircuit = circuitId === undefined ? '$2::text IS NULL' : 'circuit_id = $2';
+  const isSingle = circuitId === undefined ? 'NOT is_item' : 'batch_id IS NULL';
   return `${newestOf('tasks', `${ofCircuit} AND ${isSingle}`, statuses)} UNION ALL ${newestOf('batches', ofCircuit, statuses)}`;
 }
 

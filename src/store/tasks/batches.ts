@@ -15,7 +15,7 @@ import type { TaskPayload } from '../../tasks/index.ts';
 import { bytesArray, plainArray, textArray } from '../arrays.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { GroupedReads } from '../grouped-reads.ts';
+import { ReadBatcher } from '../read-batcher.ts';
 import { taskRowBytes } from '../storage.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
@@ -122,6 +122,10 @@ const LOCK_RETRY_MS = 5;
 /** Maximum retries for recording a cancellation request on items that another transaction has locked. */
 const MARK_RETRIES_MAX = 100;
 
+/**
+ * Inserts a batch with its items. The trigger `tasks_inserted` then notifies the leader, which has subscribed with
+ * `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
+ */
 const INSERT = `
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
@@ -230,7 +234,7 @@ export class BatchStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #waiters: TerminalWaiters;
-  readonly #progress: GroupedReads<Row>;
+  readonly #progress: ReadBatcher<Row>;
 
   constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters) {
     this.#database = database;
@@ -240,7 +244,7 @@ export class BatchStore {
       const rows = await database.query('waiting for a batch', PROGRESS, [keys]);
       return new Map(rows.map((row) => [row.key as string, row]));
     };
-    this.#progress = new GroupedReads(read, PROGRESS_KEYS_MAX);
+    this.#progress = new ReadBatcher(read, PROGRESS_KEYS_MAX);
   }
 
   /** Inserts a batch and its items atomically, or returns the existing batch for a duplicate request. */

@@ -9,7 +9,7 @@ import { plainArray } from '../arrays.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { GroupedReads } from '../grouped-reads.ts';
+import { ReadBatcher } from '../read-batcher.ts';
 import type { Submission } from './submission-types.ts';
 import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
@@ -100,8 +100,11 @@ export async function withInputs<T extends object>(
   });
 }
 
-export const eraseInputs = async (database: Database, retentionMs: number): Promise<boolean> =>
-  (await database.query('erasing task inputs', ERASE, [retentionMs])).length === ERASE_ROWS_MAX;
+/** Erases a bounded number of expired inputs. Returns whether more may remain. */
+export async function eraseInputs(database: Database, retentionMs: number): Promise<boolean> {
+  const erased = await database.query('erasing task inputs', ERASE, [retentionMs]);
+  return erased.length === ERASE_ROWS_MAX;
+}
 
 interface StoredInput {
   readonly input: Uint8Array | undefined;
@@ -111,7 +114,7 @@ interface StoredInput {
 export class TaskInputs {
   readonly #database: Database;
   readonly #keyring: Keyring;
-  readonly #reads = new GroupedReads((ids) => this.#readGroup(ids), READ_ROWS_MAX);
+  readonly #reads = new ReadBatcher((ids) => this.#readAndDecrypt(ids), READ_ROWS_MAX);
 
   constructor(database: Database, keyring: Keyring) {
     this.#database = database;
@@ -119,17 +122,20 @@ export class TaskInputs {
   }
 
   async read(taskIds: readonly string[], isShared: boolean): Promise<ReadonlyMap<string, Uint8Array>> {
+    // Concurrent calls share one call of `TaskInputs.#readAndDecrypt` in src/store/tasks/inputs.ts.
     const found = await this.#reads.getAll(taskIds);
     const inputs = new Map<string, Uint8Array>();
     for (const id of taskIds) {
-      const { input, isDedicated } = found.get(id) ?? {};
+      const stored = found.get(id);
+      if (stored === undefined) continue;
+      const { input, isDedicated } = stored;
       if (isShared && isDedicated) throw new ZkraftError('forbidden', 'the owner of these tasks has dedicated workers');
       if (input !== undefined) inputs.set(id, input);
     }
     return inputs;
   }
 
-  async #readGroup(ids: readonly string[]): Promise<ReadonlyMap<string, StoredInput>> {
+  async #readAndDecrypt(ids: readonly string[]): Promise<ReadonlyMap<string, StoredInput>> {
     const rows = await this.#database.query('reading task inputs', READ, [plainArray(ids)]);
     if (rows.length === 0) return new Map();
     const key = await this.#keyring.tasks();
@@ -137,7 +143,8 @@ export class TaskInputs {
       rows.map((row) => [row.id as string, { input: decryptInput(key, row), isDedicated: row.is_dedicated }]),
     );
     // The leader fails a task whose input is corrupt, so first check that the cached key is still current.
-    if ([...inputs.values()].some(({ input }) => input === undefined)) await this.#keyring.confirm(key);
+    const hasCorruptInput = [...inputs.values()].some(({ input }) => input === undefined);
+    if (hasCorruptInput) await this.#keyring.confirm(key);
     return inputs;
   }
 }

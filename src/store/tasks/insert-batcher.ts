@@ -67,7 +67,14 @@ WITH given AS (
 )
 SELECT id FROM task`;
 
-/** Inserts tasks in one statement and returns the IDs that were inserted. The other tasks are duplicates. */
+/**
+ * Inserts tasks in one statement and returns the IDs that were inserted. The other tasks are duplicates.
+ *
+ * The gateway never calls the leader. Instead, the statement fires the trigger `tasks_inserted`, which runs
+ * `zkraft_add_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql.
+ * That function sends each owner's name on the channel `zkraft_task_inserted`. After the commit, the leader receives it
+ * through `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
+ */
 export async function insertTasks(tasks: readonly EncryptedTask[], run: Run): Promise<ReadonlySet<string>> {
   const rows = await run(INSERT, columnsOf(tasks), NAME);
   return new Set(rows.map((row) => row.id as string));
@@ -114,6 +121,7 @@ export class InsertBatcher {
    */
   insert(task: EncryptedTask): Promise<boolean> {
     return new Promise((resolve) => {
+      // `InsertBatcher.#run` in src/store/tasks/insert-batcher.ts drains this queue.
       this.#waiting.push({ settle: resolve, sinceMs: performance.now(), ...task });
       if (!this.#running) void this.#run();
     });
@@ -133,34 +141,31 @@ export class InsertBatcher {
     this.#running = false;
   }
 
+  /** Removes the tasks for the next statement from the queue. */
   #take(): Waiting[] {
     this.#rejectExpired();
     let bytes = 0;
-    const end = this.#waiting.findIndex(({ ciphertext }, i) => {
+    let rows = 0;
+    for (const { ciphertext } of this.#waiting) {
       bytes += ciphertext.length;
-      return i === ROWS_MAX || (i > 0 && bytes > BYTES_MAX);
-    });
-    return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
+      const isFull = rows === ROWS_MAX || (rows > 0 && bytes > BYTES_MAX);
+      if (isFull) break;
+      rows += 1;
+    }
+    return this.#waiting.splice(0, rows);
   }
 
   #rejectExpired(): void {
     const beforeMs = performance.now() - WAIT_MS_MAX;
     const inTime = this.#waiting.findIndex(({ sinceMs }) => sinceMs >= beforeMs);
-    for (const { settle } of this.#waiting.splice(0, inTime === -1 ? this.#waiting.length : inTime)) {
-      const seconds = WAIT_MS_MAX / 1_000;
-      settle(
-        Promise.reject(
-          new ZkraftError(
-            'database_unavailable',
-            `the task waited more than ${seconds} s to be written to PostgreSQL`,
-            { remedy: 'retry later' },
-          ),
-        ),
-      );
+    const expired = this.#waiting.splice(0, inTime === -1 ? this.#waiting.length : inTime);
+    for (const { settle } of expired) {
+      const message = `the task waited more than ${WAIT_MS_MAX / 1_000} s to be written to PostgreSQL`;
+      settle(Promise.reject(new ZkraftError('database_unavailable', message, { remedy: 'retry later' })));
     }
   }
 
-  /** Writes a group of tasks and settles each task's promise. Never rejects. */
+  /** Writes tasks in one statement and settles each task's promise. Never rejects. */
   async #write(batch: readonly Waiting[]): Promise<void> {
     const run: Run = (text, values, name) => this.#database.query('inserting tasks', text, values, name);
     try {
@@ -168,11 +173,10 @@ export class InsertBatcher {
       for (const { id, settle } of batch) settle(created.has(id));
     } catch (error) {
       const isUnavailable = ZkraftError.from(error).code === 'database_unavailable' && !isConflict(error);
+      const retriesAlone = batch.length > 1 && !isUnavailable;
       for (const entry of batch) {
-        const skipRetry = batch.length === 1 || isUnavailable;
-        entry.settle(
-          skipRetry ? Promise.reject(error) : insertTasks([entry], run).then((created) => created.has(entry.id)),
-        );
+        if (retriesAlone) entry.settle(insertTasks([entry], run).then((created) => created.has(entry.id)));
+        else entry.settle(Promise.reject(error));
       }
     }
   }

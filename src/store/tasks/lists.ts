@@ -20,6 +20,12 @@ export const newestWith = (column: string, value: string, { time, id, limit }: P
   ${column} >= ${value} AND (${column}, created_at, id) < (${value}, ${time}::timestamptz, ${id}::uuid)
   ORDER BY ${column} DESC, created_at DESC, id DESC LIMIT (SELECT ${limit}::int)`;
 
+/** Appends `value` to the parameters of a statement, and returns its placeholder, such as `$3`. */
+export function addParameter(values: unknown[], value: unknown): string {
+  values.push(value);
+  return `$${values.length}`;
+}
+
 export interface TaskPage {
   readonly owner?: string | undefined;
   readonly status?: string | undefined;
@@ -33,7 +39,7 @@ export interface TaskPage {
  */
 export function tasksOfPage({ owner, status, after, limit }: TaskPage, values: unknown[]): string {
   if (owner === undefined && status === undefined) return 'tasks';
-  const parameter = (value: unknown): string => `$${values.push(value)}`;
+  const parameter = (value: unknown): string => addParameter(values, value);
   const bounds = {
     time: parameter(after?.createdAt ?? 'infinity'),
     id: parameter(after?.id ?? LAST_ID),
@@ -43,8 +49,8 @@ export function tasksOfPage({ owner, status, after, limit }: TaskPage, values: u
     `(SELECT * FROM tasks WHERE ${condition} AND ${newestWith(column, parameter(value), bounds)})`;
   if (status === undefined) return `${newest('owner', owner)} AS tasks`;
   if (owner === undefined) return `${newest('status COLLATE "C"', status)} AS tasks`;
-  const lanes = ['is_item', 'NOT is_item'].map((kind) =>
+  const ranges = ['is_item', 'NOT is_item'].map((kind) =>
     newest('status', status, `owner = ${parameter(owner)} AND ${kind}`),
   );
-  return `(${lanes.join(' UNION ALL ')}) AS tasks`;
+  return `(${ranges.join(' UNION ALL ')}) AS tasks`;
 }

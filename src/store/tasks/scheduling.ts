@@ -21,12 +21,12 @@ import { TaskInputs } from './inputs.ts';
 import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
 import { HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
-/** A position in the ready queue of one owner and priority, which is ordered by `created_at` and then `id`. */
+/** A position in a priority level: the ready tasks of one owner and priority, ordered by `created_at` and then `id`. */
 export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
 
 /**
- * Returns the `after` argument that makes `readyTasks` read all queues of an owner from the start. The list has one
- * position for each priority, highest priority first.
+ * Returns the `after` argument that makes `readyTasks` read all priority levels of an owner from the start. The list
+ * has one position for each level, highest priority first.
  */
 export const readyFromStart = (owner: string): readonly ReadyKey[] =>
   [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map((priority) => ({
@@ -117,7 +117,12 @@ export interface ClusterRow {
   readonly cursor: number;
 }
 
+/**
+ * Carries the owners of new tasks. The sender is `zkraft_add_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql,
+ * whose trigger fires on each insert, such as that of `insertTasks` in src/store/tasks/insert-batcher.ts.
+ */
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
+/** Notified by the trigger `tasks_cancel_requested`, without a payload. */
 const CANCEL_CHANNEL = 'zkraft_task_cancel';
 /**
  * The `application_name` of the connection in which a leader writes task changes. A new leader uses this name to find
@@ -140,19 +145,19 @@ const PAGE_ROWS_MAX = 10_000;
  * Table statistics describe a queue poorly, so the plan must not depend on them. Only `tasks_ready_idx` provides the
  * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
  * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
- * `is_dedicated` depends on the lane instead of the row, so that PostgreSQL reads `owners` once for each lane.
+ * `is_dedicated` depends on the priority level instead of the row, so that PostgreSQL reads `owners` once for each level.
  * Thousands of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
  */
 const READY = `
-SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS lane (priority, created_at, id, owner)
+SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS level (priority, created_at, id, owner)
 CROSS JOIN LATERAL (
-  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('lane.owner')} AS is_dedicated FROM tasks
+  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('level.owner')} AS is_dedicated FROM tasks
   WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest($6::uuid[]))
     AND circuit_digest <> ALL($7::bytea[])
     AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
     AND ($9::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
-    AND tasks.owner COLLATE "C" = ANY(ARRAY[lane.owner]) AND tasks.priority = lane.priority
-    AND (tasks.created_at, tasks.id) > (lane.created_at, lane.id)
+    AND tasks.owner COLLATE "C" = ANY(ARRAY[level.owner]) AND tasks.priority = level.priority
+    AND (tasks.created_at, tasks.id) > (level.created_at, level.id)
   ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
 ) AS ready`;
 
@@ -345,12 +350,14 @@ export class PgSchedulingStore {
   /** Finds the owners with pending tasks. The cost grows with the number of those owners, not with their backlogs. */
   async readyOwners(): Promise<ReadyOwners> {
     const rows = await this.#queue.query('finding the owners of pending tasks', READY_OWNERS);
-    return {
-      owners: rows.flatMap(({ owner, weight }) => (weight === null ? [owner as string] : [])).sort(),
-      weights: new Map(
-        rows.flatMap(({ owner, weight }) => (weight === null ? [] : [[owner as string, weight as number]])),
-      ),
-    };
+    const owners: string[] = [];
+    const weights = new Map<string, number>();
+    for (const { owner, weight } of rows) {
+      if (weight === null) owners.push(owner);
+      else weights.set(owner, weight);
+    }
+    owners.sort();
+    return { owners, weights };
   }
 
   /**
@@ -405,6 +412,9 @@ export class PgSchedulingStore {
    * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
    * notification connection is established, the owners are undefined, because notifications may have been lost. Returns
    * a function that unsubscribes.
+   *
+   * `Leader.start` in src/coordinator/leader.ts subscribes, and passes each owner to
+   * `Scheduler.inserted` in src/coordinator/scheduler/scheduler.ts.
    */
   onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
     return this.#on(INSERTED_CHANNEL, listener);
@@ -418,22 +428,26 @@ export class PgSchedulingStore {
   /** Calls `listener` with the payloads of the notifications, or with undefined if some may have been lost. */
   #on(channel: string, listener: (payloads: ReadonlySet<string> | undefined) => void): () => void {
     let due: Set<string | undefined> | undefined;
+    let stopped = false;
     // Coalesce the notifications of one event-loop iteration into one call.
     const call = (payload?: string): void => {
-      if (due !== undefined) return void due.add(payload);
+      if (due !== undefined) {
+        due.add(payload);
+        return;
+      }
       const payloads = new Set([payload]);
       due = payloads;
       setImmediate(() => {
         due = undefined;
         if (stopped) return;
         try {
-          listener(payloads.has(undefined) ? undefined : (payloads as Set<string>));
+          const mayHaveLostSome = payloads.has(undefined);
+          listener(mayHaveLostSome ? undefined : (payloads as Set<string>));
         } catch (error) {
           this.#logger.error({ reason: (error as Error).message }, 'a database notification handler failed');
         }
       });
     };
-    let stopped = false;
     const unsubscribe = this.#listener.subscribe(channel, { notified: call, resync: call });
     return () => {
       stopped = true;
@@ -447,7 +461,8 @@ export class PgSchedulingStore {
    */
   async claimCluster(clusterId: string, predecessors: readonly string[] = []): Promise<ClusterRow> {
     const found = (await this.#cluster()) ?? (await this.#insertCluster(clusterId));
-    if (found === undefined || ![clusterId, ...predecessors, NO_CLUSTER].includes(found.clusterId)) {
+    const claimableIds = [clusterId, ...predecessors, NO_CLUSTER];
+    if (found === undefined || !claimableIds.includes(found.clusterId)) {
       throw foreignCluster(found, clusterId);
     }
     // Terminate the previous leader's connection. Do this after the ownership check, to avoid disconnecting another
@@ -474,6 +489,13 @@ export class PgSchedulingStore {
    * row is skipped if the stored task is terminal or was written in the same generation with an equal or higher
    * `fenceIndex`. Returns false, writing nothing, if the stored cursor is not `expectedCursor`. Rejects with
    * `foreign_cluster` if the stored cluster ID or generation differs from `cluster`.
+   *
+   * The leader never calls a gateway. Instead, the statement fires the trigger `tasks_done`, which runs
+   * `zkraft_finish_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql.
+   * After the commit, the gateways receive that function's notifications:
+   *
+   * - `zkraft_task_done` ends long polls, through `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.
+   * - `zkraft_event` wakes the readers of events, through `EventStore.watch` in src/store/notifications/events.ts.
    */
   async project(
     cluster: { readonly clusterId: string; readonly generation: number },

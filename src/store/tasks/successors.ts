@@ -339,7 +339,7 @@ export class TaskSuccessors {
   }
 }
 
-/** Splits tasks into the groups that one `INSERT` can take, and keeps their order. */
+/** Splits tasks into steps that each fit in one `INSERT`, and keeps their order. */
 function* stepsOf(rows: readonly Row[]): Generator<Row[]> {
   let step: Row[] = [];
   let bytes = 0;

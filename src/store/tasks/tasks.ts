@@ -13,7 +13,7 @@ import { pruneHistory, pruneStep } from '../admin/prune.ts';
 import { cutoffTime } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { GroupedReads } from '../grouped-reads.ts';
+import { ReadBatcher } from '../read-batcher.ts';
 import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
@@ -26,7 +26,7 @@ import {
   withInputs,
 } from './inputs.ts';
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
-import { tasksOfPage } from './lists.ts';
+import { addParameter, tasksOfPage } from './lists.ts';
 import { type ListPosition, type Metadata, type MetadataMatches, searchMetadata, type TaskList } from './metadata.ts';
 import {
   IS_CURRENT_ITEM,
@@ -81,7 +81,7 @@ const TRIES_MAX = 8;
 const READ = `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")},
   ${PREPARATION_COLUMN}
 FROM tasks WHERE id = ANY($1::uuid[])`;
-/** Maximum rows per grouped read. A row with a proof and an input takes about 2 KB. */
+/** Maximum rows per query of the `ReadBatcher`. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
 const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, trees';
 const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
@@ -96,7 +96,7 @@ export class TaskStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #batcher: InsertBatcher;
-  readonly #reads: GroupedReads<Row>;
+  readonly #reads: ReadBatcher<Row>;
   readonly #waiters: TerminalWaiters;
   readonly #control: TaskControl;
   readonly #successors: TaskSuccessors;
@@ -115,7 +115,7 @@ export class TaskStore {
       const rows = await database.query('finding a task', READ, [ids]);
       return new Map(rows.map((row) => [row.id as string, row]));
     };
-    this.#reads = new GroupedReads(read, READ_ROWS_MAX);
+    this.#reads = new ReadBatcher(read, READ_ROWS_MAX);
     this.#waiters = waiters;
     this.#control = control;
     this.#successors = successors;
@@ -124,6 +124,8 @@ export class TaskStore {
   /**
    * Inserts a task, or returns its existing duplicate. Can reject with `idempotency_conflict` or
    * `cancellation_pending`.
+   *
+   * With or without an idempotency key, the row is written by `insertTasks` in src/store/tasks/insert-batcher.ts.
    */
   async insert(task: NewTask): Promise<InsertOutcome> {
     const dataKey = await this.#keyring.tasks();
@@ -158,22 +160,23 @@ export class TaskStore {
     const { status, batchId, metadata, ids, after } = query;
     const limit = Math.min(LIST_ROWS_MAX, Math.max(1, query.limit));
     const values: unknown[] = [owner, limit];
+    const parameter = (value: unknown): string => addParameter(values, value);
     let where = 'owner = $1';
-    if (status !== undefined) where += ` AND status = $${values.push(status)}`;
-    if (metadata !== undefined) where += ` AND metadata @> $${values.push(JSON.stringify(metadata))}`;
+    if (status !== undefined) where += ` AND status = ${parameter(status)}`;
+    if (metadata !== undefined) where += ` AND metadata @> ${parameter(JSON.stringify(metadata))}`;
     // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
     let source: string;
     let order = 'created_at DESC, id DESC';
     if (batchId !== undefined) {
-      source = `(SELECT * FROM tasks WHERE batch_id = $${values.push(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
+      source = `(SELECT * FROM tasks WHERE batch_id = ${parameter(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
       // A successor has the same position as the item that it replaces.
       order = 'position, id';
-      if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = $${values.push(after.id)})`;
+      if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = ${parameter(after.id)})`;
     } else {
       source = ids
-        ? `(SELECT * FROM tasks WHERE id = ANY($${values.push(ids)}::uuid[]) OFFSET 0) AS tasks`
+        ? `(SELECT * FROM tasks WHERE id = ANY(${parameter(ids)}::uuid[]) OFFSET 0) AS tasks`
         : tasksOfPage({ owner, status, after, limit }, values);
-      if (after) where += ` AND (created_at, id) < ($${values.push(after.createdAt)}, $${values.push(after.id)}::uuid)`;
+      if (after) where += ` AND (created_at, id) < (${parameter(after.createdAt)}, ${parameter(after.id)}::uuid)`;
     }
     const rows = await this.#database.query(
       'listing tasks',
@@ -221,8 +224,11 @@ export class TaskStore {
   /** Returns the task, or undefined if it does not exist or belongs to another owner. */
   async find(owner: string, id: string): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
+    // Concurrent calls share one `READ` statement.
     const row = await this.#reads.get(id.toLowerCase());
-    return row?.owner === owner ? (await withInputs(this.#keyring, [row], taskRowOf))[0] : undefined;
+    if (row?.owner !== owner) return undefined;
+    const [task] = await withInputs(this.#keyring, [row], taskRowOf);
+    return task;
   }
 
   /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
@@ -271,7 +277,9 @@ export class TaskStore {
    */
   async pruneFinished(retentionMs: number): Promise<boolean> {
     const run = this.#database.runner('pruning old tasks');
-    return (await pruneStep(run, await cutoffTime(run, retentionMs))) !== undefined;
+    const cutoff = await cutoffTime(run, retentionMs);
+    const pruned = await pruneStep(run, cutoff);
+    return pruned !== undefined;
   }
 
   /** Deletes some of the operators' audit rows, unusable API keys and daily totals. Returns true if more may remain. */
@@ -279,7 +287,11 @@ export class TaskStore {
     return pruneHistory(this.#database.runner('pruning the history'), retentionMs);
   }
 
-  /** Waits until the task is terminal or `timeoutMs` elapses, and returns its current row. */
+  /**
+   * Waits until the task is terminal or `timeoutMs` elapses, and returns its current row.
+   * `findTask` in src/gateway/tasks/routes.ts awaits the row, and
+   * `describeTask` in src/gateway/tasks/response.ts converts it to the response.
+   */
   async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
     return this.#waiters.wait(
@@ -314,7 +326,8 @@ async function insertOnce(
 ): Promise<InsertOutcome> {
   const { owner, circuitId, trees } = task;
   for (let tries = 0; tries < TRIES_MAX; tries++) {
-    if (await insert())
+    const isInserted = await insert();
+    if (isInserted)
       return { task: { id, owner, circuitId, status: 'pending', ...(trees && { trees }) }, created: true };
     const [same] = await run(FIND_SAME, [owner, contentHash]);
     if (same?.is_cancelling === true) throw cancellationPending('task');
@@ -349,7 +362,11 @@ async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): P
       });
     return duplicateOutcome(row);
   }
-  const outcome = await insertOnce(task, async () => (await insertTasks([task], run)).has(id), run);
+  const insert = async (): Promise<boolean> => {
+    const insertedIds = await insertTasks([task], run);
+    return insertedIds.has(id);
+  };
+  const outcome = await insertOnce(task, insert, run);
   if (outcome.task.id !== id) await rebindKey(claim, outcome.task.id, run);
   return outcome;
 }

@@ -7,11 +7,16 @@
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { Listener } from '../listener.ts';
 
+/**
+ * Carries the ID of each finished task, and that of its batch. The sender is
+ * `zkraft_finish_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql, whose trigger fires when the leader calls
+ * `PgSchedulingStore.project` in src/store/tasks/scheduling.ts.
+ */
 const DONE_CHANNEL = 'zkraft_task_done';
 
 export interface WaiterOptions {
   readonly listener: Listener;
-  /** Returns the subset of `ids` whose waiters should be woken. */
+  /** Returns the subset of `ids` whose waiters should be woken. See `idsToWake` in src/store/tasks/tasks.ts. */
   readonly idsToWake: (ids: readonly string[]) => Promise<readonly string[]>;
   readonly pollMs: number;
   readonly logger: Logger;
@@ -53,6 +58,7 @@ export class TerminalWaiters {
     if (signal?.aborted) onAbort();
     try {
       for (;;) {
+        // `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts resolves this promise.
         const woken = waiter.next();
         const value = await Promise.race([read(), waiter.ended]);
         const leftMs = end - performance.now();
@@ -117,6 +123,10 @@ export class TerminalWaiters {
     };
   }
 
+  /**
+   * Handles a notification on `DONE_CHANNEL`: resumes each `wait` for this ID, which calls its `read` again. For a single
+   * task, the result returns to `TaskStore.waitTerminal` in src/store/tasks/tasks.ts.
+   */
   #wake(taskId: string): void {
     for (const waiter of this.#byTask.get(taskId) ?? []) waiter.wake();
   }
@@ -136,7 +146,8 @@ export class TerminalWaiters {
     if (this.#polling || this.#byTask.size === 0) return;
     this.#polling = true;
     try {
-      for (const id of await this.#options.idsToWake([...this.#byTask.keys()])) this.#wake(id);
+      const ids = await this.#options.idsToWake([...this.#byTask.keys()]);
+      for (const id of ids) this.#wake(id);
     } catch (error) {
       this.#options.logger.debug({ reason: (error as Error).message }, 'polling for finished tasks failed');
     } finally {

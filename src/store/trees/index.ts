@@ -167,7 +167,8 @@ export class TreeStore {
       if (earlier !== undefined) {
         const tree = treeOf(earlier, await this.#keyring.get(earlier.id, owner, run));
         const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
-        if (!isDeepStrictEqual({ ...tree, ...requested }, tree)) throw idempotencyConflict();
+        const hasSameSettings = isDeepStrictEqual({ ...tree, ...requested }, tree);
+        if (!hasSameSettings) throw idempotencyConflict();
         const { transition: _ofCurrentVersion, syncBase: _base, ...settings } = tree;
         return { tree: { ...settings, ...state, version: 0, sequence: 0, cursor: null }, created: false };
       }
@@ -175,7 +176,8 @@ export class TreeStore {
       const depth = shape.kind === 'lean' ? null : shape.depth;
       const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
       const values = [id, owner, name, depth, zeroValue, publicLeaves, keyHash, provesTransitions, circuitVersions];
-      if ((await run(INSERT_TREE, values)).length === 0) {
+      const inserted = await run(INSERT_TREE, values);
+      if (inserted.length === 0) {
         throw new ZkraftError('tree_name_taken', `you already have a tree named ${name}`, {
           field: 'name',
           remedy: 'choose another name, or delete that tree',
@@ -232,15 +234,12 @@ export class TreeStore {
       }
       checkChange(tree, change);
       const count = changeCount(change);
-      const isRemoval =
-        type === 'rollback' ||
-        type === 'truncate' ||
-        (type === 'entries' && count > 0 && change.set.length === 0) ||
-        (type === 'update' && count > 0 && change.updates.every(({ leaf }) => leaf === zeroValueOf(tree.shape)));
+      const isRemoval = onlyRemoves(change, tree.shape);
       // Check an estimate of the size against the owner's quota before hashing or writing pages. A removal that is no
       // larger than the removal reserve skips this check, because it may exceed the quota. The exact size is checked below.
       const admit = async (bytes: number): Promise<void> => {
-        if (!isRemoval || bytes > reserveBytes(quota.ownerBytesMax)) await checkBytes(run, owner, bytes, quota);
+        const mayUseReserve = isRemoval && bytes <= reserveBytes(quota.ownerBytesMax);
+        if (!mayUseReserve) await checkBytes(run, owner, bytes, quota);
       };
 
       const pages = new VersionPages(inOrder(run), key, tree);
@@ -322,7 +321,8 @@ export class TreeStore {
   async delete(caller: TreeCaller, id: string): Promise<void> {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
-      if ((await run('SELECT FROM task_trees WHERE tree_id = $1 AND retained_version >= 0 LIMIT 1', [id])).length > 0) {
+      const tasks = await run('SELECT FROM task_trees WHERE tree_id = $1 AND retained_version >= 0 LIMIT 1', [id]);
+      if (tasks.length > 0) {
         throw new ZkraftError('tree_in_use', 'the tree has unfinished tasks', {
           remedy: 'wait for the tasks or cancel them, then delete the tree',
         });
@@ -333,7 +333,8 @@ export class TreeStore {
     });
     // The deletion is committed, so a failed step is not an error. Periodic maintenance repeats the step.
     for (let step = 0; step < DELETE_STEPS_MAX; step++) {
-      if (!(await purgeDeleted(this.#writer, id).catch(() => false))) break;
+      const hasMore = await purgeDeleted(this.#writer, id).catch(() => false);
+      if (!hasMore) break;
     }
   }
 
@@ -460,7 +461,7 @@ export class TreeStore {
       for (const request of requests) checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
       const open = () => new VersionPages(this.#read, key, tree);
       try {
-        const keys = requests.flatMap((request) => ('key' in request ? request.key : []));
+        const keys = requests.filter((request) => 'key' in request).map((request) => request.key);
         // Keep no pages of a sparse tree, because long paths have many.
         const paths = await (keys.length > 0
           ? lookupKeys(tree, keys, (ids) => open().read(ids), hasher, meter)
@@ -492,7 +493,8 @@ export class TreeStore {
       });
     }
     const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
-    if (root === undefined || (root === tree.root && tree.syncBase === undefined)) return { tree, key };
+    const isCurrentRoot = root === tree.root && tree.syncBase === undefined;
+    if (root === undefined || isCurrentRoot) return { tree, key };
     const [match] = await this.#read(SELECT_BY_ROOT, [rootTag(key, root)]);
     const past = match && treeOf({ ...row, ...match }, key);
     if (past?.root === root) return { tree: past, key };
@@ -536,6 +538,14 @@ function inOrder(run: Run): Run {
   };
 }
 
+/** Returns whether a change is a rollback, or removes leaves or entries and adds none. */
+function onlyRemoves(change: ChangeRequest, shape: TreeShape): boolean {
+  if (change.type === 'rollback' || change.type === 'truncate') return true;
+  if (change.type === 'append' || changeCount(change) === 0) return false;
+  if (change.type === 'entries') return change.set.length === 0;
+  return change.updates.every(({ leaf }) => leaf === zeroValueOf(shape));
+}
+
 /** Computes the new pages of a change, and writes the rows of the lookup index. A sparse tree needs no index. */
 async function applyChange(
   pages: VersionPages,
@@ -557,10 +567,13 @@ async function applyChange(
     await index.truncate(changed.state.size);
     return changed;
   }
-  const work = [appendLeaves(tree, change.leaves, pages.read, hasher), index.append(change.leaves)] as const;
+  const hashing = appendLeaves(tree, change.leaves, pages.read, hasher);
+  const indexing = index.append(change.leaves);
   // Wait for both operations even if one fails, so that no statement runs after the transaction has ended.
-  await Promise.allSettled(work);
-  return (await Promise.all(work))[0];
+  await Promise.allSettled([hashing, indexing]);
+  const changed = await hashing;
+  await indexing;
+  return changed;
 }
 
 function checkReadBytes(bytes: number): void {
@@ -577,7 +590,7 @@ async function leafPaths(
   selection: readonly PathRequest[],
   hasher: TreeHasher,
 ): Promise<TreePath[]> {
-  const values = selection.flatMap((request) => ('leaf' in request ? request.leaf : []));
+  const values = selection.filter((request) => 'leaf' in request).map((request) => request.leaf);
   const found = values.length === 0 ? undefined : await new LookupIndex(pages, key, tree).find(values);
   const leafIndices = selection.map(({ field, ...request }) => {
     const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
@@ -785,7 +798,8 @@ function versionOf(row: Row, key: DataKey): TreeVersion {
   const change = {
     type,
     ...(type === 'append' && { start: row.size - count }),
-    ...(type === 'rollback' ? { toVersion: Number(row.to_version) } : type !== 'create' && { count }),
+    ...(type === 'rollback' && { toVersion: Number(row.to_version) }),
+    ...(type !== 'rollback' && type !== 'create' && { count }),
   };
   return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change };
 }

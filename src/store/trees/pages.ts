@@ -75,8 +75,8 @@ export class VersionPages {
   /** Reads each page from the database only once. */
   readonly read: PageReader = async (ids) => {
     const missing = ids.filter((id) => !this.#decrypted.has(id));
-    for (const group of groupsOf(missing, STATEMENT_PAGES_MAX)) {
-      for (const { id, origin, content } of await this.select(SELECT_PAGES, [group])) {
+    for (const slice of slicesOf(missing, STATEMENT_PAGES_MAX)) {
+      for (const { id, origin, content } of await this.select(SELECT_PAGES, [slice])) {
         if (content === null) {
           throw new ZkraftError('data_corrupt', 'a page of the tree is missing', {
             remedy: 'restore the database from a backup',
@@ -104,10 +104,10 @@ export class VersionPages {
   /** Encrypts and writes pages. An empty page ends the page with its ID. */
   async write(pages: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
     let inserting: Promise<void> | undefined;
-    for (const group of groupsOf([...pages], STATEMENT_PAGES_MAX)) {
-      // Encrypt this group while PostgreSQL inserts the previous group.
+    for (const slice of slicesOf([...pages], STATEMENT_PAGES_MAX)) {
+      // Encrypt this slice while PostgreSQL inserts the previous slice.
       const rows = new Map(
-        group.map(([id, page]) => [
+        slice.map(([id, page]) => [
           id,
           page.length === 0 ? page : this.#key.encrypt(this.#identity(id, this.#version + 1), page),
         ]),
@@ -142,9 +142,9 @@ export class VersionPages {
   async restore(version: number, admit: (bytes: number) => Promise<void>): Promise<void> {
     const [{ ids, bytes }] = (await this.#run(SELECT_CHANGED, [this.#treeId, this.#version, version])) as [Row];
     await admit(Number(bytes));
-    for (const group of groupsOf<PageId>(ids, STATEMENT_COPIES_MAX)) {
-      await this.#run(COPY_PAGES, [this.#treeId, this.#version + 1, version, group]);
-      this.written.ids.push(...group);
+    for (const slice of slicesOf<PageId>(ids, STATEMENT_COPIES_MAX)) {
+      await this.#run(COPY_PAGES, [this.#treeId, this.#version + 1, version, slice]);
+      this.written.ids.push(...slice);
     }
     this.written.bytes += Number(bytes);
   }
@@ -154,6 +154,6 @@ export class VersionPages {
   }
 }
 
-function* groupsOf<T>(items: readonly T[], size: number): Generator<T[]> {
+function* slicesOf<T>(items: readonly T[], size: number): Generator<T[]> {
   for (let at = 0; at < items.length; at += size) yield items.slice(at, at + size);
 }

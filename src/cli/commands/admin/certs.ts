@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
-import { commandGroup, defineCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../command.ts';
 import { JSON_OPTION, stringOption } from '../../options.ts';
 
 interface Args {
@@ -102,7 +102,7 @@ const issue = defineCommand(
   },
 );
 
-export const certs = commandGroup(
+export const certs = parentCommand(
   'certs <action>',
   'Create a CA and TLS certificates by hand; cluster init does this for a cluster',
   [init, issue],

@@ -1,6 +1,6 @@
 /** `zkraft admin`: the commands that administer a network. */
 
-import { commandGroup } from '../../command.ts';
+import { parentCommand } from '../../command.ts';
 import { backup } from './backup.ts';
 import { certs } from './certs.ts';
 import { encryption } from './encryption.ts';
@@ -12,7 +12,7 @@ import { restore } from './restore.ts';
 import { tasks } from './tasks.ts';
 import { workers } from './workers.ts';
 
-export const admin = commandGroup(
+export const admin = parentCommand(
   'admin',
   'Administer keys, owners, workers, coordinators and backups',
   [keys, owners, workers, tasks, raft, migrate, encryption, certs, backup, restore],

@@ -6,7 +6,7 @@ import type { Arguments, Argv, CommandModule } from 'yargs';
 import type { ApiKey, NewApiKey, Scope } from '../../../client/index.ts';
 import { parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
-import { commandGroup, defineCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../command.ts';
 import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
 import { argument, requiredOption, settingsFlags, stringOption } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
@@ -136,7 +136,7 @@ const revoke = keysCommand(
   },
 );
 
-export const keys = commandGroup(
+export const keys = parentCommand(
   'keys',
   'Create, list and revoke gateway API keys',
   [create, ls, revoke],

@@ -2,7 +2,7 @@
 import type { Argv } from 'yargs';
 import type { OwnerUsage } from '../../../client/index.ts';
 import { formatBytes } from '../../../common/index.ts';
-import { commandGroup } from '../../command.ts';
+import { parentCommand } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { table } from '../../terminal.ts';
@@ -96,7 +96,7 @@ const set = gatewayCommand(
   },
 );
 
-export const owners = commandGroup(
+export const owners = parentCommand(
   'owners',
   'List the usage of owners, and set their weights and quotas',
   [ls, set],

@@ -3,7 +3,7 @@
 import type { Argv } from 'yargs';
 import { plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
-import { commandGroup, defineCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
 import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../options.ts';
 import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
@@ -276,7 +276,7 @@ const recover = defineCommand(
   },
 );
 
-export const raft = commandGroup(
+export const raft = parentCommand(
   'raft',
   'Inspect and manage the Raft cluster',
   [status, list, snapshots, add, promote, remove, transfer, down, recover],

@@ -2,7 +2,7 @@
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
-import { commandGroup, defineCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../command.ts';
 import { withDatabaseSettings } from '../../network.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { auditIdentity } from '../../process-info.ts';
@@ -188,7 +188,7 @@ const prune = defineCommand(
   },
 );
 
-export const tasks = commandGroup(
+export const tasks = parentCommand(
   'tasks',
   'Inspect, cancel, requeue and prune the tasks of all owners',
   [ls, show, cancel, requeue, prune],

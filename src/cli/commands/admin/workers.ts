@@ -13,7 +13,7 @@ import {
   systemCodeOf,
   ZkraftError,
 } from '../../../common/index.ts';
-import { commandGroup } from '../../command.ts';
+import { parentCommand } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption } from '../../options.ts';
 import { table } from '../../terminal.ts';
@@ -267,7 +267,7 @@ const release = workerCommand(
   'Allow worker-1 to receive tasks again',
 );
 
-export const workers = commandGroup(
+export const workers = parentCommand(
   'workers',
   'Invite, list, drain, quarantine and revoke workers',
   [invite, invitations, uninvite, ls, show, drain, quarantine, release, revoke],

@@ -86,8 +86,9 @@ export class Objects {
         'storing a blob',
         `INSERT INTO blob_chunks (object_id, seq, content)
          SELECT id, $2, $3 FROM blob_objects WHERE id = $1 FOR KEY SHARE ON CONFLICT DO NOTHING`,
-        [id, seq++, chunk],
+        [id, seq, chunk],
       );
+      seq += 1;
     }
   }
 

@@ -2,25 +2,26 @@
  * Queues a client's requests of one kind, so that they stay within the gateway's limits. See "Client pacing" in
  * docs/design/gateway.md.
  *
- * A lane limits the requests in progress. After a rejection by the rate limit, it also pauses, and then spaces its
+ * A queue limits the requests in progress. After a rejection by the rate limit, it also pauses, and then spaces its
  * requests at slightly less than the rate that the gateway named. That rate doubles every `DOUBLING_MS` until the next
- * rejection, so a lane soon forgets a burst, and notices a raised limit.
+ * rejection, so a queue soon forgets a burst, and notices a raised limit.
  */
 import type { ZkraftError } from '../common/core/index.ts';
 
-/** Fraction of the gateway's rate at which a lane resumes. The margin absorbs jitter if the burst size is small. */
+/** Fraction of the gateway's rate at which a queue resumes. The margin absorbs jitter if the burst size is small. */
 const RESUMED_SHARE = 0.9;
 const DOUBLING_MS = 30_000;
-/** Delay of its timer for which a lane makes up. Without it, a busy event loop would lower the rate. */
+/** Delay of its timer for which a queue makes up. Without it, a busy event loop would lower the rate. */
 const CATCH_UP_MS = 50;
 
-export class Lane {
+export class RequestQueue {
   /** The last rejection after which a request had to wait, and its time on the `performance.now()` clock. */
   rejection: { readonly error: ZkraftError; readonly atMs: number } | undefined;
   readonly #width: number;
   #active = 0;
-  /** The waiting requests in order of arrival: first those that were sent before, and then new ones. */
-  readonly #queues = [new Set<() => void>(), new Set<() => void>()] as const;
+  /** The waiting requests that were sent before, in order of arrival. They precede the new ones. */
+  readonly #retries = new Set<() => void>();
+  readonly #newRequests = new Set<() => void>();
   /** The earliest time for the next request. */
   #nextMs = 0;
   #pace = { intervalMs: 0, sinceMs: 0 };
@@ -31,7 +32,7 @@ export class Lane {
     this.#width = width;
   }
 
-  /** The fraction of the lane's requests that can be in progress at once, at most 1. */
+  /** The fraction of the queue's requests that can be in progress at once, at most 1. */
   get coverage(): number {
     return Math.min(1, this.#width / (this.#active + this.#waiting));
   }
@@ -41,7 +42,7 @@ export class Lane {
   }
 
   get #waiting(): number {
-    return this.#queues[0].size + this.#queues[1].size;
+    return this.#retries.size + this.#newRequests.size;
   }
 
   /** Admits a request if it need not wait. The caller must then call `leave`. */
@@ -52,19 +53,19 @@ export class Lane {
   /** Resolves to true when it is the request's turn, or to false if `signal` aborts first. After true, call `leave`. */
   enter(signal: AbortSignal, isRetry: boolean): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
-    const queue = this.#queues[isRetry ? 0 : 1];
+    const waiters = isRetry ? this.#retries : this.#newRequests;
     return new Promise((resolve) => {
       const admit = (): void => {
         signal.removeEventListener('abort', giveUp);
         resolve(true);
       };
       const giveUp = (): void => {
-        queue.delete(admit);
+        waiters.delete(admit);
         this.#admit();
         resolve(false);
       };
       signal.addEventListener('abort', giveUp, { once: true });
-      queue.add(admit);
+      waiters.add(admit);
       this.#admit();
     });
   }
@@ -74,7 +75,7 @@ export class Lane {
     this.#admit();
   }
 
-  /** Records a rejection. If it names a rate, the lane pauses for `pauseMs` and then follows that rate. */
+  /** Records a rejection. If it names a rate, the queue pauses for `pauseMs` and then follows that rate. */
   slowDown(error: ZkraftError, pauseMs: number): void {
     const atMs = performance.now();
     this.rejection = { error, atMs };
@@ -97,14 +98,14 @@ export class Lane {
   /** Admits the requests whose turn has come. A timer runs only while a request waits for it. */
   #admit(): void {
     clearTimeout(this.#timer);
-    for (const queue of this.#queues) {
-      for (const admit of queue) {
+    for (const waiters of [this.#retries, this.#newRequests]) {
+      for (const admit of waiters) {
         if (this.#active >= this.#width) return;
         if (!this.#take()) {
           this.#timer = setTimeout(() => this.#admit(), Math.ceil(this.#nextMs - performance.now()));
           return;
         }
-        queue.delete(admit);
+        waiters.delete(admit);
         admit();
       }
     }

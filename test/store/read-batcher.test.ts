@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { GroupedReads } from '../../src/store/grouped-reads.ts';
+import { ReadBatcher } from '../../src/store/read-batcher.ts';
 
-describe('GroupedReads', () => {
+describe('ReadBatcher', () => {
   const reads: (readonly string[])[] = [];
-  const grouped = new GroupedReads(async (ids) => {
+  const batcher = new ReadBatcher(async (ids) => {
     reads.push(ids);
     if (ids.includes('broken') || (ids.includes('flaky') && reads.length === 1))
       throw new Error('database unavailable');
@@ -12,20 +12,20 @@ describe('GroupedReads', () => {
   }, 3);
   const get = async (...ids: string[]): Promise<unknown[]> => {
     reads.length = 0;
-    return await Promise.all(ids.map((id) => grouped.get(id).catch((error: Error) => error.message)));
+    return await Promise.all(ids.map((id) => batcher.get(id).catch((error: Error) => error.message)));
   };
 
-  it('GroupedReads serves concurrent lookups with one query and returns the requested row to each caller', async () => {
+  it('ReadBatcher serves concurrent lookups with one query and returns the requested row to each caller', async () => {
     assert.deepEqual(await get('a', 'b', 'a', 'unknown'), ['row a', 'row b', 'row a', undefined]);
     assert.deepEqual(reads, [['a', 'b', 'unknown']]);
   });
 
-  it('GroupedReads runs a new query when an ID is looked up again later', async () => {
+  it('ReadBatcher runs a new query when an ID is looked up again later', async () => {
     assert.deepEqual(await get('a'), ['row a']);
     assert.deepEqual(reads, [['a']]);
   });
 
-  it('GroupedReads retries a query for several IDs if the first attempt fails immediately', async (t) => {
+  it('ReadBatcher retries a query for several IDs if the first attempt fails immediately', async (t) => {
     t.mock.method(performance, 'now', () => 0);
     assert.deepEqual(await get('a', 'flaky'), ['row a', 'row flaky']);
     assert.deepEqual(reads, [
@@ -34,7 +34,7 @@ describe('GroupedReads', () => {
     ]);
   });
 
-  it('GroupedReads uses a separate query for lookups beyond the group size limit', async () => {
+  it('ReadBatcher uses a separate query for lookups beyond the query size limit', async () => {
     assert.deepEqual(await get('a', 'b', 'c', 'broken'), ['row a', 'row b', 'row c', 'database unavailable']);
     assert.deepEqual(reads, [['a', 'b', 'c'], ['broken']]);
   });

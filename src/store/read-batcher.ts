@@ -10,16 +10,16 @@
  */
 const FAST_FAILURE_MS = 250;
 
-interface ReadGroup<T> {
+interface PendingQuery<T> {
   readonly ids: Set<string>;
   readonly found: Promise<ReadonlyMap<string, T>>;
 }
 
-export class GroupedReads<T> {
+export class ReadBatcher<T> {
   readonly #read: (ids: readonly string[]) => Promise<ReadonlyMap<string, T>>;
   readonly #idsMax: number;
-  /** The group that is still collecting IDs. */
-  #next: ReadGroup<T> | undefined;
+  /** The query that is still collecting IDs. */
+  #next: PendingQuery<T> | undefined;
 
   /**
    * `read` returns the rows it found, by ID. A read of several IDs that fails quickly is retried once, so that one
@@ -36,26 +36,27 @@ export class GroupedReads<T> {
 
   /** Looks up several IDs in the same query. The result can also contain the rows of other callers. */
   getAll(wanted: readonly string[]): Promise<ReadonlyMap<string, T>> {
-    if (this.#next === undefined || this.#next.ids.size + wanted.length > this.#idsMax) this.#next = this.#startGroup();
+    if (this.#next === undefined || this.#next.ids.size + wanted.length > this.#idsMax) this.#next = this.#startQuery();
     for (const id of wanted) this.#next.ids.add(id);
     return this.#next.found;
   }
 
-  #startGroup(): ReadGroup<T> {
+  #startQuery(): PendingQuery<T> {
     const ids = new Set<string>();
     const read = async (): Promise<ReadonlyMap<string, T>> => {
       await new Promise(setImmediate);
-      if (this.#next === group) this.#next = undefined;
+      if (this.#next === query) this.#next = undefined;
       const requested = [...ids];
       const startMs = performance.now();
       try {
         return await this.#read(requested);
       } catch (error) {
-        if (requested.length === 1 || performance.now() - startMs > FAST_FAILURE_MS) throw error;
+        const failedFast = performance.now() - startMs <= FAST_FAILURE_MS;
+        if (requested.length === 1 || !failedFast) throw error;
         return await this.#read(requested);
       }
     };
-    const group = { ids, found: read() };
-    return group;
+    const query = { ids, found: read() };
+    return query;
   }
 }
