@@ -4,7 +4,7 @@
  * An unresponsive server cannot enforce its statement timeout, so the `pg` driver applies a slightly longer timeout on
  * the client side. A connection whose query times out is discarded.
  */
-import { type ClientBase, Pool, type PoolClient, Query, type QueryResult, type QueryResultRow } from 'pg';
+import { type ClientBase, Pool, type PoolClient, Query, type QueryResultRow } from 'pg';
 import { invariant, type Logger, ZkraftError } from '../common/index.ts';
 import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
@@ -34,7 +34,7 @@ const DRIVER_GRACE_MS = 1_000;
  * Lifetime of a connection behind a pooler. In session mode, each open connection occupies one of the pooler's server
  * connections, of which PgBouncer has 20 by default. Processes that need more than that between them must take turns.
  */
-const POOLED_LIFETIME_SECONDS = 1;
+const POOLED_LIFETIME_MS = 1_000;
 
 const AWAIT_STANDBY = 'SELECT zkraft_await_standby()';
 
@@ -45,6 +45,8 @@ export type Run = (text: string, values?: readonly unknown[], name?: string) => 
 export class Database {
   readonly #pool: Pool;
   readonly #queueMax: number;
+  /** The connections through a pooler that are older than `POOLED_LIFETIME_MS`. */
+  readonly #expired = new WeakSet<ClientBase>();
 
   /** `prepare` runs on each new connection, before the schema is checked. */
   constructor(
@@ -68,14 +70,14 @@ export class Database {
       max: limits.maxConnections,
       min: Math.min(limits.idleConnections, limits.maxConnections),
       idleTimeoutMillis: IDLE_MS,
+      maxLifetimeSeconds: Math.ceil(limits.connectionLifetimeMs / 1_000),
       onConnect: async (client) => {
-        this.#pool.options.maxLifetimeSeconds = (client as Connection).isPooled
-          ? POOLED_LIFETIME_SECONDS
-          : Math.ceil(limits.connectionLifetimeMs / 1_000);
         await prepare?.(client);
         // Check the schema on every new connection: the database may have been unavailable at startup, or replaced
         // since.
         await assertSchemaCompatible(client);
+        // The pool's own lifetime is fixed before any connection shows whether there is a pooler.
+        if ((client as Connection).isPooled) setTimeout(() => void this.#expire(client), POOLED_LIFETIME_MS).unref();
       },
     });
     // The pool emits this event when an idle connection fails. The pool also discards that connection, so logging is
@@ -94,13 +96,8 @@ export class Database {
    *   `plannerSettings` forces custom plans, pass a name only if the best plan does not depend on table sizes.
    */
   async query(operation: string, text: string, values: readonly unknown[] = [], name?: string): Promise<Row[]> {
-    this.#assertQueue();
-    try {
-      const result: QueryResult<Row> = await this.#pool.query(queryOf(text, values, name));
-      return result.rows;
-    } catch (error) {
-      throw mapPgError(error, operation);
-    }
+    const result = await this.#withClient(operation, (client) => client.query<Row>(queryOf(text, values, name)));
+    return result.rows;
   }
 
   /**
@@ -108,13 +105,7 @@ export class Database {
    * hexadecimal text, which takes several times as long. `COPY` has no parameters, so the caller must escape any value.
    */
   async queryBytes(operation: string, select: string): Promise<Buffer[]> {
-    this.#assertQueue();
-    const copy = new BinaryCopy(`COPY (${select}) TO STDOUT (FORMAT binary)`);
-    try {
-      await this.#pool.query(copy);
-    } catch (error) {
-      throw mapPgError(error, operation);
-    }
+    const copy = await this.#withClient(operation, (client) => runCopy(client, select));
     // Missing rows would otherwise look like a corrupt file, which the caller may delete.
     invariant(copy.isComplete, 'the driver must pass all data of a COPY to the query');
     return copy.rowValues;
@@ -142,13 +133,7 @@ export class Database {
    * a server's pool may have no connection left.
    */
   async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
-    this.#assertQueue();
-    let client: PoolClient;
-    try {
-      client = await this.#pool.connect();
-    } catch (error) {
-      throw mapPgError(error, operation);
-    }
+    const client = await this.#acquire(operation);
     let broken = false;
     try {
       await client.query('BEGIN');
@@ -165,7 +150,7 @@ export class Database {
       broken ||= mapped.code === 'database_unavailable';
       throw mapped;
     } finally {
-      client.release(broken);
+      this.#release(client, broken);
     }
   }
 
@@ -182,6 +167,44 @@ export class Database {
   /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */
   async close(): Promise<void> {
     if (!this.#pool.ending) await this.#pool.end();
+  }
+
+  /** Runs one statement. A failure discards the connection, which may still be running the statement. */
+  async #withClient<T>(operation: string, statement: (client: PoolClient) => Promise<T>): Promise<T> {
+    const client = await this.#acquire(operation);
+    let broken = false;
+    try {
+      return await statement(client);
+    } catch (error) {
+      broken = true;
+      throw mapPgError(error, operation);
+    } finally {
+      this.#release(client, broken);
+    }
+  }
+
+  async #acquire(operation: string): Promise<PoolClient> {
+    this.#assertQueue();
+    try {
+      return await this.#pool.connect();
+    } catch (error) {
+      throw mapPgError(error, operation);
+    }
+  }
+
+  #release(client: PoolClient, broken: boolean): void {
+    const mustClose = broken || this.#expired.has(client);
+    client.release(mustClose);
+  }
+
+  /** Closes a connection now if it is idle, and otherwise when it is released. */
+  async #expire(client: ClientBase): Promise<void> {
+    this.#expired.add(client);
+    // A caller cannot ask the pool for a particular connection, so take and release all the idle ones.
+    const idle = await Promise.allSettled(Array.from({ length: this.#pool.idleCount }, () => this.#pool.connect()));
+    for (const result of idle) {
+      if (result.status === 'fulfilled') this.#release(result.value, false);
+    }
   }
 
   #assertQueue(): void {
@@ -207,6 +230,16 @@ class BinaryCopy extends Query {
     if (row.readInt16BE(0) === 1) this.rowValues.push(Buffer.from(row.subarray(6)));
     else this.isComplete = true;
   }
+}
+
+function runCopy(client: ClientBase, select: string): Promise<BinaryCopy> {
+  return new Promise((resolve, reject) => {
+    const copy: BinaryCopy = new BinaryCopy(`COPY (${select}) TO STDOUT (FORMAT binary)`, (error) => {
+      if (error) reject(error);
+      else resolve(copy);
+    });
+    client.query(copy);
+  });
 }
 
 const queryOf = (text: string, values: readonly unknown[] = [], name?: string) => ({

@@ -70,6 +70,30 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
     await Promise.all(load);
   });
 
+  test("an idle process returns all of the pooler's server connections", async (t) => {
+    const port = await startPgBouncer(t, direct, { default_pool_size: 3 });
+    const idle = openPool(t, port, { maxConnections: 3 });
+    const other = openPool(t, port, { maxConnections: 3 });
+    for (const pool of [idle, other]) {
+      // No transaction ends until all three have a server connection.
+      let started = 0;
+      const hold = async (): Promise<void> => {
+        started += 1;
+        await eventually(async () => assert.equal(started, 3));
+      };
+      await Promise.all([1, 2, 3].map(() => pool.transaction('testing', hold)));
+    }
+  });
+
+  test('a transaction can outlast the lifetime of its connection, which is then replaced', async (t) => {
+    const pool = openPool(t, await startPgBouncer(t, direct), {});
+    await pool.transaction('testing', async (run) => {
+      await run('SELECT pg_sleep(1.2)');
+      await run("SET statement_timeout = '77s'");
+    });
+    assert.deepEqual(await pool.query('testing', 'SHOW statement_timeout'), [{ statement_timeout: '1h' }]);
+  });
+
   test('transaction and statement mode are rejected with the reason, however server connections are chosen', async (t) => {
     const modes = [
       { pool_mode: 'transaction' },
