@@ -14,13 +14,32 @@ export type CommandBody<Args, Context = CommandContext> = (
   context: Context & { readonly args: readonly string[] },
 ) => Promise<number | undefined> | Promise<void>;
 
-/** The key under which a handler adds its command's body to the parsed arguments. Parsing itself runs no command. */
-const BODY = Symbol('body');
+/**
+ * Thrown by a command's handler to end the parsing, which itself runs no command. If the handler returned, yargs would
+ * format the command's help in case the command fails later. That delays the start, and the CLI never shows that text.
+ */
+class Selection {
+  readonly argv: Arguments;
+  readonly body: CommandBody<object>;
 
-/** Returns the command that yargs selected when it parsed `args` into `argv`. */
-export function selectedCommand(argv: Arguments & { [BODY]?: CommandBody<object> }, args: readonly string[]): Parsed {
-  const body = argv[BODY];
-  if (body === undefined) return 0;
+  constructor(argv: Arguments, body: CommandBody<object>) {
+    this.argv = argv;
+    this.body = body;
+  }
+}
+
+/** Runs a parser that was built for `args`. Returns the selected command, or 0 if yargs has only printed text. */
+export function selectCommand(parser: Argv, args: readonly string[]): Parsed {
+  try {
+    parser.parseSync();
+    return 0;
+  } catch (thrown) {
+    if (thrown instanceof Selection) return runnerOf(thrown, args);
+    throw thrown;
+  }
+}
+
+function runnerOf({ argv, body }: Selection, args: readonly string[]): Parsed {
   return async (signal) => {
     const terminal = new Terminal(Boolean(argv.json));
     try {
@@ -40,7 +59,10 @@ export function defineCommand<Args extends { readonly json: boolean }>(
   builder: (yargs: Argv<object>) => Argv<Args>,
   body: CommandBody<NoInfer<Args>>,
 ): CommandModule {
-  return { command, describe, builder, handler: (argv) => void Object.assign(argv, { [BODY]: body }) };
+  const handler = (argv: Arguments): never => {
+    throw new Selection(argv, body as CommandBody<object>);
+  };
+  return { command, describe, builder, handler };
 }
 
 export interface ParentCommand extends CommandModule {

@@ -5,17 +5,13 @@ import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
-import { type ParentCommand, selectedCommand } from './command.ts';
+import { type ParentCommand, selectCommand } from './command.ts';
 import { usageError } from './options.ts';
 import { type Parsed, report } from './run.ts';
 import { fill, Terminal, wrapText } from './terminal.ts';
 
 /** Top-level commands by the title of their section in `zkraft --help`. */
 export type CommandSections = Readonly<Record<string, readonly CommandModule[]>>;
-
-interface YargsInternals {
-  getInternalMethods(): { getHasOutput(): boolean; getUsageInstance(): { cacheHelpMessage(): void } };
-}
 
 const COLUMNS_MAX = 120;
 /** The space that yargs leaves free around an example: two columns on each side. */
@@ -33,7 +29,7 @@ export const commandName = ({ command }: Pick<CommandModule, 'command'>): string
 /** Parses `args`, which exclude the program name. Prints the help, completions or usage error that they call for. */
 export function parse(sections: CommandSections, args: readonly string[]): Parsed {
   try {
-    return selectedCommand(createParser(sections, args).parseSync(), args);
+    return selectCommand(createParser(sections, args), args);
   } catch (thrown) {
     return report(new Terminal(args.includes('--json')), ZkraftError.from(thrown));
   }
@@ -55,8 +51,9 @@ export function createParser(
     .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
     .exitProcess(false)
     .middleware((parsed) => {
-      // yargs also calls middleware after it has printed the help or completions.
-      if (!internals.getHasOutput()) rejectRepeatedFlags(parsed);
+      // yargs also calls middleware after it has printed the help, the version or completions.
+      const hasPrinted = parsed.help || parsed.version || argv[0] === COMPLETION_REQUEST;
+      if (!hasPrinted) rejectRepeatedFlags(parsed);
     }, true)
     .recommendCommands()
     .strict()
@@ -69,9 +66,6 @@ export function createParser(
       const isUsage = !error || error.name === 'YError';
       throw isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : error;
     });
-  const internals = (parser as unknown as YargsInternals).getInternalMethods();
-  // After starting a command, yargs formats the help in case the command fails. That is slow, and `fail` never shows it.
-  internals.getUsageInstance().cacheHelpMessage = () => {};
   if (argv[0] === '--completion' || argv[0] === COMPLETION_REQUEST) {
     return parser
       .command(commands)

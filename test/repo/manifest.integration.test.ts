@@ -16,7 +16,6 @@ const PINNED = {
   pg: "a client's connection, host and process ID, in store/connection.ts, and a query's handler of COPY data, in store/database.ts",
   piscina: "a running pool's options and the order of its events, in thread-pool.ts",
   snarkjs: 'its templates and the layout of its files, in solidity-verifier.ts and scripts/pack.mjs',
-  yargs: 'the cache of the help text and whether it has printed, in cli/parser.ts',
 };
 
 test('each package whose private interfaces zkraft uses is pinned, and installed once for production', () => {
