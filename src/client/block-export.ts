@@ -237,9 +237,13 @@ export class BlockExport {
         const isRight = index % 2 === 1;
         if (!isRight && this.#shape.kind === 'lean') continue;
         const sibling = siblings.shift() ?? 0n;
-        if (height < heights.block) [node = 0n] = await hashRows(isRight ? [sibling, node] : [node, sibling], 2);
-        else if (isRight && !reuse(height, index - 1, sibling) && height > heights.block)
-          await compare(height, index - 1);
+        if (height < heights.block) {
+          const [parent = 0n] = await hashRows(isRight ? [sibling, node] : [node, sibling], 2);
+          node = parent;
+        } else if (isRight) {
+          const isUnchanged = reuse(height, index - 1, sibling);
+          if (!isUnchanged && height > heights.block) await compare(height, index - 1);
+        }
       }
     };
     await compare(heights.root, 0);

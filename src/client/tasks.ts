@@ -111,6 +111,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     return { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
   }
 
+  // The gateway handles this request in `addMerkleRoute` in src/gateway/tasks/routes.ts.
   const submitMerkle = (request: MerkleTaskRequest | MerkleBatchRequest, options?: WriteOptions) =>
     submit(
       'api/v1/tasks/merkle',

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client as Pg, Pool } from 'pg';
+import { Client as Pg } from 'pg';
 import { statusLines } from '../../src/cli/status-view.ts';
 import {
   type Client,
@@ -15,6 +15,7 @@ import {
   type SubmissionsQuery,
 } from '../../src/client/index.ts';
 import { publishCircuit } from '../../src/prover/internal.ts';
+import { Database } from '../../src/store/database.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
@@ -413,7 +414,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await pg.query('ANALYZE');
   const big = await clientOf('big', ['admin']);
   assert.equal((await big.submissionCounts()).counts.completed, scaled(5_100, 10_000));
-  const query = t.mock.method(Pool.prototype, 'query');
+  const query = t.mock.method(Database.prototype, 'query');
   const { submissions, next_cursor: nextCursor } = await big.submissions();
   const batchId = submissions[0]?.task_id ?? '';
   await big.submissions({ cursor: nextCursor });
@@ -431,9 +432,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   assert.equal((await store.monitoring.submissionCounts('big', undefined, BATCH_SIZE)).completed, BATCH_SIZE);
-  const statements = query.mock.calls.map(
-    (call) => call.arguments[0] as unknown as { text: string; values: unknown[] },
-  );
+  const statements = query.mock.calls.map(({ arguments: [, text, values = []] }) => ({ text, values: [...values] }));
   query.mock.restore();
 
   // PostgreSQL's own counters cover index scans with a filter as well as sequential scans.

@@ -671,8 +671,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/tasks.ts',
-        find: 'return row?.owner === owner ?',
-        replace: 'return row ?',
+        find: 'if (row?.owner !== owner)',
+        replace: 'if (!row)',
       },
     ],
   },
@@ -966,8 +966,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/blocks.ts',
-        find: 'index < head.blocks.length;',
-        replace: '!found && index < head.blocks.length;',
+        find: 'next < head.blocks.length',
+        replace: '!found && next < head.blocks.length',
       },
     ],
   },

@@ -12,7 +12,7 @@ import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
 /** A LIKE pattern that uniquely identifies each measured statement. */
 const STATEMENTS = {
   /** The scheduler's query for ready tasks. */
-  ready: '%AS lane (priority%',
+  ready: '%AS level (priority%',
   /** The statement with which the leader writes committed state changes to the database. */
   project: 'WITH moved AS (%',
 } as const;

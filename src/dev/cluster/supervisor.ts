@@ -132,7 +132,7 @@ export class SupervisedProcess {
       await sleep(delayMs, undefined, { signal: this.#stop.signal }).catch(() => {});
       if (this.#stop.signal.aborted) return;
       startedMs = performance.now();
-      ({ exited } = this.#spawn());
+      exited = this.#spawn().exited;
     }
   }
 
