@@ -3,7 +3,7 @@
  * The operator's commands come from the guides, with depth 4. The tests share one network and depend on their order.
  *
  * If ZKRAFT_TEST_PREVIOUS_TARBALL is the path of an earlier release's tarball, the network is deployed from that instead,
- * and the only further test is an upgrade to this build and back.
+ * and the only further test is an upgrade to this build, during which one host is rolled back.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -145,7 +145,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     const manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8'));
     writeFileSync(join(dir, 'package.json'), JSON.stringify({ ...manifest, version: NEXT_VERSION }));
     const sql = join(dir, 'dist/src/store/migrations/sql');
-    const latest = readdirSync(sql).length / 2;
+    const latest = Math.max(...readdirSync(sql).map((file) => Number.parseInt(file, 10)));
     const file = join(sql, `${String(latest + 1).padStart(4, '0')}_notes`);
     const header = isCompatible ? `-- compatible from: ${latest}\n` : '';
     writeFileSync(`${file}.up.sql`, `${header}ALTER TABLE tasks ADD note text; ALTER TABLE trees ADD note text;`);
@@ -370,20 +370,6 @@ describe('a network that is deployed from the tarball', { skip }, () => {
       });
       await using prover = await createProver({ threads: 1 });
       assert.deepEqual(await prover.verifyBatch(key as VerificationKey, claims), []);
-
-      // Roll back as the changelog says.
-      await Promise.all([worker, newer, ...scripts.values()].map((process) => process.stop()));
-      await operator.run(`zkraft admin migrate down --to 1 ${RAFT}`);
-      for (const host of [operator, ...hosts]) await install(host);
-      await assert.rejects(first().run(`./${first().address}/start --foreground`), /upgrade_needed/);
-      await operator.run(`mv before-upgrade older && ${guide('Upgrade')}`);
-      for (const host of hosts) await host.run('rm -r .local/state/zkraft-coordinator/raft');
-      await operator.run(guide('Roll back from the backup'));
-      await Promise.all(hosts.map(copyAndStart));
-      await settled();
-      worker = await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
-      await assertProved(first(), await submit(first()));
-      assert.equal(await query(`SELECT count(*) ${proved}`), String(JOB_ROWS));
     });
     return;
   }

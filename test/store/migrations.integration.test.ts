@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
+import { inspectTarget } from '../../src/backup/database.ts';
+import { createBackup } from '../../src/backup/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { pruneHistory } from '../../src/store/admin/prune.ts';
 import { migrate, newApiKey } from '../../src/store/index.ts';
@@ -18,8 +20,10 @@ const NAMES = readdirSync(SQL)
   .filter((file) => file.endsWith('.up.sql'))
   .map((file) => file.replace('.up.sql', ''))
   .sort();
+const FIRST = Number.parseInt(NAMES[0] as string, 10);
+const LATEST = FIRST + NAMES.length - 1;
 /** Returns the four-digit file name prefix for the migration whose version is the latest version plus `after`. */
-const number = (after: number): string => String(NAMES.length + after).padStart(4, '0');
+const number = (after: number): string => String(LATEST + after).padStart(4, '0');
 
 describe('migrations', () => {
   let postgres: TestPostgres;
@@ -79,30 +83,6 @@ describe('migrations', () => {
     assert.equal(await describeSchema(url), created);
   });
 
-  test('reverting to version 1 restores its schema, without checking the existing rows', async () => {
-    const url = await empty();
-    await migrate(url, 'up', { to: 1 });
-    const initial = await describeSchema(url);
-    await migrate(url, 'up');
-    await migrate(url, 'down', { to: 1 });
-    assert.equal((await describeSchema(url)).replaceAll(' NOT VALID', ''), initial);
-  });
-
-  test('migration 2 yields to a reader that locks the inputs before the tasks', async (t) => {
-    const url = await empty();
-    await migrate(url, 'up', { to: 1 });
-    const reader = new Client({ connectionString: url });
-    await reader.connect();
-    t.after(() => reader.end());
-    // The shorter timeout makes the reader the victim of a lasting deadlock.
-    await reader.query(`SET deadlock_timeout = '700ms'; BEGIN; SELECT FROM task_inputs`);
-    const migrating = migrate(url, 'up', { to: 2 });
-    const blocked = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))';
-    await eventually(async () => assert.equal((await reader.query(blocked)).rowCount, 1));
-    await reader.query('SELECT FROM tasks; COMMIT');
-    assert.equal((await migrating).current, 2);
-  });
-
   test("another application's tables of the same names, and the role's own search path, do not matter", async () => {
     const url = await empty();
     await execute(
@@ -118,11 +98,30 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'TABLE owners'), []);
   });
 
-  test('the tables of a development build, which were in the schema public, are not hidden by empty ones', async () => {
+  test('a schema that is older than the first migration is refused by every entry, and is not changed', async () => {
     const url = await empty();
-    await execute(url, 'CREATE FUNCTION public.zkraft_count_tasks() RETURNS int RETURN 1');
-    await assert.rejects(migrate(url, 'up'), { code: 'schema_outdated', message: /use a new database/ });
-    await execute(url, 'DROP FUNCTION public.zkraft_count_tasks');
+    await migrate(url, 'up', { to: FIRST });
+    await execute(url, 'UPDATE schema_migrations SET version = version - 1');
+    const contents = async () => [
+      await describeSchema(url),
+      await execute(url, 'TABLE schema_migrations'),
+      await execute(url, 'TABLE api_keys'),
+    ];
+    const found = await contents();
+    const database = { connectionString: url };
+    const message = new RegExp(`has version ${FIRST - 1}, but this release needs version ${FIRST} .* empty database`);
+    for (const entry of [
+      () => migrate(url, 'status'),
+      () => migrate(url, 'up'),
+      () => migrate(url, 'down', { to: 0 }),
+      () => openTestStore(database),
+      () => openTestStore({ ...database, startsWithoutDatabase: true, initialize: { firstKeyHash: sha256Hex('key') } }),
+      () => createBackup({ database, to: join(scratch, 'backup'), env: process.env }),
+      () => inspectTarget(database),
+    ]) {
+      await assert.rejects(entry, { code: 'schema_outdated', message }, String(entry));
+    }
+    assert.deepEqual(await contents(), found);
   });
 
   test('a role that may not create the schema is told the statement that lets it migrate', async () => {
@@ -141,14 +140,14 @@ describe('migrations', () => {
     await followRemedy();
     await execute(url, 'ALTER SCHEMA zkraft OWNER TO zkraft');
     await followRemedy();
-    assert.equal((await migrate(guest, 'up')).current, NAMES.length);
+    assert.equal((await migrate(guest, 'up')).current, LATEST);
   });
 
   test('reverting the first migration requires an explicit target version of 0', async () => {
     const url = await empty();
-    await migrate(url, 'up', { to: 1 });
+    await migrate(url, 'up', { to: FIRST });
     await assert.rejects(migrate(url, 'down'), { code: 'usage', field: 'to', message: /--to 0/ });
-    assert.equal((await migrate(url, 'status')).current, 1);
+    assert.equal((await migrate(url, 'status')).current, FIRST);
     assert.equal((await migrate(url, 'down', { to: 0 })).current, 0);
   });
 
@@ -159,9 +158,10 @@ describe('migrations', () => {
     assert.equal((await migrate(url, 'down', { dir })).current, latest - 1);
     assert.equal((await migrate(url, 'up', { dir })).current, latest);
     assert.equal((await migrate(url, 'down', { dir, to: 0 })).current, 0);
-    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
-    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
-    await assert.rejects(migrate(url, 'up', { dir, to: latest + 1 }), { code: 'invalid_request', field: 'to' });
+    assert.equal((await migrate(url, 'up', { dir, to: FIRST })).current, FIRST);
+    assert.equal((await migrate(url, 'up', { dir, to: FIRST })).current, FIRST);
+    for (const to of [FIRST - 1, latest + 1])
+      await assert.rejects(migrate(url, 'down', { dir, to }), { code: 'invalid_request', field: 'to' });
   });
 
   test('"migrate status" lists all migrations as pending on an empty database and does not modify it', async () => {
@@ -169,7 +169,7 @@ describe('migrations', () => {
     const status = await migrate(url, 'status');
     assert.equal(status.current, 0);
     assert.ok(status.migrations.every(({ appliedAt }) => appliedAt === undefined));
-    assert.equal(NAMES[0], '0001_initial_schema');
+    assert.equal(NAMES[0], '0003_initial_schema');
     assert.deepEqual(
       status.migrations.map(({ name }) => name),
       NAMES,
@@ -187,10 +187,10 @@ describe('migrations', () => {
     const url = await empty();
     const dir = copyOfFiles('changed');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0001_initial_schema.up.sql'), '\n-- later\n');
+    appendFileSync(join(dir, '0003_initial_schema.up.sql'), '\n-- later\n');
     await assert.rejects(migrate(url, 'up', { dir }), {
       code: 'migration_failed',
-      message: /0001_initial_schema\.up\.sql/,
+      message: /0003_initial_schema\.up\.sql/,
     });
     await assert.rejects(migrate(url, 'down', { dir }), { code: 'migration_failed' });
   });
@@ -201,7 +201,7 @@ describe('migrations', () => {
     writeFileSync(join(dir, `${number(1)}_broken.up.sql`), 'CREATE TABLE half (x int); SELECT 1 / 0;');
     writeFileSync(join(dir, `${number(1)}_broken.down.sql`), 'DROP TABLE half;');
     await assert.rejects(migrate(url, 'up', { dir }), { code: 'migration_failed', message: /_broken\.up\.sql/ });
-    assert.equal((await migrate(url, 'status', { dir })).current, NAMES.length);
+    assert.equal((await migrate(url, 'status', { dir })).current, LATEST);
     assert.doesNotMatch(await describeSchema(url), /half/);
   });
 
@@ -212,10 +212,10 @@ describe('migrations', () => {
     writeFileSync(join(gap, `${number(2)}_late.down.sql`), 'SELECT 1;');
     await assert.rejects(migrate(url, 'up', { dir: gap }), { code: 'migration_failed', message: /_late/ });
     const oneWay = copyOfFiles('one-way');
-    rmSync(join(oneWay, '0001_initial_schema.down.sql'));
+    rmSync(join(oneWay, '0003_initial_schema.down.sql'));
     await assert.rejects(migrate(url, 'up', { dir: oneWay }), {
       code: 'migration_failed',
-      message: /0001_initial_schema\.down/,
+      message: /0003_initial_schema\.down/,
     });
   });
 
@@ -273,17 +273,17 @@ describe('migrations', () => {
       writeFileSync(join(dir, `${number(after)}_more.up.sql`), `-- compatible from: ${from}\nSELECT 1;`);
       writeFileSync(join(dir, `${number(after)}_more.down.sql`), 'SELECT 1;');
     };
-    add(1, NAMES.length + 2);
+    add(1, LATEST + 2);
     await assert.rejects(migrate(url, 'up', { dir }), { code: 'migration_failed', message: /compatible from/ });
-    add(1, NAMES.length);
+    add(1, LATEST);
     await migrate(url, 'up', { dir });
     const store = await openTestStore({ connectionString: url });
     await store.ping();
     await store.close();
-    assert.equal((await migrate(url, 'up')).current, NAMES.length + 1);
+    assert.equal((await migrate(url, 'up')).current, LATEST + 1);
     await assert.rejects(migrate(url, 'down'), { code: 'migration_failed', message: /_more/ });
     // This migration requires a build that is one schema version ahead.
-    add(2, NAMES.length + 1);
+    add(2, LATEST + 1);
     await migrate(url, 'up', { dir });
     await assert.rejects(openTestStore({ connectionString: url }), { code: 'schema_outdated', message: /too new/ });
     await assert.rejects(migrate(url, 'up'), { code: 'migration_failed' });
@@ -307,7 +307,7 @@ describe('migrations', () => {
     // if the migration withdraws its lock request.
     await user.query('SELECT FROM tasks LIMIT 1');
     await backup.query('COMMIT');
-    assert.equal((await migrating).current, NAMES.length + 1);
+    assert.equal((await migrating).current, LATEST + 1);
     await Promise.all([backup.end(), user.end()]);
   });
 });

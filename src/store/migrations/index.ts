@@ -48,6 +48,8 @@ interface AppliedRow {
   readonly compatible_from: number;
 }
 
+/** Number of the migration that creates the schema. A database with a lower version is refused. */
+const FIRST_SCHEMA_VERSION = 3;
 /** Advisory lock key. The value is arbitrary, but must be the same in all releases. */
 const LOCK_KEY = 7_218_804_151_203n;
 const LOCK_WAIT_MS = 120_000;
@@ -65,7 +67,6 @@ const TABLE_LOCK_RETRY_MS = 2_000;
 const LOCK_FAILURES: readonly unknown[] = ['55P03', '40P01'];
 const SCHEMA_ACCESS = `
 SELECT id IS NOT NULL AS found, quote_ident(current_user) AS role,
-  EXISTS (SELECT FROM pg_proc WHERE proname = 'zkraft_count_tasks' AND pronamespace = to_regnamespace('public')) AS in_public,
   coalesce(has_schema_privilege(id, 'CREATE') AND has_schema_privilege(id, 'USAGE'),
     has_database_privilege(current_database(), 'CREATE')) AS allowed
 FROM to_regnamespace('${SCHEMA}') AS id`;
@@ -83,7 +84,8 @@ const RECORD = 'INSERT INTO schema_migrations (version, name, checksum, compatib
  * `direction` is `status`, the database is not changed.
  *
  * Rejects with `migration_failed` (the failed migration is rolled back), `invalid_request` for an unknown target
- * version, `usage` if `down` would revert the first migration without a target, or `database_unavailable`.
+ * version, `usage` if `down` would revert the first migration without a target, `schema_outdated` if the schema is
+ * older than the first migration, or `database_unavailable`.
  */
 export async function migrate(
   target: string | DatabaseOptions,
@@ -91,9 +93,10 @@ export async function migrate(
   { to, dir }: MigrateOptions = {},
 ): Promise<MigrateResult> {
   const migrations = readMigrations(dir);
-  const latest = migrations.length;
-  if (to !== undefined && !(Number.isSafeInteger(to) && to >= 0 && to <= latest)) {
-    const message = `the target version is ${to}; it must be an integer from 0 to ${latest}`;
+  const latest = versionOf(migrations);
+  const isKnownTarget = to === 0 || migrations.some(({ version }) => version === to);
+  if (to !== undefined && !isKnownTarget) {
+    const message = `the target version is ${to}; it must be 0 or the number of a migration, which zkraft admin migrate status lists`;
     throw new ZkraftError('invalid_request', message, { field: 'to' });
   }
   const database = typeof target === 'string' ? { connectionString: target } : target;
@@ -101,7 +104,7 @@ export async function migrate(
     if (direction !== 'status') await runMigrations(client, migrations, direction, to);
     const applied = await readApplied(client);
     return {
-      current: applied.length,
+      current: versionOf(applied),
       latest,
       migrations: migrations.map(({ version, name }, i) => ({ version, name, appliedAt: applied[i]?.applied_at })),
     };
@@ -131,27 +134,20 @@ async function runMigrations(
       remedy: 'to confirm, run zkraft admin migrate down --to 0',
     });
   }
+  const current = versionOf(applied);
+  const between = (after: number, last: number) => migrations.filter(({ version }) => version > after && version <= last);
   const steps =
-    direction === 'up'
-      ? migrations.slice(applied.length, to)
-      : migrations.slice(to ?? Math.max(0, applied.length - 1), applied.length).reverse();
+    direction === 'up' ? between(current, to ?? versionOf(migrations)) : between(to ?? current - 1, current).reverse();
   for (const migration of steps) await runOne(client, migration, direction);
 }
 
 /**
  * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
- * may not use it, and with `schema_outdated` if it would hide the tables of a development build.
+ * may not use it.
  */
 export async function createSchema(client: ClientBase): Promise<void> {
   // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
-  const [{ found, allowed, role, in_public: isInPublic }] = (await client.query(SCHEMA_ACCESS)).rows;
-  if (!found && isInPublic) {
-    throw new ZkraftError(
-      'schema_outdated',
-      'the database has tables from a build before 1.0.0-rc.1, which cannot be upgraded',
-      { remedy: 'use a new database and a new data directory' },
-    );
-  }
+  const [{ found, allowed, role }] = (await client.query(SCHEMA_ACCESS)).rows;
   if (!allowed) {
     const remedy = found ? `ALTER SCHEMA ${SCHEMA} OWNER TO` : `CREATE SCHEMA ${SCHEMA} AUTHORIZATION`;
     const message = `the role ${role} may not create the tables of the schema ${SCHEMA}; as the owner of the database, run: ${remedy} ${role}`;
@@ -205,19 +201,36 @@ export async function assertSchemaCompatible(client: ClientBase): Promise<void> 
   const applied = await readApplied(client);
   const problem =
     applied.length < buildMigrations.length
-      ? `the database schema is version ${applied.length}, but version ${buildMigrations.length} is required: run zkraft admin migrate up`
+      ? `the database schema is version ${versionOf(applied)}, but version ${versionOf(buildMigrations)} is required: run zkraft admin migrate up`
       : findConflict(buildMigrations, applied, { allowCompatible: true });
   if (problem !== undefined) throw new ZkraftError('schema_outdated', problem);
 }
 
-/** Returns the schema version, or 0 if no schema exists. */
+/** Returns the schema version, or 0 if no schema exists. Rejects with `schema_outdated` if it is too old to migrate. */
 export async function readSchemaVersion(client: ClientBase): Promise<number> {
-  return (await readApplied(client)).length;
+  return versionOf(await readApplied(client));
 }
 
+/** Returns the schema version that `migrations` produce, which is 0 if there are none. */
+const versionOf = (migrations: readonly { readonly version: number }[]): number => migrations.at(-1)?.version ?? 0;
+
+/** Reads the applied migrations. Rejects with `schema_outdated` if no migration of this build leads on from them. */
 async function readApplied(client: ClientBase): Promise<readonly AppliedRow[]> {
   const { rows } = await client.query(`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
-  return rows[0].found ? (await client.query('SELECT * FROM schema_migrations ORDER BY version')).rows : [];
+  if (!rows[0].found) return [];
+  const { rows: applied } = await client.query<AppliedRow>('SELECT * FROM schema_migrations ORDER BY version');
+  const version = versionOf(applied);
+  if (version > 0 && version < FIRST_SCHEMA_VERSION) {
+    throw new ZkraftError(
+      'schema_outdated',
+      `the database schema has version ${version}, but this release needs version ${FIRST_SCHEMA_VERSION} or later and cannot migrate it. The database was not changed`,
+      {
+        field: 'database',
+        remedy: 'use the release that created it, or start a new network with an empty database and empty Raft directories',
+      },
+    );
+  }
+  return applied;
 }
 
 /**
@@ -234,7 +247,7 @@ function findConflict(
     if (migration !== undefined && migration.checksum !== row.checksum) {
       return `the database was migrated with a different ${migration.name}.up.sql: use the zkraft version that migrated the database`;
     }
-    if (migration === undefined && !(allowCompatible && row.compatible_from <= migrations.length)) {
+    if (migration === undefined && !(allowCompatible && row.compatible_from <= versionOf(migrations))) {
       return `the database schema is too new for this build, which does not have migration ${row.name}: upgrade zkraft`;
     }
   }
@@ -243,7 +256,7 @@ function findConflict(
 
 interface Migration {
   readonly version: number;
-  /** File name without its suffix, such as `0001_initial_schema`. */
+  /** File name without its suffix, such as `0003_initial_schema`. */
   readonly name: string;
   readonly up: string;
   readonly down: string;
@@ -271,13 +284,13 @@ function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
   const names = files.flatMap((file) => UP_FILE.exec(file)?.[1] ?? []);
   if (names.length === 0) throw invalid('there are none', 'reinstall or rebuild zkraft');
   return names.map((name, i) => {
-    const version = i + 1;
+    const version = FIRST_SCHEMA_VERSION + i;
     if (Number.parseInt(name, 10) !== version) throw invalid(`${name} must have number ${version}`);
     if (!files.includes(`${name}.down.sql`)) throw invalid(`${name}.down.sql is missing`);
     const up = readFileSync(`${dir}/${name}.up.sql`, 'utf8');
     const compatibleFrom = Number(COMPATIBLE.exec(up)?.[1] ?? version);
-    if (compatibleFrom < 1 || compatibleFrom > version) {
-      throw invalid(`"compatible from" must be from 1 to ${version} for ${name}.up.sql`);
+    if (compatibleFrom < FIRST_SCHEMA_VERSION || compatibleFrom > version) {
+      throw invalid(`"compatible from" must be from ${FIRST_SCHEMA_VERSION} to ${version} for ${name}.up.sql`);
     }
     const down = readFileSync(`${dir}/${name}.down.sql`, 'utf8');
     return { version, name, up, down, checksum: sha256Hex(up), compatibleFrom };

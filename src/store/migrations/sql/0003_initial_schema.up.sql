@@ -316,7 +316,7 @@ CREATE INDEX tasks_resubmitted_from_idx ON tasks (resubmitted_from) WHERE resubm
 
 -- An index of tasks.trees, which triggers maintain. The pruning and the deletion of a tree find its tasks here.
 CREATE TABLE task_trees (
-  task_id uuid NOT NULL REFERENCES tasks (id) ON DELETE CASCADE,
+  task_id uuid NOT NULL,
   tree_id uuid NOT NULL,
   -- The oldest version that the task uses, or NULL once the task has finished.
   retained_version bigint CHECK (retained_version >= 0),
@@ -361,7 +361,7 @@ CREATE TRIGGER tasks_metadata_deleted AFTER DELETE ON tasks FOR EACH ROW
 
 -- The encrypted private input of each task. A separate table allows erasing the input of an immutable finished task.
 CREATE TABLE task_inputs (
-  task_id uuid PRIMARY KEY REFERENCES tasks (id) ON DELETE CASCADE,
+  task_id uuid PRIMARY KEY,
   owner text NOT NULL,
   -- The time at which the task finished, by the database's clock. A trigger on tasks sets it.
   ended_at timestamptz,
@@ -390,7 +390,7 @@ CREATE TRIGGER task_inputs_check_key AFTER INSERT ON task_inputs REFERENCING NEW
 
 -- The event history of each task, written in the same statement as the task's row.
 CREATE TABLE task_events (
-  task_id uuid NOT NULL REFERENCES tasks (id) ON DELETE CASCADE,
+  task_id uuid NOT NULL,
   -- The cluster generation. Log indexes can repeat after a cluster is recovered.
   generation bigint NOT NULL CHECK (generation >= 1),
   log_index bigint NOT NULL CHECK (log_index >= 1),
@@ -577,9 +577,18 @@ BEGIN
   END IF;
   RETURN NEW;
 END $$;
-CREATE TRIGGER tasks_check_update BEFORE UPDATE ON tasks FOR EACH ROW EXECUTE FUNCTION zkraft_check_task_update();
+-- The function is called only to raise its error.
+CREATE TRIGGER tasks_check_update BEFORE UPDATE ON tasks FOR EACH ROW
+  WHEN (OLD.status IN ('completed', 'failed', 'cancelled')
+    OR (NEW.fence_generation, NEW.fence_index) < (OLD.fence_generation, OLD.fence_index))
+  EXECUTE FUNCTION zkraft_check_task_update();
 
 -- Indexes the trees of new tasks, and sends one notification for each owner that has new tasks.
+--
+-- Fired by `insertTasks` in src/store/tasks/insert-batcher.ts, `prepareInsert` in src/store/tasks/batches.ts and
+-- `TaskSuccessors.#insert` in src/store/tasks/successors.ts. The leader receives the notification through
+-- `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts, and continues with
+-- `Scheduler.inserted` in src/coordinator/scheduler/scheduler.ts.
 CREATE FUNCTION zkraft_add_tasks() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO task_trees SELECT inserted.id, tree.id, min(tree.version)
@@ -615,16 +624,11 @@ END $$;
 CREATE TRIGGER tasks_end_inputs AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
   FOR EACH STATEMENT EXECUTE FUNCTION zkraft_end_inputs();
 
--- Wakes the waiters of a finished task.
-CREATE FUNCTION zkraft_finish_task() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-  PERFORM pg_notify('zkraft_task_done', NEW.id::text);
-  RETURN NULL;
-END $$;
-CREATE TRIGGER tasks_done AFTER UPDATE OF status ON tasks FOR EACH ROW
-  WHEN (NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
-  EXECUTE FUNCTION zkraft_finish_task();
-
+-- Tells the leader to read the cancellation requests.
+--
+-- Fired by `TaskControl.requestCancel` in src/store/tasks/control.ts and
+-- `BatchStore.requestCancel` in src/store/tasks/batches.ts. The leader receives the notification through
+-- `PgSchedulingStore.onCancelRequested` in src/store/tasks/scheduling.ts.
 CREATE FUNCTION zkraft_notify_cancel() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM pg_notify('zkraft_task_cancel', '');
@@ -634,21 +638,23 @@ CREATE TRIGGER tasks_cancel_requested AFTER UPDATE OF cancel_requested_at ON tas
   WHEN (OLD.cancel_requested_at IS NULL AND NEW.cancel_requested_at IS NOT NULL)
   EXECUTE FUNCTION zkraft_notify_cancel();
 
--- Counts a finished item in its batch and wakes the batch's waiters.
-CREATE FUNCTION zkraft_count_finished_item() RETURNS trigger LANGUAGE plpgsql AS $$
+-- Deletes the rows that belong to deleted tasks. A cached plan must not depend on the size of the table.
+--
+-- Foreign keys would run a query for each row. Their checks are not needed: the statement that inserts a task also inserts
+-- its input and its trees, and the projection adds events only to a task that cannot be deleted meanwhile.
+CREATE FUNCTION zkraft_delete_task_parts() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+  ids uuid[] := ARRAY(SELECT id FROM removed);
 BEGIN
-  UPDATE batches SET
-    completed = completed + (NEW.status = 'completed')::int,
-    failed = failed + (NEW.status = 'failed')::int,
-    cancelled = cancelled + (NEW.status = 'cancelled')::int,
-    ended_at = CASE WHEN completed + failed + cancelled + 1 = size THEN coalesce(NEW.completed_at, now()) END
-  WHERE id = NEW.batch_id;
-  PERFORM pg_notify('zkraft_task_done', NEW.batch_id::text);
+  IF ids <> '{}' THEN
+    DELETE FROM task_trees WHERE task_id = ANY (ids);
+    DELETE FROM task_inputs WHERE task_id = ANY (ids);
+    DELETE FROM task_events WHERE task_id = ANY (ids);
+  END IF;
   RETURN NULL;
 END $$;
-CREATE TRIGGER tasks_item_done AFTER UPDATE OF status ON tasks FOR EACH ROW
-  WHEN (NEW.batch_id IS NOT NULL AND NEW.status IN ('completed', 'failed', 'cancelled') AND OLD.status <> NEW.status)
-  EXECUTE FUNCTION zkraft_count_finished_item();
+CREATE TRIGGER tasks_deleted AFTER DELETE ON tasks REFERENCING OLD TABLE AS removed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_delete_task_parts();
 
 -- Notifications: each owner's events, and the webhooks that receive them.
 
@@ -671,42 +677,64 @@ CREATE TABLE events (
 );
 CREATE INDEX events_created_at_idx ON events (owner, created_at, seq);
 
--- Adds an event for each task and batch that a statement has finished. A terminal row cannot be updated, so every
--- terminal row in "changed" is new. Row triggers run first, so the batches are up to date.
+-- Counts the tasks that a statement has finished in their batches, wakes the waiters of both, and adds an event for each
+-- finished task and batch. A terminal row cannot be updated, so every terminal row in "changed" is new.
 --
 -- An event is numbered from its predecessor, which must therefore be committed: readers see events in the order of
 -- their numbers. A sequence would not guarantee that. The lock on the cluster row serializes the writers.
-CREATE FUNCTION zkraft_add_events() RETURNS trigger LANGUAGE plpgsql AS $$
+--
+-- Fired by `PgSchedulingStore.project` in src/store/tasks/scheduling.ts. Each gateway receives the notifications:
+-- - zkraft_task_done wakes long polls through `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.
+-- - zkraft_event wakes event streams and webhooks through `EventStore.watch` in src/store/notifications/events.ts.
+CREATE FUNCTION zkraft_finish_tasks() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
-  owners bigint;
+  finished record;
+  owners text[] := '{}';
+  ended_batches uuid[] := '{}';
+  batch_status text;
 BEGIN
-  IF NOT EXISTS (SELECT FROM changed WHERE status IN ('completed', 'failed', 'cancelled')) THEN
+  FOR finished IN
+    SELECT owner, batch_id, count(pg_notify('zkraft_task_done', id::text)) AS tasks, max(completed_at) AS at,
+      count(*) FILTER (WHERE status = 'completed') AS completed, count(*) FILTER (WHERE status = 'failed') AS failed,
+      count(*) FILTER (WHERE status = 'cancelled') AS cancelled
+    FROM changed WHERE status IN ('completed', 'failed', 'cancelled') GROUP BY owner, batch_id
+  LOOP
+    owners := owners || finished.owner;
+    PERFORM pg_notify('zkraft_event', finished.owner);
+    CONTINUE WHEN finished.batch_id IS NULL;
+    UPDATE batches SET
+      completed = completed + finished.completed, failed = failed + finished.failed, cancelled = cancelled + finished.cancelled,
+      ended_at = CASE WHEN completed + failed + cancelled + finished.tasks = size THEN coalesce(finished.at, now()) END
+    WHERE id = finished.batch_id RETURNING status INTO batch_status;
+    IF batch_status <> 'open' THEN
+      ended_batches := ended_batches || finished.batch_id;
+    END IF;
+    PERFORM pg_notify('zkraft_task_done', finished.batch_id::text);
+  END LOOP;
+  IF owners = '{}' THEN
     RETURN NULL;
   END IF;
-  WITH added AS (
-    INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code, metadata)
-    SELECT owner,
-      coalesce((SELECT seq FROM events WHERE events.owner = ended.owner ORDER BY seq DESC LIMIT 1), 0)
-        + row_number() OVER (PARTITION BY owner ORDER BY fence_index NULLS LAST, position, id),
-      subject, status, id, circuit_id, batch_id, position, error_code, metadata
-    FROM (
-      SELECT owner, fence_index, CASE WHEN batch_id IS NULL THEN 'task' ELSE 'item' END AS subject, status, id,
-        circuit_id, batch_id, position, error_code, metadata
-      FROM changed WHERE status IN ('completed', 'failed', 'cancelled')
-      UNION ALL
-      SELECT owner, NULL, 'batch', status, id, circuit_id, NULL, NULL, NULL,
-        (SELECT metadata FROM tasks WHERE batch_id = batches.id ORDER BY position LIMIT 1)
-      FROM batches
-      WHERE id = ANY (ARRAY(SELECT batch_id FROM changed WHERE status IN ('completed', 'failed', 'cancelled')))
-        AND status <> 'open'
-    ) AS ended
-    RETURNING owner
+  -- Read each owner's last number once. A later search would pass all the events that this statement has added.
+  WITH latest AS MATERIALIZED (
+    SELECT name AS owner, coalesce((SELECT seq FROM events WHERE owner = name ORDER BY seq DESC LIMIT 1), 0) AS seq
+    FROM unnest(owners) AS name GROUP BY name
   )
-  SELECT count(pg_notify('zkraft_event', owner)) INTO owners FROM (SELECT DISTINCT owner FROM added) AS notified;
+  INSERT INTO events (owner, seq, subject, status, task_id, circuit_id, batch_id, position, error_code, metadata)
+  SELECT owner, seq + row_number() OVER (PARTITION BY owner ORDER BY fence_index NULLS LAST, position, id),
+    subject, status, id, circuit_id, batch_id, position, error_code, metadata
+  FROM latest JOIN (
+    SELECT owner, fence_index, CASE WHEN batch_id IS NULL THEN 'task' ELSE 'item' END AS subject, status, id,
+      circuit_id, batch_id, position, error_code, metadata
+    FROM changed WHERE status IN ('completed', 'failed', 'cancelled')
+    UNION ALL
+    SELECT owner, NULL, 'batch', status, id, circuit_id, NULL, NULL, NULL,
+      (SELECT metadata FROM tasks WHERE batch_id = batches.id ORDER BY position LIMIT 1)
+    FROM batches WHERE id = ANY (ended_batches)
+  ) AS ended USING (owner);
   RETURN NULL;
 END $$;
-CREATE TRIGGER tasks_add_events AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
-  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_add_events();
+CREATE TRIGGER tasks_done AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
+  FOR EACH STATEMENT EXECUTE FUNCTION zkraft_finish_tasks();
 
 CREATE TABLE webhooks (
   id uuid PRIMARY KEY,
