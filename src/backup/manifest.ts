@@ -13,7 +13,7 @@ export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';
 export const RAFT_DIRECTORY = 'raft';
 /** The only backup format that this release supports. */
-export const FORMAT = 1;
+export const FORMAT = 2;
 const FILES_MAX = 100_000;
 
 export interface BackupFile {

@@ -17,7 +17,7 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import type { Store } from '../store/index.ts';
-import { createDataDirectory, startDatabase } from './data-directory.ts';
+import { checkDataFormat, createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
 import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
@@ -109,6 +109,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     options.onProgress?.(fraction, stage);
   };
   await checkAvailable(config);
+  checkDataFormat(dataDir, 'data.dir', devRaftDir(dataDir));
   try {
     await createDataDirectory(dataDir, 'data.dir');
     const { postgres, store, failed } = await startDatabase(services, {

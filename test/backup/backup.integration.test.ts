@@ -6,14 +6,14 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { type BackupOptions, createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
-import { decodeManifest, encodeManifest, type Manifest } from '../../src/backup/manifest.ts';
+import { decodeManifest, encodeManifest, FORMAT, type Manifest } from '../../src/backup/manifest.ts';
 import { diskFailure, ZkraftError } from '../../src/common/index.ts';
 import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src/raft/index.ts';
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const MANIFEST: Manifest = {
-  format: 1,
+  format: FORMAT,
   zkraft_version: '0.1.0',
   started_at: '2026-01-01T00:00:00.000Z',
   finished_at: '2026-01-01T00:00:01.000Z',
@@ -37,13 +37,14 @@ describe('backup manifest', () => {
     }
   });
 
-  it('a backup manifest is rejected if it has an unsafe path or a newer format', () => {
+  it('a backup manifest is rejected if it has an unsafe path or an older or newer format', () => {
     const rejected = (change: object, words: RegExp) =>
       assert.throws(() => decodeManifest(encodeManifest({ ...MANIFEST, ...change }), 'there'), words);
     for (const path of ['../x', '/etc/x', 'a/../../x', 'a//b', '.hidden', '', 'a\\b']) {
       rejected({ files: [{ path, bytes: 1, sha256: 'a'.repeat(64) }] }, /invalid file list/);
     }
-    rejected({ format: 2 }, /has format 2, but this release supports only format 1/);
+    for (const format of [FORMAT - 1, FORMAT + 1])
+      rejected({ format }, new RegExp(`has format ${format}, .* only format ${FORMAT}; .* build that created it`));
     assert.throws(() => decodeManifest(Buffer.from('null'), 'there'), { code: 'backup_invalid' });
   });
 });

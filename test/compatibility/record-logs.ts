@@ -1,5 +1,6 @@
 /** Generates Raft logs that reach every rule of the replicated state, with the digests that this build computes. */
 import { invitationName } from '../../src/common/index.ts';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import {
   applyEntry,
   type CommandBody,
@@ -49,7 +50,13 @@ class Recorder {
   }
 
   register(id: string, offer = {}, held: LeaseRef[] = []): void {
-    const facts = { protocol: 1, softwareVersion: '1.0.0', backends: ['wasm'], cachedCircuits: [], host: 'h' };
+    const facts = {
+      protocol: WORKER_PROTOCOL,
+      softwareVersion: '1.0.0',
+      backends: ['wasm'],
+      cachedCircuits: [],
+      host: 'h',
+    };
     const limits = { slots: 1, chunkMax: 1, memoryBytes: 1, taskKinds: ['merkle'] };
     const worker = { id, identity: id, invitation: 'token:shared', keyHash: id, ...facts, ...limits, ...offer };
     this.add({ kind: 'worker_added', worker, held });

@@ -1,6 +1,7 @@
 /** Tests the leader's handling of requests to list, drain and quarantine workers, and the minimum worker version. */
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { compareVersions } from '../../src/coordinator/scheduler/index.ts';
 import { WORKER_REQUEST_WAIT_MS } from '../../src/store/index.ts';
 import { until } from '../support/polling.ts';
@@ -162,10 +163,21 @@ describe('worker administration', () => {
     assert.equal(fixture.store.row(id).status, 'pending');
     const [info] = await list();
     assert.match(info?.unschedulable_reason ?? '', /older than/);
-    assert.match((await fixture.client('later').register({ protocol: 2 })).notice, /speaks protocol 2/);
     const current = await fixture.worker('new', 1);
     await current.assignment();
     assert.equal(old.assignments.length, 0);
+  });
+
+  test('a worker with an older protocol is refused, and one with the next protocol waits for an upgrade', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    for (const protocol of [0, WORKER_PROTOCOL - 1]) {
+      const message = new RegExp(`speaks protocol ${protocol}, .* needs protocol ${WORKER_PROTOCOL}; install zkraft`);
+      await assert.rejects(fixture.client('older').register({ protocol }), { code: 'forbidden', message });
+    }
+    assert.deepEqual(await list(), []);
+    const { condition } = await fixture.client('later').register({ protocol: WORKER_PROTOCOL + 1 });
+    assert.equal(condition?.state, 'incompatible');
+    assert.match(condition.remedy, /upgrade the coordinators/);
   });
 
   test('a worker and its administrator see the same reason for being idle, and its figures are clamped', async () => {

@@ -1,6 +1,7 @@
 /** Tests how the scheduler groups tasks into chunks (tasks leased together) and estimates each worker's speed. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { plannedSize } from '../../src/coordinator/scheduler/chunks.ts';
 import {
   ChunkPlan,
@@ -17,7 +18,7 @@ const worker: WorkerView = {
   sessionId: 1,
   slots: 1,
   freeSlots: 0,
-  protocol: 1,
+  protocol: WORKER_PROTOCOL,
   softwareVersion: '0.1.0',
   chunkMax: 128,
   memoryBytes: 100,

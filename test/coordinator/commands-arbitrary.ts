@@ -5,6 +5,7 @@
  * therefore name a live lease exactly, and many others name a live lease with one incorrect field.
  */
 
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { type CommandBody, type CoordinatorState, type LeaseRef, loadOf } from '../../src/coordinator/state/index.ts';
 import { fc } from '../support/fast-check.ts';
 import { completionOf } from './completion.ts';
@@ -92,7 +93,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
       const worker = {
         id: workerId,
         slots,
-        protocol: 1,
+        protocol: WORKER_PROTOCOL,
         softwareVersion: '0.1.0',
         backends: [step.task === 0 ? 'command' : 'snarkjs'],
         cachedCircuits: [],

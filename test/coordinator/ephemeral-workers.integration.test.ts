@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { invitationName } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { HeartbeatTable, LivenessMonitor } from '../../src/coordinator/scheduler/index.ts';
 import {
   applyEntry,
@@ -70,7 +71,13 @@ class Group {
   register(id: string): void {
     const worker = {
       ...{ id, identity: id, invitation: 'invitation:a', slots: 1, chunkMax: 1, memoryBytes: 1, host: '', keyHash: '' },
-      ...{ protocol: 1, softwareVersion: '1.0.0', backends: [], cachedCircuits: [], taskKinds: ['merkle'] },
+      ...{
+        protocol: WORKER_PROTOCOL,
+        softwareVersion: '1.0.0',
+        backends: [],
+        cachedCircuits: [],
+        taskKinds: ['merkle'],
+      },
     };
     this.commit({ kind: 'worker_added', worker, held: [], hasJoined: true });
     this.#leader.heartbeats.seen(id, this.nowMs);

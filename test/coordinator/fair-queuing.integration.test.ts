@@ -1,6 +1,7 @@
 /** Tests fair queuing and the worker index. The scheduler runs on a virtual clock, so every result is deterministic. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { Heap } from '../../src/coordinator/scheduler/heap.ts';
 import {
   CREDIT_MS_MAX,
@@ -171,7 +172,7 @@ test("the worker index's shortlist gives the same decisions as the list of all w
     const [id, isConnected, memoryBytes] = [`w${random.below(300)}`, !rare(10), 100 + random.below(900)];
     const reliability = rare(40) ? RELIABILITY.proven : RELIABILITY.new;
     const view: WorkerView = {
-      ...{ id, sessionId: 1, protocol: 1, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
+      ...{ id, sessionId: 1, protocol: WORKER_PROTOCOL, softwareVersion: '1.0.0', chunkMax: 1, isReserved: false },
       ...{ slots: 4, freeSlots: isConnected ? random.below(5) : 0, isConnected, reliability: () => reliability },
       ...{ identity: id, invitation: `certificate:${id}`, loadMax: 5, admits: () => true },
       ...{ memoryBytes, freeBytes: memoryBytes - random.below(90), running: new Map() },

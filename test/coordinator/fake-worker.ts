@@ -16,6 +16,7 @@ import {
   type SendReportsResponse,
   type TaskAssignment,
   WORKER_KEY_HEADER,
+  WORKER_PROTOCOL,
 } from '../../src/common/rpc/index.ts';
 
 type Done<T> = (error: Error | null, value: T) => void;
@@ -73,8 +74,7 @@ export class FakeWorker {
       this.#client.registerWorker(
         {
           workerId: this.id,
-          // As a worker that sends no protocol number.
-          protocol: 0,
+          protocol: WORKER_PROTOCOL,
           softwareVersion: VERSION,
           slots: 2,
           backends,

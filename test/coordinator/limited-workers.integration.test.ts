@@ -1,6 +1,7 @@
 /** Tests workers that are limited to owners or tasks, in the state machine and on the scheduler's virtual clock. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import {
   apply,
   type CommandBody,
@@ -74,7 +75,7 @@ function joinedWith(limits: WorkerLimits) {
         slots,
         chunkMax: 128,
         memoryBytes: 1,
-        protocol: 1,
+        protocol: WORKER_PROTOCOL,
         softwareVersion: '1.0.0',
         host: '',
         keyHash: '',

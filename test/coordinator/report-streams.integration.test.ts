@@ -4,7 +4,7 @@ import { Duplex } from 'node:stream';
 import { describe, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { VERSION } from '../../src/common/index.ts';
-import { type Lease, RemoteError } from '../../src/common/rpc/index.ts';
+import { type Lease, RemoteError, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
 import { Connection } from '../../src/worker/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -41,7 +41,7 @@ async function connect(
   const register = async (): Promise<void> => {
     const { sessionId } = await connection.register({
       workerId: 'w1',
-      protocol: 1,
+      protocol: WORKER_PROTOCOL,
       softwareVersion: VERSION,
       slots,
       backends: [{ name: 'wasm', device: '' }],

@@ -3,6 +3,7 @@
  * queries and commits take no time, and each proof takes a fixed time.
  */
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import {
   createPolicy,
@@ -95,7 +96,7 @@ export class Simulation {
       const worker = {
         ...offer,
         id: `worker-${i}`,
-        protocol: 1,
+        protocol: WORKER_PROTOCOL,
         softwareVersion: VERSION,
         cachedCircuits,
         host: '',

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { reconcileOrphans } from '../../src/coordinator/projection/ownership.ts';
 import type { Replica } from '../../src/coordinator/replica.ts';
 import {
@@ -35,7 +36,7 @@ const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
   sessionId: 1,
   slots: 2,
   freeSlots: 2,
-  protocol: 1,
+  protocol: WORKER_PROTOCOL,
   softwareVersion: '0.1.9',
   chunkMax: 1,
   memoryBytes: 100,
@@ -78,17 +79,17 @@ describe('scheduling policy', () => {
       worker('small', { memoryBytes: 59 }),
       worker('occupied', { freeBytes: 59 }),
       worker('no-room-for-spare', { freeSlots: 0, spareFor: 'alice', running: new Map([[DIGEST, 2]]), freeBytes: 19 }),
-      worker('other-protocol', { protocol: 2 }),
+      worker('other-protocol', { protocol: WORKER_PROTOCOL + 1 }),
     ];
     assert.equal(policy.choose(task(), never), undefined);
   });
 
   test("a worker of any release gets tasks if it speaks the coordinator's protocol", () => {
     for (const softwareVersion of ['0.1.0', '1.0.0-rc.1', '1.3.0', '7.0.0', 'nightly']) {
-      assert.equal(policy.versionProblem({ softwareVersion, protocol: 1 }), undefined);
+      assert.equal(policy.versionProblem({ softwareVersion, protocol: WORKER_PROTOCOL }), undefined);
       assert.match(
-        policy.versionProblem({ softwareVersion, protocol: 2 })?.join('; ') ?? '',
-        /speaks protocol 2.*upgrade the coord/,
+        policy.versionProblem({ softwareVersion, protocol: WORKER_PROTOCOL + 1 })?.join('; ') ?? '',
+        /speaks protocol \d+, but .*upgrade the coord/,
       );
     }
   });
@@ -120,7 +121,11 @@ describe('scheduling policy', () => {
     assert.equal(choice([a, b, proven], 'a', 'z'), 'b');
     assert.equal(choice([a, b, proven], 'a', 'b', 'z'), 'a', 'every worker has failed the task');
     assert.equal(choice([a, b], 'b', 'a'), 'b', 'the earliest failure ranks first');
-    assert.equal(choice([a, { ...proven, protocol: 2 }], 'a'), 'a', 'the proven worker is incompatible');
+    assert.equal(
+      choice([a, { ...proven, protocol: WORKER_PROTOCOL + 1 }], 'a'),
+      'a',
+      'the proven worker is incompatible',
+    );
   });
 
   test('a fault report is checked by another invitation if possible, and last by the same identity', () => {

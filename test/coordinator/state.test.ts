@@ -1,6 +1,7 @@
 /** Example-based tests of each state machine transition. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import {
   apply,
   applyEntry,
@@ -46,7 +47,7 @@ class StateFixture {
     const worker = {
       id,
       slots,
-      protocol: 1,
+      protocol: WORKER_PROTOCOL,
       softwareVersion: '0.1.0',
       backends: [backend],
       cachedCircuits: [],

@@ -1,12 +1,15 @@
-/** Tests the master key file and the circuit keys of `zkraft dev` and `zkraft cluster up`. */
+/** Tests the format check, the master key file and the circuit keys of `zkraft dev` and `zkraft cluster up`. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import { openStoreWithKeyFile, publishKeys } from '../../src/dev/data-directory.ts';
 import { encryptionKeyFile } from '../../src/dev/local-network.ts';
 import { openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { generateMasterKey } from '../../src/store/index.ts';
+import { createRaftDirectory, digestsOf, lowerFormat } from '../raft/storage/raft-directory.ts';
 import { HOUR_MS } from '../store/support.ts';
+import { FREE_PORTS, zkraft } from '../support/cli.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { sampleTask } from '../support/store-samples.ts';
@@ -39,6 +42,22 @@ it('a new data directory gets an owner-only master key file, and a lost, wrong o
   writeFileSync(file, `${generateMasterKey()}\r\n${key}`);
   assert.equal(await insert(), id);
 });
+
+for (const [command, flags, raft] of [
+  ['dev', [...FREE_PORTS, '--data-dir'], 'raft'],
+  ['cluster up', ['--dir'], 'c1/raft'],
+] as const) {
+  it(`${command} refuses a directory of an older format before it writes a file`, async () => {
+    const dir = temporaryDirectory('older');
+    cpSync((await createRaftDirectory(true, 1)).dir, join(dir, raft), { recursive: true });
+    await lowerFormat(join(dir, raft));
+    const found = await digestsOf(dir);
+    const { code, stderr } = await zkraft([...command.split(' '), ...flags, dir]);
+    assert.equal(code, 2, stderr);
+    assert.ok(stderr.includes(`move ${dir} aside`), stderr);
+    assert.deepEqual(await digestsOf(dir), found);
+  });
+}
 
 it('keys that another directory has are published instead of new ones', async (t) => {
   const [dir, reusedKeysDir] = [temporaryDirectory('cluster'), temporaryDirectory('reused')];

@@ -98,9 +98,9 @@ test('an incompatible worker says so, and is never ready', async (t) => {
   const patch = `import { RegisterWorkerRequest as type } from '${new URL('../../src/common/rpc/index.js', import.meta.url)}';
     import '${new URL('../support/unbundled.js', import.meta.url)}';
     const { encode } = type;
-    type.encode = (request) => encode({ ...request, protocol: 2 });`;
+    type.encode = (request) => encode({ ...request, protocol: request.protocol + 1 });`;
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(patch)}` };
-  await expectState(t, 'incompatible', /speaks protocol 2.*upgrade the coordinators/, () =>
+  await expectState(t, 'incompatible', /speaks protocol \d+, but .*upgrade the coordinators/, () =>
     joinWorker('newer', 'started', env),
   );
   await until(() => logged('preloaded a proving key').length > 0);

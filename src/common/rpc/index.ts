@@ -23,4 +23,4 @@ export * from './worker-key.ts';
 export const REPORT_BYTES_MAX = 16 * 1024;
 
 /** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
-export const WORKER_PROTOCOL = 1;
+export const WORKER_PROTOCOL = 2;

@@ -4,6 +4,7 @@ import {
   type ErrorCode,
   SLOTS_MAX,
   toHex,
+  VERSION,
   type WorkerFigures,
   ZkraftError,
 } from '../../common/index.ts';
@@ -14,6 +15,7 @@ import {
   RemoteError,
   type ReportCompletionRequest,
   type TaskProof,
+  WORKER_PROTOCOL,
   type WorkerUsage,
 } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
@@ -101,21 +103,35 @@ export function checkSlots(slots: number): number {
   return slots;
 }
 
+/**
+ * A worker with an older protocol could never get a task, so it is refused with `forbidden`, on which a starting worker
+ * exits. A worker with a newer protocol may register, and waits for the upgrade of the coordinators.
+ */
+function checkProtocol(protocol: number): void {
+  if (protocol >= WORKER_PROTOCOL) return;
+  throw new ZkraftError(
+    'forbidden',
+    `the worker speaks protocol ${protocol}, but this network needs protocol ${WORKER_PROTOCOL}`,
+    { field: 'protocol', remedy: `install zkraft ${VERSION} on the worker, and start it again` },
+  );
+}
+
 export function checkRegistration(
   request: RegisterWorkerRequest,
   credentials: Pick<Worker, 'keyHash' | 'identity' | 'invitation'>,
 ): Extract<CommandBody, { kind: 'worker_added' }> {
+  checkProtocol(request.protocol);
   const id = checkWorkerId(request.workerId);
   const slots = checkSlots(request.slots);
   if (request.backends.length < 1 || request.backends.length > BACKENDS_MAX) {
     rejectField('backends', `must have 1 to ${BACKENDS_MAX} entries`);
   }
   if (request.taskKinds.length < 1 || request.taskKinds.length > TASK_KINDS_MAX) {
-    rejectField('task_kinds', `must have 1 to ${TASK_KINDS_MAX} entries; upgrade the worker if it sends none`);
+    rejectField('task_kinds', `must have 1 to ${TASK_KINDS_MAX} entries`);
   }
   if (request.cachedCircuits.length > WORKER_CIRCUITS_MAX)
     rejectField('cached_circuits', `must have at most ${WORKER_CIRCUITS_MAX} entries`);
-  if (request.memoryBytes === 0n) rejectField('memory_bytes', 'must be positive; upgrade the worker if it sends none');
+  if (request.memoryBytes === 0n) rejectField('memory_bytes', 'must be positive');
   const softwareVersion = checkText(request.softwareVersion, 'software_version');
   if (softwareVersion === '') rejectField('software_version', 'is missing');
   return {
@@ -124,7 +140,7 @@ export function checkRegistration(
       id,
       slots,
       memoryBytes: checkCount(request.memoryBytes, 'memory_bytes'),
-      protocol: request.protocol || 1,
+      protocol: request.protocol,
       softwareVersion,
       backends: request.backends.map((backend, i) => checkText(backend.name, `backends[${i}].name`)),
       cachedCircuits: request.cachedCircuits.map((circuit, i) =>

@@ -9,8 +9,8 @@
 import type { WorkerPool } from '../../common/index.ts';
 import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
-/** State version of a new cluster. See versions.ts. */
-export const FIRST_STATE_VERSION = 1;
+/** State version of a new cluster, and the lowest that this release reads. See versions.ts. */
+export const FIRST_STATE_VERSION = 3;
 
 /**
  * A worker's right to prove one task. `epoch` is the index of the log entry that granted the lease. The tasks of a

@@ -13,7 +13,7 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 2;
+export const STATE_VERSION = 3;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
 const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};
@@ -33,7 +33,10 @@ export const STATE_VERSIONS: StateVersions = {
 /** Throws `upgrade_needed` for a version above `supported`, and `log_corrupt` for an invalid version. */
 export function checkStateVersion(version: number, supported: number): void {
   if (!Number.isSafeInteger(version) || version < FIRST_STATE_VERSION) {
-    throw new ZkraftError('log_corrupt', `the replicated state has the invalid version ${version}`);
+    throw new ZkraftError(
+      'log_corrupt',
+      `the replicated state has the invalid version ${version}; the lowest is ${FIRST_STATE_VERSION}`,
+    );
   }
   if (version > supported) {
     throw new ZkraftError(

@@ -12,7 +12,7 @@ import { parse, stringify } from 'yaml';
 import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
-import { createDataDirectory, startDatabase } from '../data-directory.ts';
+import { checkDataFormat, createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
 import { findBinaries } from '../postgres/binaries.ts';
@@ -85,6 +85,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   };
   // Fail before anything is written. The embedded database would make the processes wait for each other.
   findBinaries({ account: chooseAccount(undefined), dataMajor: undefined });
+  for (const { name } of plan) checkDataFormat(dir, 'dir', join(dir, name, 'raft'));
   await clearPreviousRun(dir, logger);
   try {
     checkRaftPortsUnchanged(dir, plan);

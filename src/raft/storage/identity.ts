@@ -3,7 +3,8 @@ import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import type { LogIdentity } from './log-storage.ts';
 
 export const IDENTITY_FILE = 'identity.json';
-const FORMAT_VERSION = 1;
+/** Format of the whole Raft directory. This file is read first, so a directory of another format is never opened. */
+const FORMAT_VERSION = 2;
 const NAME_MAX = 128;
 
 export function checkIdentity(identity: LogIdentity): void {
@@ -20,17 +21,18 @@ export function checkIdentity(identity: LogIdentity): void {
   }
 }
 
-const canonical = ({ clusterId, nodeName, nodeId, incarnationId }: LogIdentity): string =>
-  JSON.stringify([FORMAT_VERSION, clusterId, nodeName, nodeId, incarnationId]);
+const canonical = ({ clusterId, nodeName, nodeId, incarnationId }: LogIdentity, version: number): string =>
+  JSON.stringify([version, clusterId, nodeName, nodeId, incarnationId]);
 
 export function encodeIdentity(identity: LogIdentity): Uint8Array {
   const { clusterId, nodeName, nodeId, incarnationId } = identity;
-  const checksum = sha256Hex(canonical(identity));
+  const checksum = sha256Hex(canonical(identity, FORMAT_VERSION));
   const json = { version: FORMAT_VERSION, clusterId, nodeName, nodeId, incarnationId, sha256: checksum };
   return Buffer.from(`${JSON.stringify(json, null, 2)}\n`);
 }
 
-export function decodeIdentity(bytes: Uint8Array): LogIdentity {
+/** Decodes the file of the directory `dir`. Throws `config_invalid` for an older format, and otherwise `log_corrupt`. */
+export function decodeIdentity(bytes: Uint8Array, dir: string): LogIdentity {
   const damaged = (reason: string): ZkraftError => new ZkraftError('log_corrupt', `${IDENTITY_FILE} ${reason}`);
   let json: Partial<LogIdentity> & { readonly version?: unknown; readonly sha256?: unknown };
   try {
@@ -38,12 +40,25 @@ export function decodeIdentity(bytes: Uint8Array): LogIdentity {
   } catch {
     throw damaged('is not valid JSON');
   }
-  if (json.version !== FORMAT_VERSION) {
-    throw damaged(`has format ${String(json.version)}; this version of zkraft reads only format ${FORMAT_VERSION}`);
+  const { version } = json;
+  if (typeof version !== 'number' || version > FORMAT_VERSION) {
+    throw damaged(`has format ${String(version)}; this version of zkraft reads only format ${FORMAT_VERSION}`);
   }
   const { clusterId, nodeName, nodeId, incarnationId } = json;
   if (!clusterId || !nodeName || !nodeId || !incarnationId) throw damaged('is missing a required field');
   const identity: LogIdentity = { clusterId, nodeName, nodeId, incarnationId };
-  if (json.sha256 !== sha256Hex(canonical(identity))) throw damaged('fails its checksum');
+  if (json.sha256 !== sha256Hex(canonical(identity, version))) throw damaged('fails its checksum');
+  // The checksum comes first, so that a damaged number is not mistaken for an older format.
+  if (version < FORMAT_VERSION) {
+    throw new ZkraftError(
+      'config_invalid',
+      `the Raft directory ${dir} has format ${version}, but this release needs format ${FORMAT_VERSION} and cannot convert it. The directory was not changed`,
+      {
+        field: 'raft_dir',
+        remedy:
+          'use the release that created it, or start a new network with an empty database and empty Raft directories',
+      },
+    );
+  }
   return identity;
 }

@@ -17,7 +17,7 @@ import { id } from './codec.ts';
  * upgrade is promised. A newer peer of the same version may send unknown protobuf fields, which are ignored, and a higher
  * `hostVersion`. It may send a new kind of message or entry only to nodes whose `hostVersion` shows that they know it.
  */
-export const PROTOCOL_VERSION = 1;
+export const PROTOCOL_VERSION = 2;
 
 const TEXT_CHARS_MAX = 255;
 

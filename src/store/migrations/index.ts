@@ -135,7 +135,8 @@ async function runMigrations(
     });
   }
   const current = versionOf(applied);
-  const between = (after: number, last: number) => migrations.filter(({ version }) => version > after && version <= last);
+  const between = (after: number, last: number) =>
+    migrations.filter(({ version }) => version > after && version <= last);
   const steps =
     direction === 'up' ? between(current, to ?? versionOf(migrations)) : between(to ?? current - 1, current).reverse();
   for (const migration of steps) await runOne(client, migration, direction);
@@ -226,7 +227,8 @@ async function readApplied(client: ClientBase): Promise<readonly AppliedRow[]> {
       `the database schema has version ${version}, but this release needs version ${FIRST_SCHEMA_VERSION} or later and cannot migrate it. The database was not changed`,
       {
         field: 'database',
-        remedy: 'use the release that created it, or start a new network with an empty database and empty Raft directories',
+        remedy:
+          'use the release that created it, or start a new network with an empty database and empty Raft directories',
       },
     );
   }

@@ -1,6 +1,7 @@
 /** Creates, corrupts and reopens real Raft directories for corruption tests. */
 import { cp, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { sha256Hex } from '../../../src/common/index.ts';
 import {
   chooseSnapshot,
   createLevelLog,
@@ -91,6 +92,18 @@ export async function filesOf(dir: string): Promise<readonly { readonly name: st
 export async function change(path: string, edit: (bytes: Buffer) => Buffer): Promise<void> {
   await writeFile(path, edit(await readFile(path)));
 }
+
+/** Gives a directory the format number before the present one, with a valid checksum. */
+export const lowerFormat = (dir: string): Promise<void> =>
+  change(join(dir, 'identity.json'), (bytes) => {
+    const { sha256: _, ...fields } = JSON.parse(bytes.toString());
+    fields.version -= 1;
+    return Buffer.from(JSON.stringify({ ...fields, sha256: sha256Hex(JSON.stringify(Object.values(fields))) }));
+  });
+
+/** Lists all non-empty files under `dir` with their digests. */
+export const digestsOf = async (dir: string): Promise<string[]> =>
+  Promise.all((await filesOf(dir)).map(async ({ name }) => `${name} ${sha256Hex(await readFile(join(dir, name)))}`));
 
 /** Opens a directory as a starting node would, and returns the recovered state. */
 export async function boot(dir: string): Promise<RecoveredState> {

@@ -6,7 +6,7 @@ import { createServer } from 'node:tls';
 import { callRaft } from '../../../src/cli/raft-calls.ts';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import { isServerRole, issueCertificate } from '../../../src/common/x509/index.ts';
-import type { TransportSecurity } from '../../../src/raft/index.ts';
+import { PROTOCOL_VERSION, type TransportSecurity } from '../../../src/raft/index.ts';
 import { useEgressProxy } from '../../support/egress-proxy.ts';
 import { helloOf, nodeOf, sendRaw, wireHeartbeat } from './raw-peer.ts';
 import {
@@ -330,9 +330,12 @@ describe('Raft handshake and stream validation', () => {
 
   it('a node rejects a sender that uses a different Raft protocol version', async (t) => {
     const b = await start(t, { name: 'b', nodeId: 2 });
-    const hello = { ...helloOf(b), from: nodeOf(1, 'a'), toNodeId: 2n, toName: 'b', protocolVersion: 9 };
-    const error = await sendRaw(t, b, of('a'), [{ $case: 'hello', value: hello }]);
-    assert.match(error.message, /uses Raft protocol version 9, but "b" uses version 1.*same zkraft release/);
+    for (const protocolVersion of [PROTOCOL_VERSION - 1, PROTOCOL_VERSION + 1]) {
+      const hello = { ...helloOf(b), from: nodeOf(1, 'a'), toNodeId: 2n, toName: 'b', protocolVersion };
+      const error = await sendRaw(t, b, of('a'), [{ $case: 'hello', value: hello }]);
+      const versions = `version ${protocolVersion}, but "b" uses version ${PROTOCOL_VERSION}`;
+      assert.match(error.message, new RegExp(`${versions}.*same zkraft release`));
+    }
   });
 
   it('two nodes in insecure mode communicate without certificates', async (t) => {
