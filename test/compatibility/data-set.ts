@@ -70,10 +70,14 @@ export class Services {
     this.#url = (await this.#start('gateway', `${flags} ${others}`)).ready.http as string;
   }
 
-  async startProving(flags = ''): Promise<{ coordinator: TestProcess; worker: TestProcess }> {
+  /** `flags` and `env` are the coordinator's. */
+  async startProving(
+    flags = '',
+    env: NodeJS.ProcessEnv = {},
+  ): Promise<{ coordinator: TestProcess; worker: TestProcess }> {
     const ports = '--coordinator-grpc-port 0 --coordinator-http-port 0 --coordinator-raft-raft-port 0';
     const raft = ['--coordinator-raft-raft-dir', join(this.#dir, 'raft')];
-    const coordinator = await this.#start('coordinator', `${ports} ${flags}`, raft);
+    const coordinator = await this.#start('coordinator', `${ports} ${flags}`, raft, env);
     const own = `--worker-id w1 --threads 1 --metrics-port 0 --worker-coordinator-address ${coordinator.ready.grpc}`;
     return { coordinator, worker: await this.#start('worker', own, ['--data-dir', this.#dir]) };
   }
@@ -111,8 +115,8 @@ export class Services {
     await Promise.all(this.#processes.splice(0).map((service) => service.stop('SIGKILL')));
   }
 
-  async #start(command: string, flags: string, paths: readonly string[] = []): Promise<TestProcess> {
-    const service = await startService(command, [...flags.trim().split(' '), ...paths], this.#env);
+  async #start(command: string, flags: string, paths: readonly string[] = [], env = {}): Promise<TestProcess> {
+    const service = await startService(command, [...flags.trim().split(' '), ...paths], { ...this.#env, ...env });
     this.#processes.push(service);
     return service;
   }

@@ -1,11 +1,13 @@
 /** Restores the network of each release into this build. The tests of a release depend on their order. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { type Groth16Proof, isRecord } from '../../src/common/index.ts';
+import { type Groth16Proof, isRecord, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { STATE_VERSION } from '../../src/coordinator/state/index.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
+import { migrate } from '../../src/store/index.ts';
 import { until } from '../support/polling.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
@@ -20,12 +22,26 @@ function restrict(value: unknown, model: unknown): unknown {
   return Object.fromEntries(Object.keys(model).map((key) => [key, restrict(value[key], model[key])]));
 }
 
+const NEXT_RELEASE = new URL('../scenarios/next-release.mjs', import.meta.url).href;
+
+/** Applies the migration of a simulated next release. */
+async function applyNextMigration(databaseUrl: string): Promise<void> {
+  const dir = temporaryDirectory('next-sql');
+  cpSync(join(PACKAGE_ROOT, 'src/store/migrations/sql'), dir, { recursive: true });
+  const { latest } = await migrate(databaseUrl, 'status');
+  const file = join(dir, `${String(latest + 1).padStart(4, '0')}_notes`);
+  writeFileSync(`${file}.up.sql`, `-- compatible from: ${latest}\nALTER TABLE tasks ADD note text;`);
+  writeFileSync(`${file}.down.sql`, 'ALTER TABLE tasks DROP note;');
+  assert.equal((await migrate(databaseUrl, 'up', { dir })).current, latest + 1);
+}
+
 after(closeSnarkjs);
 
 for (const release of releases()) {
   describe(`the network of ${release}`, () => {
     const dir = temporaryDirectory('data-set');
     let postgres: TestPostgres;
+    let databaseUrl: string;
     let services: Services;
     let expected: Expected;
 
@@ -33,7 +49,8 @@ for (const release of releases()) {
       execFileSync('tar', ['-xzf', join(DATA, release, NETWORK_FILE), '-C', dir]);
       expected = JSON.parse(readFileSync(join(dir, 'expected.json'), 'utf8'));
       postgres = await startTestPostgres();
-      services = new Services(dir, await postgres.createDatabase({ migrated: false }));
+      databaseUrl = await postgres.createDatabase({ migrated: false });
+      services = new Services(dir, databaseUrl);
       services.apiKey = expected.apiKey;
       await services.run('admin restore --from backup --raft-dir raft');
       await services.run('admin migrate up');
@@ -82,6 +99,19 @@ for (const release of releases()) {
       await services.send([`POST webhooks/${id}/test`]);
       await until(() => receiver.requests.length > 0);
       for (const request of receiver.requests) assert.ok(isSignedWith(secret, request));
+    });
+
+    it('proves from its trees after an upgrade to a simulated next schema and state version', async () => {
+      await services.kill();
+      await applyNextMigration(databaseUrl);
+      await services.startGateway();
+      const { coordinator } = await services.startProving('', { NODE_OPTIONS: `--import ${NEXT_RELEASE}` });
+      await until(async () => {
+        const health = (await (await fetch(`${coordinator.ready.http}/health`)).json()) as { state_version?: number };
+        return health.state_version === STATE_VERSION + 1;
+      });
+      const request = { tree_id: 'members', leaf_index: 1, external_hash: '99' };
+      await services.proofs((await services.send(['POST tasks/merkle', request])).task_id);
     });
   });
 }
