@@ -329,11 +329,7 @@ export const checkBody = Type.Object(
 export const checkResponse = successResponse(
   'The registration passed the checks. The fields are the limits with which only the contents of the files can be compared.',
   {
-    validation_memory_bytes_max: Type.Optional(
-      Type.Integer({
-        description: 'the largest memory limit of a validator; absent if a gateway does not report its limit',
-      }),
-    ),
+    validation_memory_bytes_max: Type.Integer({ description: 'the largest memory limit of a validator' }),
     witness_wires_max: Type.Integer({ description: 'the limit on the wires of a circuit without wasm' }),
     worker_memory_bytes: Type.Optional(
       Type.Integer({ description: 'the most memory that a worker offers to your tasks; absent if there is no worker' }),

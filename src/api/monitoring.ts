@@ -171,8 +171,8 @@ export const clusterResponse = successResponse(
     term: count('Raft term of that leader'),
     updated_at: nullable(Type.String({ format: 'date-time' }), 'time of publication (UTC)'),
     is_stale: flag('true if the status is absent or over 6 s old: there is no leader, or it cannot reach the database'),
-    failures_tolerated: Type.Optional(
-      count('number of coordinators that can still be lost without losing the majority; 0 if the status is stale'),
+    failures_tolerated: count(
+      'number of coordinators that can still be lost without losing the majority; 0 if the status is stale',
     ),
     members: Type.Array(
       Type.Object(
@@ -183,10 +183,8 @@ export const clusterResponse = successResponse(
           is_active: flag('whether the leader has heard from the member within the heartbeat timeout'),
           lag_entries: Type.Integer({ description: "number of the leader's log entries that the member lacks" }),
           raft_address: Type.String(),
-          software_version: Type.Optional(nullable(Type.String(), 'release that the member reported last, if any')),
-          is_disk_full: Type.Optional(
-            flag("whether the disk of the member's Raft directory is too full to store entries"),
-          ),
+          software_version: nullable(Type.String(), 'release that the member reported last, if any'),
+          is_disk_full: flag("whether the disk of the member's Raft directory is too full to store entries"),
         },
         { title: 'ClusterMember' },
       ),

@@ -47,11 +47,11 @@ export async function checkRegistration(
     declarations,
     sampleInput: sample_input,
     sampleWitness: sample_witness,
-    witnessWiresMax: limits?.witness_wires_max,
-    memoryBytesMax: limits?.validation_memory_bytes_max,
+    witnessWiresMax: limits.witness_wires_max,
+    memoryBytesMax: limits.validation_memory_bytes_max,
   });
-  const { worker_memory_bytes: offeredBytes = provingBytes } = limits ?? {};
-  if (offeredBytes < provingBytes) {
+  const offeredBytes = limits.worker_memory_bytes;
+  if (offeredBytes !== undefined && offeredBytes < provingBytes) {
     terminal.warn(
       `a worker needs about ${formatBytes(provingBytes)} of memory for this circuit, but the largest offers ${formatBytes(offeredBytes)}, so its tasks may wait; add a larger worker or raise worker.memory_mb`,
     );

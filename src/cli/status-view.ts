@@ -140,7 +140,7 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
         software_version ?? '',
       ]),
     ),
-    ...(tolerated === undefined ? [] : [`Coordinators that can still be lost: ${tolerated}.`]),
+    `Coordinators that can still be lost: ${tolerated}.`,
     '',
     ...table(
       ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'MS/PROOF'],

@@ -95,8 +95,8 @@ export interface PlannedFile {
  */
 export interface RegistrationLimits {
   success: true;
-  /** The largest memory limit of a validator; absent if a gateway does not report its limit. */
-  validation_memory_bytes_max?: number;
+  /** The largest memory limit of a validator. */
+  validation_memory_bytes_max: number;
   /** The limit on the wires of a circuit without wasm. */
   witness_wires_max: number;
   /** The most memory that a worker offers to your tasks; absent if there is no worker. */
@@ -553,7 +553,7 @@ export interface ClusterStatus {
   /** True if the status is absent or over 6 s old: there is no leader, or it cannot reach the database. */
   is_stale: boolean;
   /** Number of coordinators that can still be lost without losing the majority; 0 if the status is stale. */
-  failures_tolerated?: number;
+  failures_tolerated: number;
   members: readonly ClusterMember[];
   /** The first 1,000 workers in order of ID. */
   workers: readonly ClusterWorker[];
@@ -573,9 +573,9 @@ export interface ClusterMember {
   lag_entries: number;
   raft_address: string;
   /** Release that the member reported last, if any. */
-  software_version?: null | string;
+  software_version: null | string;
   /** Whether the disk of the member's Raft directory is too full to store entries. */
-  is_disk_full?: boolean;
+  is_disk_full: boolean;
 }
 
 export interface ClusterWorker {

@@ -164,14 +164,9 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     async checkRegistration(planned, options = {}) {
       // The transport would retry after disk_full (507), but a disk that is too small stays so.
       const request = { method: 'POST', path: 'api/v1/registration-checks', body: planned, accept: [507] } as const;
-      try {
-        const { status, body } = await transport.send({ ...request, ...callOptions(options) });
-        if (status === 507) throw new ZkraftError('disk_full', String(body.error), { quotes: readErrorData(body) });
-        return checkShape<RegistrationLimits>(body, { witness_wires_max: 'number' });
-      } catch (error) {
-        if (ZkraftError.from(error).code !== 'route_not_found') throw error;
-        return undefined;
-      }
+      const { status, body } = await transport.send({ ...request, ...callOptions(options) });
+      if (status === 507) throw new ZkraftError('disk_full', String(body.error), { quotes: readErrorData(body) });
+      return checkShape<RegistrationLimits>(body, { witness_wires_max: 'number' });
     },
     async publishCircuit({ circuit_id, manifest, files }, options = {}) {
       const digests = await uploadAll({ ...files, manifest }, options);

@@ -165,8 +165,8 @@ export class JobDirectory {
         job.#isResumed = true;
         job.pins = saved;
       }
-      // `zkraft verify` reads `row_count`. A job that 1.0.0-rc.1 began does not have it.
-      await job.pin(job.#isResumed ? pins : { ...pins, row_count: count });
+      // `zkraft verify` reads `row_count`.
+      await job.pin({ ...pins, row_count: count });
       if (job.#isResumed) job.#results = await scanResults(job.resultsPath, job.#rows);
       job.proved = job.#results.proved;
       return job;

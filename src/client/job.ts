@@ -442,9 +442,7 @@ export function rejectionOf(thrown: unknown) {
   if (item?.index !== 0) throw thrown;
   const rename = (text: string): string => text.replaceAll(ITEM_FIELD, (_, list) => TEMPLATE_FIELDS[list] ?? list);
   const { message } = rejection.withField(rename(field));
-  // Compatibility with 1.0.0-rc.1, whose gateways do not start every message with its field, and repeat the item's position.
-  const error = /\b(inputs|paths)\[\d+\]/.test(message) ? rename(rejection.message) : message;
-  return { index: Number(item[2]), code, error, field: rename(field) };
+  return { index: Number(item[2]), code, error: message, field: rename(field) };
 }
 
 async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise<void> {

@@ -331,9 +331,9 @@ export interface CircuitClient {
   setCircuitKey(key: NewCircuitKey, options?: RegisterOptions): Promise<Circuit>;
   /**
    * Rejects if the network would refuse a registration because of its fields or the sizes of its files, and otherwise
-   * returns the network's other limits. A gateway of 1.0.0-rc.1 checks nothing, and the result is then undefined.
+   * returns the network's other limits.
    */
-  checkRegistration(planned: PlannedRegistration, options?: CallOptions): Promise<RegistrationLimits | undefined>;
+  checkRegistration(planned: PlannedRegistration, options?: CallOptions): Promise<RegistrationLimits>;
   /**
    * Publishes the first keys of a built-in circuit: the manifest that `zkraft setup` wrote, and every file that it lists,
    * under any names. Returns the circuit's default version, which differs if the network already had keys. Requires the

@@ -180,7 +180,7 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
     });
   }
   const silentMs = (name: string): number =>
-    Math.min(status.steady_ms ?? 0, reportOf(name, services)?.ageMs ?? Number.POSITIVE_INFINITY);
+    Math.min(status.steady_ms, reportOf(name, services)?.ageMs ?? Number.POSITIVE_INFINITY);
   const silent = members.filter(({ name, is_active }) => is_active && silentMs(name) >= UNREPORTED_MS);
   if (silent.length > 0) {
     problems.push({
@@ -281,7 +281,7 @@ const BACKEND_PROBLEMS = {
 } as const;
 
 function backendProblem(status: PublishedStatus | null, kind: keyof typeof BACKEND_PROBLEMS): Problem | undefined {
-  const ids = status?.backend_problems?.flatMap(({ worker_id: id, problem }) => (problem === kind ? id : [])) ?? [];
+  const ids = status?.backend_problems.flatMap(({ worker_id: id, problem }) => (problem === kind ? id : [])) ?? [];
   if (ids.length === 0) return undefined;
   const { code, summary, effect } = BACKEND_PROBLEMS[kind];
   const remedy = "Correct the cause that the worker's log gives, and restart the worker.";

@@ -215,8 +215,8 @@ test('the quota must hold all files together, except those that the owner has st
   });
 });
 
-test("a circuit must fit one validating gateway's memory and disk, unless a gateway does not report them", async () => {
-  const report = (validation?: { memoryBytes: number; diskBytes: number }) =>
+test("a circuit must fit one validating gateway's memory and disk", async () => {
+  const report = (validation: { memoryBytes: number; diskBytes: number }) =>
     network.store.monitoring.report({ role: 'gateway', name: 'other', certificates: [], validation });
   await withLimits({ 'circuits.validation_memory_bytes_max': 0 }, async (front) => {
     await assert.rejects(check({}, front), { code: 'validation_failed', message: /no gateway validates/ });
@@ -233,7 +233,7 @@ test("a circuit must fit one validating gateway's memory and disk, unless a gate
     await assert.rejects(check({}, front), { code: 'circuit_too_large', message });
     await sql("UPDATE service_reports SET updated_at = now() - interval '2 min'");
     await assert.rejects(check({}, front), { code: 'validation_failed' });
-    await report();
+    await report({ memoryBytes: 1024 * MIB, diskBytes: MIB });
     await check({ sample_input: BENIGN_INPUT }, front);
   });
 });

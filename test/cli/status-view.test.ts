@@ -43,7 +43,7 @@ function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
     },
     cluster: {
       ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: isStale, members: [] },
-      ...{ workers, worker_count: workers.length },
+      ...{ workers, worker_count: workers.length, failures_tolerated: 0 },
     },
   };
   return statusLines(status, { withDays: false }).join('\n');

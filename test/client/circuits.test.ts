@@ -14,7 +14,7 @@ const WASM = '\0asm';
 const PART_BYTES = 4;
 const REJECTION = { code: 'zkey_invalid', message: 'the key is not a zkey' };
 
-/** Creates a key file and a gateway of 1.0.0-rc.1 that stores uploads and fails every registration. */
+/** Creates a key file and a gateway that stores uploads and fails every registration. */
 function setUp() {
   const dir = temporaryDirectory('upload');
   const zkey = join(dir, 'circuit.zkey');
@@ -30,8 +30,7 @@ function setUp() {
       (uploads.get(id) as string[])[Number(part)] = Buffer.from(body as Uint8Array).toString();
       return Response.json({});
     }
-    if (resource === 'registration-checks')
-      return Response.json({ code: 'route_not_found', error: 'no such route' }, { status: 404 });
+    if (resource === 'registration-checks') return Response.json({ witness_wires_max: 1 });
     const json = JSON.parse(String(body ?? '{}'));
     bodies.push(json);
     if (resource === 'tasks') return Response.json({ task_id: 't', status: 'pending' });

@@ -140,7 +140,7 @@ describe('followTree', () => {
       assert.equal((await follow({ ...CHECKED, confirmations: 3 })).tree.version, 4);
     });
 
-    it('writes the cursor of 1.0.0-rc.1, from which every later release must resume', async () => {
+    it('writes the cursor of the first release, from which every later release must resume', async () => {
       await deposit([11]);
       const { tree: result } = await follow(CHECKED);
       const { number, hash } = await chain.rpc<{ number: string; hash: string }>(

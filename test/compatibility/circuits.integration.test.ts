@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-/** SHA-256 of the .r1cs file of one circuit of each family, as 1.0.0-rc.1 compiled it. A ceremony key depends on that file. */
+/** SHA-256 of the .r1cs file of one circuit of each family, as the first release compiled it. A ceremony key depends on that file. */
 const R1CS_DIGESTS = {
   'merkle-4': 'ae505f171d73b502ce72959ace6b8c52adc03ea5350df819e9dc2cdc2f82c2ce',
   'merkle-sparse-4': '220635e52878bc3f3a87b5552cd23545f9a0acb21e4c750f554af71dd0d98396',

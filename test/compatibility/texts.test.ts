@@ -1,4 +1,4 @@
-/** Later builds must read the strings below, which 1.0.0-rc.1 wrote. The saved data set has no example of them. */
+/** Later builds must read the strings below, which the first release wrote. The saved data set has no example of them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeJoinToken, parseJoinToken } from '../../src/common/index.ts';

@@ -45,7 +45,7 @@ it('a new data directory gets an owner-only master key file, and a lost, wrong o
 
 for (const [command, flags, raft] of [
   ['dev', [...FREE_PORTS, '--data-dir'], 'raft'],
-  ['cluster up', ['--dir'], 'c1/raft'],
+  ['cluster up', ['--dir'], 'coordinator-1/raft'],
 ] as const) {
   it(`${command} refuses a directory of an older format before it writes a file`, async () => {
     const dir = temporaryDirectory('older');

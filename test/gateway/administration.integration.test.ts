@@ -64,6 +64,9 @@ before(async () => {
     members: [],
     workers: [],
     worker_count: 0,
+    steady_ms: 0,
+    symptoms: {},
+    backend_problems: [],
   });
   url = await startGateway({ ZKRAFT_AUTH_MODE: 'keys', ZKRAFT_AUTH_KEYS: `static:${sha256Hex(STATIC_KEY)}` });
   operatorKey = await createApiKey(store, 'operator', ['admin', 'access']);

@@ -36,7 +36,7 @@ function problemsOf(
       ...reports[name],
     })),
     status: {
-      ...{ leader: 'a', term: 1, worker_count: workers.length },
+      ...{ leader: 'a', term: 1, worker_count: workers.length, steady_ms: 0, symptoms: {}, backend_problems: [] },
       members: voters.map((name) => ({
         ...{ name, role: 'voter' as const, is_leader: name === 'a', is_active: name !== inactive },
         ...{ lag_entries: 0, raft_address: '' },

@@ -67,6 +67,9 @@ const statusOf = (leader: string, term: number): PublishedStatus => ({
   term,
   members: [],
   worker_count: 1,
+  steady_ms: 0,
+  symptoms: {},
+  backend_problems: [],
   workers: [sampleWorker('w1', { host: 'nul\0' })],
 });
 
@@ -315,7 +318,7 @@ test("the status, the metrics and a task's reason agree on full disks, releases 
         { role: 'coordinator', name, certificates: [], isLeader, isDiskFull },
         CLUSTER.clusterId,
       );
-    await pg.query(`UPDATE service_reports SET report = report - 'version' WHERE name = 'c3'`);
+    await pg.query(`UPDATE service_reports SET report = report || '{"version": "9.0.0"}' WHERE name = 'c3'`);
     await sleep(300);
   };
   t.after(() => pg.query(`DELETE FROM service_reports; DELETE FROM circuit_versions WHERE owner = 'acme'`));
@@ -346,7 +349,7 @@ test("the status, the metrics and a task's reason agree on full disks, releases 
   assert.doesNotMatch(await metrics(), /disk_full|^gateway_can_prove 0/m);
   const [health, identity, cluster] = await Promise.all([admin.health(), admin.identity(), admin.clusterStatus()]);
   const text = statusLines({ ...health, identity, cluster, window: '15m' }, { withDays: false }).join('\n');
-  assert.match(text, /different releases.*^c3 +follower +active +0 +1\.0\.0-rc\.1\n.*can still be lost: 1\./ms);
+  assert.match(text, /different releases.*^c3 +follower +active +0 +9\.0\.0\n.*can still be lost: 1\./ms);
   assert.match(text, /^Releases of the workers: \S+ \(1\)/m);
 });
 

@@ -392,7 +392,6 @@ describe('stored trees', () => {
       ],
       ['PATCH /s/entries', { set: [entry(KEY)], delete: [`${KEY}`] }, 'invalid_entry', 'delete[0]'],
       ['PATCH /s/entries', { delete: ['5', '5'] }, 'invalid_entry', 'delete[1]'],
-      // Clients of 1.0.0-rc.1 replace this name in the message.
       [
         'PATCH /s/entries',
         { set: [entry(2), entry(twin(63n))] },

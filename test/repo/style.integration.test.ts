@@ -10,11 +10,9 @@ const scripts = filesUnder('scripts').map((path) => ({ path, text: read(path) })
 const MESSAGE_READERS = {
   'src/cli/circom-build.ts': 'circom',
   'src/cli/parser.ts': 'yargs',
-  'src/client/job.ts': 'a gateway of 1.0.0-rc.1',
   'src/client/mapping.ts': "a user's mapping",
   'src/common/core/errors.ts': 'V8, and the class that joins the parts of a message',
   'src/common/rpc/channel-sockets.ts': 'gRPC',
-  'src/common/rpc/errors.ts': 'a leader of 1.0.0-rc.1',
   'src/coordinator/service/grpc-server.ts': 'gRPC',
   'src/gateway/notifications/webhook-request.ts': 'request-filtering-agent',
   'src/prover/setup/compiler-warnings.ts': 'circom',

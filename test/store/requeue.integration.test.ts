@@ -121,17 +121,6 @@ describe('requeue', () => {
     assert.equal((await requeue({ batchId: id })).created, 1);
   });
 
-  test('an item that 1.0.0-rc.1 resubmitted outside its batch is an error, unless that successor has failed', async () => {
-    const { id, items } = await insertBatch('batch', 1);
-    await fail(items);
-    await column(
-      `INSERT INTO tasks (id, resubmitted_from, ${COPIED}) SELECT gen_random_uuid(), id, ${COPIED} FROM tasks`,
-    );
-    assert.deepEqual(await requeue({ batchId: id }), { task_not_failed: 1 });
-    await fail(await pending());
-    assert.deepEqual(await requeue({ batchId: id }), { created: 1 });
-  });
-
   test('concurrent requeues create one successor each, and a requeue ends although its successors fail', async () => {
     await Promise.all([insertBatch('a', 300), insert('b'), insert('c'), insertBatch('d', 300)]);
     const ids = await pending();

@@ -81,7 +81,16 @@ describe('task cancellation, resubmission and history', () => {
     const reason = async () => (await store.tasks.find('alice', id))?.waitingReason ?? '';
     await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
     assert.match(await reason(), /no coordinator/);
-    const status = { leader: 'c1', term: 1, members: [], workers: [], worker_count: 0 };
+    const status = {
+      leader: 'c1',
+      term: 1,
+      members: [],
+      workers: [],
+      worker_count: 0,
+      steady_ms: 0,
+      symptoms: {},
+      backend_problems: [],
+    };
     await store.scheduling.leaderStatus.publishStatus(CLUSTER.clusterId, status);
     assert.match(await reason(), /no worker/);
     await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 ** 20 });

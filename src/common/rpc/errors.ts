@@ -95,9 +95,8 @@ export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): RemoteErr
   });
 }
 
-function detailsOf({ code, message, detailsJson }: ErrorDetail): unknown {
-  // Compatibility with 1.0.0-rc.1, whose leaders send no details, and end this message with the name to release.
-  if (detailsJson === '') return code === 'worker_quarantined' && { worker: /release ([\w.-]+)$/.exec(message)?.[1] };
+function detailsOf({ detailsJson }: ErrorDetail): unknown {
+  if (detailsJson === '') return undefined;
   try {
     return JSON.parse(ifShort(detailsJson));
   } catch {
@@ -105,7 +104,7 @@ function detailsOf({ code, message, detailsJson }: ErrorDetail): unknown {
   }
 }
 
-/** Creates a `worker_quarantined` error. Workers of 1.0.0-rc.1 need its message to end with `release NAME`. */
+/** Creates a `worker_quarantined` error. `name` is what the operator must release. */
 export const quarantineError = (workerId: string, name = workerId): ZkraftError =>
   new ZkraftError('worker_quarantined', `worker ${workerId} is quarantined`, {
     remedy: `an operator must release it with zkraft admin workers release ${name}`,

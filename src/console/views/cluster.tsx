@@ -133,10 +133,7 @@ function Members({ members, term, is_stale: isStale, failures_tolerated: tolerat
     return isActive ? <Status status="active" /> : <Badge tone="bad">Unreachable</Badge>;
   }
   return (
-    <Card
-      title="Coordinators"
-      note={`Raft term ${term}${isStale || tolerated === undefined ? '' : ` · ${tolerated || 'none'} can be lost`}`}
-    >
+    <Card title="Coordinators" note={`Raft term ${term}${isStale ? '' : ` · ${tolerated || 'none'} can be lost`}`}>
       <Table
         rows={members.toSorted((a, b) => a.name.localeCompare(b.name))}
         keyOf={({ name }) => name}

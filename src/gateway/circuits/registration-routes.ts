@@ -270,14 +270,10 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       ]);
 
       const { services, workerBytes } = await deps.monitoring.capacityFor(owner);
-      const reported = liveOf(services).flatMap(({ role, validation }) => (role === 'gateway' ? [validation] : []));
-      const capacities = [own, ...reported];
-      // The limits of a gateway of 1.0.0-rc.1 are unknown, so it may be able to validate anything.
-      const memoryBytes = capacities.every((capacity) => capacity !== undefined)
-        ? validationMemoryBytes(capacities, validationDiskBytes(sizes, base?.manifest))
-        : undefined;
+      const reported = liveOf(services).map(({ validation }) => validation);
+      const capacities = [own, ...reported].filter((capacity) => capacity !== undefined);
       return successBody(request, {
-        ...(memoryBytes !== undefined && { validation_memory_bytes_max: memoryBytes }),
+        validation_memory_bytes_max: validationMemoryBytes(capacities, validationDiskBytes(sizes, base?.manifest)),
         witness_wires_max: inputValuesMax(deps),
         ...(workerBytes !== null && { worker_memory_bytes: workerBytes }),
       });

@@ -109,14 +109,14 @@ export type LeaderStage = 'thread' | 'verification' | 'log' | 'database';
 export interface PublishedStatus {
   readonly leader: string;
   readonly term: number;
-  /** Time for which the leader has published without a failure. Like `symptoms`, it is absent in 1.0.0-rc.1. */
-  readonly steady_ms?: number;
-  readonly symptoms?: Symptoms;
+  /** Time for which the leader has published without a failure. */
+  readonly steady_ms: number;
+  readonly symptoms: Symptoms;
   readonly members: MemberStatus[];
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
   /** What workers report about their backends. A worker that stopped after a failed test stays listed for some minutes. */
-  readonly backend_problems?: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];
+  readonly backend_problems: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];
 }
 
 export interface StoredStatus {
@@ -146,7 +146,7 @@ export interface ServiceReport {
   readonly fatalError?: string | undefined;
   /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
   readonly preparations?: Record<string, { workerId: string; downloadedBytes: number; totalBytes: number }> | undefined;
-  /** What a gateway offers for validating circuits. It is absent in 1.0.0-rc.1. */
+  /** What a gateway offers for validating circuits. */
   readonly validation?: ValidationCapacity;
 }
 
@@ -378,9 +378,8 @@ ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = no
 const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
 const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
 
-/** Only 1.0.0-rc.1 reports no version. */
 const SERVICES = `ARRAY(
-  SELECT '{"version": "1.0.0-rc.1"}' || (report - 'preparations') || jsonb_build_object(
+  SELECT (report - 'preparations') || jsonb_build_object(
     'ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
     'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
   FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services`;

@@ -118,11 +118,10 @@ export const SUCCESSORS_COLUMN = `CASE WHEN status IN ('failed', 'cancelled') TH
   SELECT id FROM (SELECT id, created_at FROM tasks successor WHERE resubmitted_from = tasks.id OFFSET 0) AS successors
   ORDER BY created_at, id LIMIT 100) END AS resubmitted_as`;
 /**
- * A condition on `tasks`: whether a successor has taken the task's place. A successor that 1.0.0-rc.1 created outside an
- * item's batch has not. With EXISTS, the planner could read all successors, which it expects to be few.
+ * A condition on `tasks`: whether a successor has taken the task's place. With EXISTS, the planner could read all
+ * successors, which it expects to be few.
  */
-export const IS_REPLACED = `(SELECT count(*) FILTER (WHERE successor.is_item = tasks.is_item) > 0
-  FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
+export const IS_REPLACED = `(SELECT count(*) > 0 FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
 /** A condition on `tasks` that excludes an item of a batch once a successor has taken its position. */
 export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT ${IS_REPLACED})`;
 

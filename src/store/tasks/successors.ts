@@ -74,11 +74,11 @@ const STEP_BYTES_MAX = 4 * 2 ** 20;
 /** The ID of the last task in the line of successors that starts with the task $1. */
 const LATEST_ID = `(
 WITH RECURSIVE line AS (
-  SELECT id, is_item, 0 AS depth FROM tasks WHERE id = $1
+  SELECT id, 0 AS depth FROM tasks WHERE id = $1
   UNION ALL
-  SELECT newest.id, line.is_item, depth + 1 FROM line, LATERAL (
-    SELECT id FROM (SELECT id, is_item, created_at FROM tasks WHERE resubmitted_from = line.id OFFSET 0) AS successor
-    WHERE successor.is_item = line.is_item ORDER BY created_at DESC LIMIT 1) AS newest
+  SELECT newest.id, depth + 1 FROM line, LATERAL (
+    SELECT id FROM (SELECT id, created_at FROM tasks WHERE resubmitted_from = line.id OFFSET 0) AS successor
+    ORDER BY created_at DESC LIMIT 1) AS newest
 )
 SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
 
@@ -104,9 +104,7 @@ ORDER BY number`;
 
 const READ_INPUTS = readEach(`id, payload, ${INPUT_COLUMN}`);
 const READ_CANDIDATES = readEach(`id, owner, batch_id, circuit_digest, input_bytes, ${IS_REPLACED} AS is_replaced,
-  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input,
-  (SELECT count(*) FILTER (WHERE status NOT IN ('failed', 'cancelled')) > 0
-   FROM tasks successor WHERE resubmitted_from = tasks.id) AS has_live_successor`);
+  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`);
 
 const FIND_BATCH = `
 SELECT owner, status, status = 'open' AND cancel_requested_at IS NOT NULL AS is_cancelling, ARRAY(
@@ -277,15 +275,12 @@ export class TaskSuccessors {
     const rows = ids.length === 0 ? [] : await this.#run(READ_CANDIDATES, [ids]);
     const circuitErrors = new Map<string, ZkraftError | undefined>();
     const erased = inputErased();
-    const detached = new ZkraftError('task_not_failed', 'zkraft 1.0.0-rc.1 resubmitted the item outside its batch', {
-      remedy: 'read its result from the task in its resubmitted_as, or submit the batch again',
-    });
     const decided: RequeueOutcome[] = [];
     const eligible: Row[] = [];
     for (const row of rows) {
       const digest = toHex(row.circuit_digest);
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
-      const obstacle = row.has_live_successor ? detached : row.has_input ? circuitErrors.get(digest) : erased;
+      const obstacle = row.has_input ? circuitErrors.get(digest) : erased;
       const outcome = row.is_replaced ? 'duplicate' : obstacle;
       if (outcome || options.isDryRun) decided.push({ id: row.id, owner: row.owner, outcome: outcome ?? 'created' });
       else eligible.push(row);
