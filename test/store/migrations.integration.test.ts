@@ -116,7 +116,7 @@ describe('migrations', () => {
       () => migrate(url, 'down', { to: 0 }),
       () => openTestStore(database),
       () => openTestStore({ ...database, startsWithoutDatabase: true, initialize: { firstKeyHash: sha256Hex('key') } }),
-      () => createBackup({ database, to: join(scratch, 'backup'), env: process.env }),
+      () => createBackup({ database, raftDir: undefined, to: join(scratch, 'backup'), env: process.env }),
       () => inspectTarget(database),
     ]) {
       await assert.rejects(entry, { code: 'schema_outdated', message }, String(entry));

@@ -65,7 +65,7 @@ export interface NodeIdentity {
 }
 
 export interface Hello {
-  /** Version of this peer protocol, currently 1. */
+  /** Version of this peer protocol, currently 2. */
   protocolVersion: number;
   from: NodeIdentity | undefined;
   toNodeId: bigint;
