@@ -362,7 +362,7 @@ class CoordinatorNode implements Coordinator {
     this.#leader = leader;
     await leader.start();
     if (this.#leader !== leader) return;
-    const { heartbeats, leases, deliveries, scheduler, fleet, policy } = leader;
+    const { heartbeats, leases, deliveries, scheduler, fleet } = leader;
     const reports = new Reports({
       replica,
       validator,
@@ -384,7 +384,6 @@ class CoordinatorNode implements Coordinator {
       leases,
       deliveries,
       scheduler,
-      policy,
       reports,
       status: leader.status,
       get blockedBy() {

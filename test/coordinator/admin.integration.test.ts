@@ -99,7 +99,7 @@ describe('worker administration', () => {
     const second = fixture.submit();
     await letSchedulerRun();
     const again = await worker.register({ heldLeases: [lease] });
-    assert.equal(again.notice, 'drained by an operator');
+    assert.equal(again.condition?.state, 'drained');
     assert.equal(again.keep.length, 1);
     worker.receive();
     await letSchedulerRun();
@@ -148,10 +148,13 @@ describe('worker administration', () => {
   });
 
   test('a worker below the minimum version gets no tasks, and the worker and operator see the reason', async () => {
-    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.min_worker_version': '1.0.0-rc.1' });
+    fixture = await CoordinatorFixture.start(proofs, { 'coordinator.min_worker_version': '1.0.0-rc' });
     const old = fixture.client('old');
     const response = await old.register({ softwareVersion: '1.0.0-beta' });
-    assert.match(response.notice, /1\.0\.0-beta is older than coordinator\.min_worker_version 1\.0\.0-rc\.1/);
+    assert.match(
+      response.condition?.reason ?? '',
+      /1\.0\.0-beta is older than coordinator\.min_worker_version 1\.0\.0-rc/,
+    );
     assert.deepEqual(
       [response.condition?.state, response.condition?.remedy],
       ['incompatible', 'To receive tasks, upgrade the worker.'],

@@ -27,10 +27,9 @@ import type { CircuitRegistry } from '../../prover/artifacts/types.ts';
 import type { BackendProblems } from '../backend-problems.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler, SchedulingPolicy } from '../scheduler/index.ts';
+import type { Deliveries, Fleet, HeartbeatTable, LeaseTable, Scheduler } from '../scheduler/index.ts';
 import {
   allowedSlots,
-  isDrained,
   isQuarantined,
   type LeaseRef,
   mayAct,
@@ -67,7 +66,6 @@ export interface LeaderContext {
   readonly deliveries: Deliveries;
   readonly scheduler: Scheduler;
   readonly fleet: Fleet;
-  readonly policy: Pick<SchedulingPolicy, 'versionProblem'>;
   readonly reports: Reports;
   readonly status: {
     readonly backendProblems: BackendProblems;
@@ -285,23 +283,9 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
       heartbeatIntervalMs: BigInt(options.heartbeatIntervalMs),
       clusterId,
       keep: kept.map(toWire),
-      notice: noticeFor(leader, command.worker),
       condition: conditionFor(leader, id),
       followerAddresses: followerAddresses(replica),
     };
-  }
-
-  /**
-   * Returns a notice for a worker that will get no tasks, either because the worker's version is not accepted or
-   * because an operator drained the worker. Otherwise returns an empty string.
-   */
-  function noticeFor(
-    { replica, policy }: LeaderContext,
-    worker: Pick<Worker, 'id' | 'protocol' | 'softwareVersion'>,
-  ): string {
-    const versionProblem = policy.versionProblem(worker);
-    if (versionProblem !== undefined) return versionProblem.join('; ');
-    return isDrained(replica.state, worker.id) ? 'drained by an operator' : '';
   }
 
   async function heartbeat(

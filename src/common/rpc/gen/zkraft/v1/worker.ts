@@ -38,8 +38,10 @@ export const protobufFileName = "zkraft/v1/worker.proto";
  * worker is registered, a caller with a different key gets `worker_id_taken` if it uses that worker's ID, and
  * `stale_lease` if it reports on that worker's leases.
  *
- * This is protocol 1. A later release may add fields, calls and task kinds without a new number, if a peer that does not
+ * This is protocol 2. A later release may add fields, calls and task kinds without a new number, if a peer that does not
  * know them can ignore them. Any other change needs a new number, and the coordinator must keep serving the previous one.
+ * A worker with a number that is no longer served gets `forbidden` when it registers. A worker with a higher number than
+ * the leader's registers, but gets no tasks until the coordinators are upgraded.
  *
  * Encodings:
  * - A field element is 32 bytes, big-endian, and less than its field's modulus.
@@ -125,7 +127,7 @@ export interface RegisterWorkerRequest {
   usage?:
     | WorkerUsage
     | undefined;
-  /** number of the protocol that the worker speaks; 0 is treated as 1 */
+  /** number of the protocol that the worker speaks */
   protocol: number;
 }
 
@@ -137,8 +139,6 @@ export interface RegisterWorkerResponse {
   clusterId: string;
   /** held leases that are still live; the worker must discard all others */
   keep: Lease[];
-  /** human-readable explanation if the worker is drained or its version is rejected; otherwise empty */
-  notice: string;
   /** host:port of every other coordinator */
   followerAddresses: string[];
   condition?: WorkerCondition | undefined;
@@ -1022,7 +1022,6 @@ function createBaseRegisterWorkerResponse(): RegisterWorkerResponse {
     heartbeatIntervalMs: 0n,
     clusterId: "",
     keep: [],
-    notice: "",
     followerAddresses: [],
     condition: undefined,
   };
@@ -1053,9 +1052,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
     }
     for (const v of message.keep) {
       Lease.encode(v!, writer.uint32(42).fork()).join();
-    }
-    if (message.notice !== "") {
-      writer.uint32(50).string(message.notice);
     }
     for (const v of message.followerAddresses) {
       writer.uint32(66).string(v!);
@@ -1117,14 +1113,6 @@ export const RegisterWorkerResponse: MessageFns<RegisterWorkerResponse> = {
             }
 
             message.keep.push(Lease.decode(reader, reader.uint32()));
-            continue;
-          }
-          case 6: {
-            if (tag !== 50) {
-              break;
-            }
-
-            message.notice = reader.string();
             continue;
           }
           case 8: {
