@@ -183,11 +183,13 @@ describe('migrations', () => {
     assert.ok(results.every(({ current, latest }) => current === latest));
   });
 
-  test('"migrate up" and "migrate down" fail if the file of an applied migration has been edited', async () => {
+  test('"migrate up" and "migrate down" fail if more than the comments of an applied migration have been edited', async () => {
     const url = await empty();
     const dir = copyOfFiles('changed');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0003_initial_schema.up.sql'), '\n-- later\n');
+    appendFileSync(join(dir, '0003_initial_schema.up.sql'), '-- later\n');
+    await migrate(url, 'up', { dir });
+    appendFileSync(join(dir, '0003_initial_schema.up.sql'), 'SELECT 1;\n');
     await assert.rejects(migrate(url, 'up', { dir }), {
       code: 'migration_failed',
       message: /0003_initial_schema\.up\.sql/,

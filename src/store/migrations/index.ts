@@ -262,7 +262,7 @@ interface Migration {
   readonly name: string;
   readonly up: string;
   readonly down: string;
-  /** Lower-case hex SHA-256 of the up file. */
+  /** Lower-case hex SHA-256 of the up file, without `COMMENT_LINES`. */
   readonly checksum: string;
   /**
    * Schema version of the oldest zkraft build that can still use the database after this migration. The value
@@ -273,6 +273,8 @@ interface Migration {
 
 const SQL_DIR = fileURLToPath(new URL('./sql/', import.meta.url));
 const COMPATIBLE = /^-- compatible from: (\d{1,4})$/m;
+/** Unindented comments name TypeScript functions, so they must remain editable after a release. */
+const COMMENT_LINES = /^--(?! compatible from:).*\n/gm;
 const UP_FILE = /^(\d{4}_[a-z0-9_]+)\.up\.sql$/;
 
 /**
@@ -295,6 +297,6 @@ function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
       throw invalid(`"compatible from" must be from ${FIRST_SCHEMA_VERSION} to ${version} for ${name}.up.sql`);
     }
     const down = readFileSync(`${dir}/${name}.down.sql`, 'utf8');
-    return { version, name, up, down, checksum: sha256Hex(up), compatibleFrom };
+    return { version, name, up, down, checksum: sha256Hex(up.replaceAll(COMMENT_LINES, '')), compatibleFrom };
   });
 }
