@@ -75,13 +75,13 @@ export class Submitter {
       if (latenciesMs.length < LATENCIES_MAX) latenciesMs.push(performance.now() - dueMs);
     };
     if (config.rate === undefined) {
-      const lane = async (): Promise<void> => {
+      const sender = async (): Promise<void> => {
         while (!isDone()) {
           if (this.pending >= PENDING_MAX) await sleep(POLL_MS);
           else await submit(performance.now());
         }
       };
-      await Promise.all(Array.from({ length: CONNECTIONS }, lane));
+      await Promise.all(Array.from({ length: CONNECTIONS }, sender));
     } else {
       const startMs = performance.now();
       const running = new Set<Promise<void>>();

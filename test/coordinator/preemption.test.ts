@@ -12,6 +12,7 @@ import {
 } from '../../src/coordinator/scheduler/preemption-policy.ts';
 import { ReadyReader } from '../../src/coordinator/scheduler/ready-reader.ts';
 import { OWNER_RESERVATIONS_MAX, Reservations } from '../../src/coordinator/scheduler/reservations.ts';
+import { createState } from '../../src/coordinator/state/index.ts';
 import { type ReadyTask, readyFromStart } from '../../src/store/index.ts';
 
 interface Running {
@@ -165,6 +166,7 @@ test('an owner whose queue is slow to read is read alone, and loses its turn [mu
   const accounts = ['eve', 'bob', 'carol'].map((owner) => fair.activate(owner));
   let nowMs = 0;
   const reader = new ReadyReader({
+    replica: { state: createState() },
     fair,
     fleet: { index: { views: () => fleetOf({ w: 4 }, []).workers } } as never,
     now: () => nowMs,

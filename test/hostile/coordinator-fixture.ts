@@ -228,7 +228,7 @@ export async function underAttack(
 export async function flood(count: number, call: (n: number) => Promise<unknown>): Promise<Record<string, number>> {
   const responses: Record<string, number> = {};
   let next = 0;
-  const lane = async (): Promise<void> => {
+  const sender = async (): Promise<void> => {
     while (next < count) {
       const code = await call(next++).then(
         () => 'ok',
@@ -237,7 +237,7 @@ export async function flood(count: number, call: (n: number) => Promise<unknown>
       responses[code] = (responses[code] ?? 0) + 1;
     }
   };
-  await Promise.all(Array.from({ length: CONCURRENCY }, lane));
+  await Promise.all(Array.from({ length: CONCURRENCY }, sender));
   return responses;
 }
 

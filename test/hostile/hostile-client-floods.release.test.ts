@@ -85,7 +85,7 @@ async function flood(count: number, key: (n: number) => string): Promise<{ statu
   const startedMs = performance.now();
   const texts: string[] = [];
   let next = 0;
-  const lane = async (): Promise<void> => {
+  const sender = async (): Promise<void> => {
     while (next < count) {
       const first = next;
       next += CONCURRENCY;
@@ -96,7 +96,7 @@ async function flood(count: number, key: (n: number) => string): Promise<{ statu
       texts.push(await exchange(gateway.port, [requests.join('')], HOSTILE_ADDRESS, 60_000));
     }
   };
-  await Promise.all(Array.from({ length: 8 }, lane));
+  await Promise.all(Array.from({ length: 8 }, sender));
   const replies = texts.flatMap((text) => text.split(/(?=HTTP\/1\.1 \d{3} )/));
   for (const reply of replies.filter((text) => text.startsWith('HTTP/1.1 429'))) {
     assert.ok(/retry-after: \d+/i.test(reply) && reply.includes('"rate_limited"'), reply.slice(0, 300));

@@ -67,7 +67,7 @@ describe('RPC floods against the coordinator', () => {
 
   it('the coordinator removes silent workers after a flood of 500 registrations', async () => {
     await underAttack(async () => {
-      const clients = Array.from({ length: 20 }, (_, lane) => fixture.worker(`lane-${lane}`, newKey()));
+      const clients = Array.from({ length: 20 }, (_, sender) => fixture.worker(`sender-${sender}`, newKey()));
       const responses = await flood(500, async (n) => await clients[n % 20]?.register({ workerId: `guest-${n}` }));
       assert.deepEqual(responses, { ok: 500 });
       for (const client of clients) client.disconnect();

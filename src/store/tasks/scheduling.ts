@@ -146,7 +146,7 @@ const PAGE_ROWS_MAX = 10_000;
  * requested order, and the connection disables sorting. The owner is compared with `= ANY`, because a plain `=` would
  * let the planner drop the owner from the sort key and scan `tasks_created_at_idx`, which includes finished tasks.
  * `is_dedicated` depends on the priority level instead of the row, so that PostgreSQL reads `owners` once for each level.
- * Thousands of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
+ * Hundreds of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
  */
 const READY = `
 SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS level (priority, created_at, id, owner)

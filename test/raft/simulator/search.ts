@@ -48,13 +48,15 @@ export async function search(options: SearchOptions): Promise<SearchResult> {
     if (result.violation !== undefined) violations.push(result);
     options.done?.(result, traceHashes.size);
   };
-  const lanes = Array.from({ length: Math.min(options.processes, waiting.length) }, () => lane(options, take, add));
-  await Promise.all(lanes);
+  const searches = Array.from({ length: Math.min(options.processes, waiting.length) }, () =>
+    searchInTurn(options, take, add),
+  );
+  await Promise.all(searches);
   return { seeds: traceHashes.size, ...sums, coverage, violations, traceHashes };
 }
 
 /** Runs seeds sequentially in one child process, and starts a new process after a crash or hang. */
-async function lane(
+async function searchInTurn(
   { ticks, profile, workerPath = WORKER }: SearchOptions,
   take: () => number | undefined,
   add: (result: SimulationResult) => void,
