@@ -173,11 +173,14 @@ describe('worker administration', () => {
 
   test('a worker with an older protocol is refused, and one with the next protocol waits for an upgrade', async () => {
     fixture = await CoordinatorFixture.start(proofs);
-    for (const protocol of [0, WORKER_PROTOCOL - 1]) {
-      const message = new RegExp(`speaks protocol ${protocol}, .* needs protocol ${WORKER_PROTOCOL}; install zkraft`);
+    for (const protocol of [0, 1]) {
+      const message = new RegExp(`speaks protocol ${protocol}, .* needs protocol 2; install zkraft`);
       await assert.rejects(fixture.client('older').register({ protocol }), { code: 'forbidden', message });
     }
     assert.deepEqual(await list(), []);
+    // Every release of 1.x must serve the protocol of the first.
+    const first = await fixture.client('first').register({ protocol: 2 });
+    assert.equal(first.condition?.state, 'active');
     const { condition } = await fixture.client('later').register({ protocol: WORKER_PROTOCOL + 1 });
     assert.equal(condition?.state, 'incompatible');
     assert.match(condition.remedy, /upgrade the coordinators/);

@@ -138,7 +138,6 @@ describe('SendReports', () => {
       for (const [change, message] of [
         [{ lease: { ...chunk[1], workerId: 'w2' } }, /same assignment/],
         [{ lease: chunk[0] }, /repeat a task/],
-        [{ publicSignals: [new Uint8Array()] }, /32 bytes each/],
         [{ proof: new Uint8Array(20_000) }, /deserializing/],
       ] as [object, RegExp][])
         await assert.rejects(connection.reportCompletion([valid, { ...valid, lease: chunk[1], ...change }]), message);
@@ -205,6 +204,11 @@ describe('SendReports', () => {
   test('the coordinator stops reading reports from a worker that does not read the responses [mutant:worker-reports-unbounded]', async () => {
     const handled = await countHandled({ $case: 'start', value: {} });
     assert.ok(handled > 100 && handled < 400, `${handled} reports were handled`);
+  });
+
+  test('reports pause a stream by their public signals, even if those are empty', async () => {
+    const proof = { lease: { taskId: 't' }, publicSignals: Array(4_096).fill(new Uint8Array()) };
+    assert.equal(await countHandled({ $case: 'completion', value: { proofs: [proof] } }), 32);
   });
 
   test('reports of chunks pause a stream by their proofs, so that about a thousand await a response', async () => {

@@ -160,8 +160,24 @@ const reportWith = (backend: string): TaskProof => ({
 });
 
 describe('report decoding', () => {
+  it('the report decoder accepts the largest valid proof, and refuses large messages of empty fields', () => {
+    const decode = (report: SendReportsRequest['report']) =>
+      WorkerServiceDefinition.sendReports.requestDeserialize(
+        Buffer.from(SendReportsRequest.encode({ number: 7n, report }).finish()),
+      );
+    const decodeSignals = (count: number, bytes: number) => {
+      const publicSignals = Array(count).fill(new Uint8Array(bytes));
+      return decode({ $case: 'completion', value: { proofs: [{ ...reportWith('wasm'), publicSignals }] } });
+    };
+    assert.equal(decodeSignals(4_096, 32).number, 7n);
+    assert.throws(() => decodeSignals(10_000, 0), /more than 4096 public signals/);
+    assert.throws(() => decodeSignals(80_000, 0), /exceeds 155648 bytes/);
+    const location = { callers: Array(10_000).fill({ template: '', line: 0 }) };
+    assert.throws(() => decode({ $case: 'failure', value: { lease: undefined, code: '', location } }), /one proof/);
+  });
+
   it('the report decoder copies the proof and public signals out of a large message, so that the message buffer can be freed', () => {
-    const large = reportWith('x'.repeat(1_000_000));
+    const large = reportWith('x'.repeat(100_000));
     const bytes = SendReportsRequest.encode({
       number: 7n,
       report: { $case: 'completion', value: { proofs: [large] } },

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import pino from 'pino';
 import type { WorkerHealth } from '../../src/common/index.ts';
-import { ZkraftError } from '../../src/common/index.ts';
-import { fromServiceError, toServiceError } from '../../src/common/rpc/index.ts';
+import { fromServiceError, quarantineError, toServiceError } from '../../src/common/rpc/index.ts';
 import { ConnectionFaults, describeFault } from '../../src/worker/connection-faults.ts';
 import { Monitor } from '../../src/worker/monitor.ts';
 
@@ -64,7 +63,7 @@ test('connection faults are explained in plain words, whichever coordinator was 
     faults.explain('w').reason,
     'The worker has no leader: a:9090 refuses connections; b:9090 does not respond.',
   );
-  fail('b:9090', toServiceError(new ZkraftError('worker_quarantined', 'run zkraft admin workers release pool')));
+  fail('b:9090', toServiceError(quarantineError('pool-1', 'pool')));
   fail('a:9090', refused);
   const { state, command } = faults.explain('pool-1');
   assert.deepEqual([state, command], ['quarantined', 'zkraft admin workers release pool']);

@@ -17,10 +17,12 @@ export * from './gen/zkraft/v1/worker.ts';
 export * from './worker-key.ts';
 
 /**
- * Size limit of a report of several proofs, which is enough for about 30 Merkle proofs. The whole message stays in the
+ * Size limit of a report, which is enough for about 30 Merkle proofs. The whole message stays in the
  * leader's memory until its last proof is verified. A report of one proof can be larger.
  */
 export const REPORT_BYTES_MAX = 16 * 1024;
 
 /** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
 export const WORKER_PROTOCOL = 2;
+/** Lowest protocol number that a coordinator serves. It stays the same within a major version. */
+export const FIRST_WORKER_PROTOCOL = 2;

@@ -32,7 +32,7 @@ export interface TaskView extends CircuitView {
   readonly kind: string;
   /** See `FailureHistory.recent`. */
   readonly failures: readonly Failure[];
-  /** Whether the task has only one attempt left. */
+  /** Whether the task has used so many attempts that, with the default limit, only one is left. */
   readonly isAtRisk?: boolean;
 }
 
@@ -148,7 +148,7 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
   // Cache the last comparison: it is needed for every task and worker, and most workers have the same version.
   let last = { version: minWorkerVersion, isTooOld: false };
   const versionProblem = ({ protocol, softwareVersion: version }: WorkerVersion): [string, string] | undefined => {
-    if (protocol !== WORKER_PROTOCOL)
+    if (protocol > WORKER_PROTOCOL)
       return [
         `worker of version ${version} speaks protocol ${protocol}, but the coordinator speaks protocol ${WORKER_PROTOCOL}`,
         'upgrade the coordinators, or run their release on the worker',

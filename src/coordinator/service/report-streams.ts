@@ -5,6 +5,7 @@
  * authentication and headers would cost more CPU time than handling the report itself.
  */
 import type { ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
+import { ELEMENT_BYTES } from '../../common/index.ts';
 import {
   type AcknowledgeTaskRequest,
   CoordinatorServiceService,
@@ -18,6 +19,7 @@ import {
   type TaskProof,
   toErrorDetail,
 } from '../../common/rpc/index.ts';
+import { PUBLIC_SIGNALS_MAX } from '../../prover/artifacts/types.ts';
 import { encodeChunk } from './artifact-sender.ts';
 import type { Caller } from './auth.ts';
 import type { Rejections } from './reports.ts';
@@ -51,6 +53,16 @@ type ReportsCall = ServerDuplexStream<SendReportsRequest, SendReportsResponse>;
 const IN_FLIGHT_MAX = 256;
 /** Number of proofs in one message that count as one report towards `IN_FLIGHT_MAX`. */
 const PROOFS_PER_REPORT = 4;
+/** Number of public signals that count as one report. Each decoded signal is an object, even if it is empty. */
+const SIGNALS_PER_REPORT = 512;
+
+/** Returns what a report counts towards `IN_FLIGHT_MAX`, which stands for the memory that it holds until its response. */
+function weightOf({ report }: SendReportsRequest): number {
+  if (report?.$case !== 'completion') return 1;
+  const { proofs } = report.value;
+  const signals = proofs.reduce((sum, { publicSignals }) => sum + publicSignals.length, 0);
+  return Math.ceil(Math.max(1, proofs.length / PROOFS_PER_REPORT, signals / SIGNALS_PER_REPORT));
+}
 
 export function createReportStreams(options: ReportStreamsOptions): (call: ReportsCall) => void {
   const { reports, callerOf, recordError } = options;
@@ -104,8 +116,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     let inFlight = 0;
     let isEnded = false;
     call.on('data', (request: SendReportsRequest) => {
-      const proofs = request.report?.$case === 'completion' ? request.report.value.proofs.length : 0;
-      const weight = Math.max(1, Math.ceil(proofs / PROOFS_PER_REPORT));
+      const weight = weightOf(request);
       const onWritten = (): void => {
         inFlight -= weight;
         if (call.isPaused() && inFlight < IN_FLIGHT_MAX) call.resume();
@@ -126,33 +137,38 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
 }
 
 const BACKEND_CHARS_MAX = 32;
+/** Size limit of a report of one proof, with two bytes of framing for each public signal. */
+const LARGE_REPORT_BYTES_MAX = REPORT_BYTES_MAX + (ELEMENT_BYTES + 2) * PUBLIC_SIGNALS_MAX;
 
 const { sendReports } = CoordinatorServiceService;
 
-/**
- * The worker service definition, with a decoder that copies proofs out of oversized messages. Decoded byte fields are
- * views of the message buffer, so a 256-byte proof awaiting verification could otherwise retain a megabyte. It also has
- * a faster encoder for the chunks of files.
- */
+/** The worker service definition, with a bounded decoder for reports and a faster encoder for the chunks of files. */
 export const WorkerServiceDefinition = {
   ...CoordinatorServiceService,
   fetchArtifact: { ...CoordinatorServiceService.fetchArtifact, responseSerialize: encodeChunk },
-  sendReports: {
-    ...sendReports,
-    requestDeserialize(bytes: Buffer): SendReportsRequest {
-      const request = sendReports.requestDeserialize(bytes);
-      const { number, report } = request;
-      if (bytes.length <= REPORT_BYTES_MAX || report?.$case !== 'completion') return request;
-      const { proofs } = report.value;
-      if (proofs.length > 1) throw new RangeError(`a report of several proofs exceeds ${REPORT_BYTES_MAX} bytes`);
-      return { number, report: { $case: 'completion', value: { proofs: proofs.map(detach) } } };
-    },
-  },
+  sendReports: { ...sendReports, requestDeserialize: decodeReport },
 };
 
 /**
- * Copies a report's fields out of the message buffer. The copies need no size limit, because `ProofValidator` rejects
- * oversized proofs and signals before it queues them.
+ * Decodes a report. A message of empty fields takes a hundred times its size once decoded, so only a report of one proof
+ * may exceed `REPORT_BYTES_MAX`. For any other, this function throws, and gRPC ends the stream.
+ */
+function decodeReport(bytes: Buffer): SendReportsRequest {
+  if (bytes.length > LARGE_REPORT_BYTES_MAX) throw new RangeError(`a report exceeds ${LARGE_REPORT_BYTES_MAX} bytes`);
+  const request = sendReports.requestDeserialize(bytes);
+  if (bytes.length <= REPORT_BYTES_MAX) return request;
+  const { number, report } = request;
+  const proofs = report?.$case === 'completion' ? report.value.proofs : [];
+  if (proofs.length !== 1) throw new RangeError(`only a report of one proof may exceed ${REPORT_BYTES_MAX} bytes`);
+  const [proof] = proofs as [TaskProof];
+  if (proof.publicSignals.length > PUBLIC_SIGNALS_MAX)
+    throw new RangeError(`a proof has more than ${PUBLIC_SIGNALS_MAX} public signals`);
+  return { number, report: { $case: 'completion', value: { proofs: [detach(proof)] } } };
+}
+
+/**
+ * Copies a proof's fields out of a large message. Decoded byte fields are views of the message buffer, so a 256-byte proof
+ * would otherwise retain the whole message while it awaits verification.
  */
 const detach = (report: TaskProof): TaskProof => ({
   ...report,

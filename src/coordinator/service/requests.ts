@@ -1,21 +1,13 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import {
-  ELEMENT_BYTES,
-  type ErrorCode,
-  SLOTS_MAX,
-  toHex,
-  VERSION,
-  type WorkerFigures,
-  ZkraftError,
-} from '../../common/index.ts';
+import { type ErrorCode, SLOTS_MAX, toHex, VERSION, type WorkerFigures, ZkraftError } from '../../common/index.ts';
 import {
   type CircuitPreparation,
+  FIRST_WORKER_PROTOCOL,
   type Lease,
   type RegisterWorkerRequest,
   RemoteError,
   type ReportCompletionRequest,
   type TaskProof,
-  WORKER_PROTOCOL,
   type WorkerUsage,
 } from '../../common/rpc/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
@@ -85,15 +77,11 @@ export function checkCompletion({ proofs }: ReportCompletionRequest): TaskProof[
   const first = proofs[0]?.lease;
   if (first === undefined) rejectField('proofs[0].lease', 'is missing');
   const taskIds = new Set<string>();
-  for (const [i, { lease, publicSignals }] of proofs.entries()) {
+  for (const [i, { lease }] of proofs.entries()) {
     const isSameAssignment = lease?.workerId === first.workerId && lease.epoch === first.epoch;
     if (!isSameAssignment) rejectField(`proofs[${i}].lease`, 'must belong to the same assignment as the first lease');
     if (taskIds.has(lease.taskId)) rejectField(`proofs[${i}].lease`, 'must not repeat a task');
     taskIds.add(lease.taskId);
-    // Thousands of empty signals would stay in memory until the report's other proofs are verified.
-    const waitsForOthers = proofs.length > 1;
-    if (waitsForOthers && publicSignals.some(({ length }) => length !== ELEMENT_BYTES))
-      rejectField(`proofs[${i}].public_signals`, `must have ${ELEMENT_BYTES} bytes each`);
   }
   return proofs;
 }
@@ -108,10 +96,10 @@ export function checkSlots(slots: number): number {
  * exits. A worker with a newer protocol may register, and waits for the upgrade of the coordinators.
  */
 function checkProtocol(protocol: number): void {
-  if (protocol >= WORKER_PROTOCOL) return;
+  if (protocol >= FIRST_WORKER_PROTOCOL) return;
   throw new ZkraftError(
     'forbidden',
-    `the worker speaks protocol ${protocol}, but this network needs protocol ${WORKER_PROTOCOL}`,
+    `the worker speaks protocol ${protocol}, but this network needs protocol ${FIRST_WORKER_PROTOCOL}`,
     { field: 'protocol', remedy: `install zkraft ${VERSION} on the worker, and start it again` },
   );
 }

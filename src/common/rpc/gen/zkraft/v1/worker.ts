@@ -273,7 +273,7 @@ export interface StartTaskRequest {
 
 /**
  * Submits one or more proofs of one assignment. The leader accepts or rejects each proof by itself, commits the accepted
- * ones, and then responds once. A SendReportsRequest with several proofs must not exceed 16,384 bytes.
+ * ones, and then responds once.
  */
 export interface ReportCompletionRequest {
   proofs: TaskProof[];
@@ -342,6 +342,10 @@ export interface TemplateLine {
   line: number;
 }
 
+/**
+ * At most 16,384 bytes, or 155,648 for a completion with one proof of up to 4,096 public signals. A larger message ends
+ * the stream.
+ */
 export interface SendReportsRequest {
   /** unique within the stream; echoed in the response */
   number: bigint;
