@@ -16,6 +16,7 @@ import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { diskFailure, GIT_IGNORE, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import {
+  checkDirectoryFormat,
   inspectDirectory,
   lockDirectory,
   type RecoveryResult,
@@ -318,6 +319,8 @@ async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): 
 }
 
 async function checkNotRunning(dir: string): Promise<void> {
+  // A directory of an older format cannot be locked, so nothing would show that its coordinator still runs.
+  checkDirectoryFormat(dir, { field: 'raft-dir', remedy: 'stop its coordinator, and move the directory aside' });
   try {
     await (await lockDirectory(dir)).release();
   } catch (error) {

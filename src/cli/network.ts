@@ -208,6 +208,8 @@ export async function withDatabaseSettings<T>(
     terminal.warn(`Ignoring ${source}: a local network's master keys must be in ${encryptionKeyFile(local.dir)}.`);
   }
   if (local.running) return await body(localSettings(argv, local, local.running.databaseUrl), local);
+  const { checkDataFormat } = await import('../dev/data-directory.ts');
+  checkDataFormat(local.dir, 'dir');
   terminal.note('The network is stopped; starting only its database.');
   const { startLocalDatabase } = await import('../dev/database.ts');
   const postgres = await startLocalDatabase(local.dir, 'auto');

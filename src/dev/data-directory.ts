@@ -2,14 +2,14 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hideFromGit, type Logger, makePrivateDirectory, tryReadFile, ZkraftError } from '../common/index.ts';
+import { hideFromGit, type Logger, makePrivateDirectory, ZkraftError } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceStack } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
-import { decodeIdentity, IDENTITY_FILE } from '../raft/index.ts';
+import { checkDirectoryFormat } from '../raft/index.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
-import { encryptionKeyFile, privatePaths } from './local-network.ts';
+import { devRaftDir, encryptionKeyFile, privatePaths } from './local-network.ts';
 
 export interface DatabaseOptions {
   /** The network's directory, which must exist. */
@@ -38,18 +38,10 @@ export interface PreparedDatabase {
  * Throws `config_invalid` if the network in `dir` has a Raft directory of an older format. Call it before starting the
  * network's database, which changes that database's files. The error names the setting or flag `field`.
  */
-export function checkDataFormat(dir: string, field: string, raftDir: string): void {
-  const identity = tryReadFile(join(raftDir, IDENTITY_FILE));
-  if (identity === undefined) return;
-  try {
-    decodeIdentity(Buffer.from(identity), raftDir);
-  } catch (thrown) {
-    const { code, problem } = ZkraftError.from(thrown);
-    // The coordinator reports damage, with the steps of a recovery.
-    if (code !== 'config_invalid') return;
-    const remedy = `use the release that created it, or move ${dir} aside to start a new network`;
-    throw new ZkraftError(code, problem, { field, remedy });
-  }
+export function checkDataFormat(dir: string, field: string): void {
+  const remedy = `use the release that created it, or move ${dir} aside to start a new network`;
+  for (const raftDir of [devRaftDir(dir), join(dir, 'coordinator-1', 'raft')])
+    checkDirectoryFormat(raftDir, { field, remedy });
 }
 
 /** Creates a network's directory, and hides its private data from Git. Errors name the setting or flag `field`. */

@@ -109,7 +109,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     options.onProgress?.(fraction, stage);
   };
   await checkAvailable(config);
-  checkDataFormat(dataDir, 'data.dir', devRaftDir(dataDir));
+  checkDataFormat(dataDir, 'data.dir');
   try {
     await createDataDirectory(dataDir, 'data.dir');
     const { postgres, store, failed } = await startDatabase(services, {

@@ -10,6 +10,7 @@ import { decodeManifest, encodeManifest, FORMAT, type Manifest } from '../../src
 import { diskFailure, ZkraftError } from '../../src/common/index.ts';
 import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src/raft/index.ts';
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
+import { lowerFormat } from '../raft/storage/raft-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const MANIFEST: Manifest = {
@@ -149,6 +150,14 @@ describe('Raft directory backup and restore', () => {
     const { raft } = await restore({ replaceRaftDir: at('restored') });
     assert.equal(readFileSync(join(raft?.previousDataDir ?? '', 'identity.json'), 'utf8'), 'damaged');
     assert.ok((await inspectDirectory(at('restored'))).lastIndex > 0);
+  });
+
+  it('restoreBackup does not replace a directory of an older format, whose node may be running', async () => {
+    await createSingleNodeLog();
+    await backUp();
+    await restore();
+    await lowerFormat(at('restored'));
+    await assert.rejects(restore({ replaceRaftDir: at('restored') }), { code: 'config_invalid', field: 'raft-dir' });
   });
 
   it('restoreBackup does not replace the directory of a running node', async () => {

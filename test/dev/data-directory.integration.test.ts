@@ -1,10 +1,11 @@
 /** Tests the format check, the master key file and the circuit keys of `zkraft dev` and `zkraft cluster up`. */
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { openStoreWithKeyFile, publishKeys } from '../../src/dev/data-directory.ts';
-import { encryptionKeyFile } from '../../src/dev/local-network.ts';
+import { encryptionKeyFile, postgresDir } from '../../src/dev/local-network.ts';
+import { KIND_ENTRIES } from '../../src/dev/postgres/layout.ts';
 import { openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { generateMasterKey } from '../../src/store/index.ts';
 import { createRaftDirectory, digestsOf, lowerFormat } from '../raft/storage/raft-directory.ts';
@@ -46,10 +47,12 @@ it('a new data directory gets an owner-only master key file, and a lost, wrong o
 for (const [command, flags, raft] of [
   ['dev', [...FREE_PORTS, '--data-dir'], 'raft'],
   ['cluster up', ['--dir'], 'coordinator-1/raft'],
+  ['admin migrate up', ['--dir'], 'raft'],
 ] as const) {
   it(`${command} refuses a directory of an older format before it writes a file`, async () => {
     const dir = temporaryDirectory('older');
     cpSync((await createRaftDirectory(true, 1)).dir, join(dir, raft), { recursive: true });
+    mkdirSync(join(postgresDir(dir), KIND_ENTRIES.embedded), { recursive: true });
     await lowerFormat(join(dir, raft));
     const found = await digestsOf(dir);
     const { code, stderr } = await zkraft([...command.split(' '), ...flags, dir]);

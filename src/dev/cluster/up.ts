@@ -85,7 +85,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   };
   // Fail before anything is written. The embedded database would make the processes wait for each other.
   findBinaries({ account: chooseAccount(undefined), dataMajor: undefined });
-  for (const { name } of plan) checkDataFormat(dir, 'dir', join(dir, name, 'raft'));
+  checkDataFormat(dir, 'dir');
   await clearPreviousRun(dir, logger);
   try {
     checkRaftPortsUnchanged(dir, plan);

@@ -1,5 +1,6 @@
 /** Encodes and decodes `identity.json`, which names the node and cluster that own a log. A checksum detects damage. */
-import { sha256Hex, ZkraftError } from '../../common/index.ts';
+import { join } from 'node:path';
+import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
 import type { LogIdentity } from './log-storage.ts';
 
 export const IDENTITY_FILE = 'identity.json';
@@ -61,4 +62,17 @@ export function decodeIdentity(bytes: Uint8Array, dir: string): LogIdentity {
     );
   }
   return identity;
+}
+
+/** Throws `config_invalid`, with the caller's field and remedy, if `dir` is a Raft directory of an older format. */
+export function checkDirectoryFormat(dir: string, advice: { readonly field: string; readonly remedy: string }): void {
+  const identity = tryReadFile(join(dir, IDENTITY_FILE));
+  if (identity === undefined) return;
+  try {
+    decodeIdentity(Buffer.from(identity), dir);
+  } catch (thrown) {
+    const { code, problem } = ZkraftError.from(thrown);
+    // Damage is reported when the log is opened, with the steps of a recovery.
+    if (code === 'config_invalid') throw new ZkraftError(code, problem, advice);
+  }
 }

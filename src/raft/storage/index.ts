@@ -6,7 +6,7 @@ import { type CreateLogOptions, createLog, hasLog, type OpenLogOptions, openLog 
 
 export { DiskStallWatch, FreeSpaceGuard } from './disk-guards.ts';
 export { syncDir, writeFileDurably } from './durable-files.ts';
-export { decodeIdentity, IDENTITY_FILE } from './identity.ts';
+export { checkDirectoryFormat } from './identity.ts';
 export type { LogAppend, LogIdentity, LogStorage } from './log-storage.ts';
 export { type CreateLogOptions, chooseSnapshot, createLog, hasLog, type OpenLogOptions, openLog } from './open.ts';
 export { FileSnapshotDirectory, type SnapshotDirectory } from './snapshot-directory.ts';
