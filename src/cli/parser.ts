@@ -37,6 +37,7 @@ export function parse(sections: CommandSections, args: readonly string[]): Parse
 
 /**
  * Builds the parser for one invocation. `args` excludes the program name, and `columns` is the width of the help text.
+ * Run it with `selectCommand`, unless the arguments ask for help: a command's handler leaves the parser by throwing.
  */
 export function createParser(
   sections: CommandSections,

@@ -5,8 +5,8 @@
  * honours `Retry-After`, but gives up if the requested delay exceeds `RETRY_AFTER_MS_MAX`. If a gateway fails, the
  * request goes to another one (see gateways.ts). A request that is not idempotent takes effect at most once.
  *
- * Each request waits for its turn in a queue (see request-queue.ts). A rate-limited request has had no effect, so it waits for
- * another turn, which does not count as a retry.
+ * Each request waits for its turn in a queue (see request-queue.ts). A rate-limited request has had no effect, so it
+ * waits for another turn, which does not count as a retry.
  *
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.

@@ -13,7 +13,7 @@ export interface LogEntry {
 }
 
 export interface StateMachine<Result> {
-  /** Applies a committed entry. This method must be deterministic and must not throw for any input. */
+  /** Applies a committed entry. This method must be deterministic. If it throws, the node stops. */
   apply(entry: LogEntry): Result;
   snapshot(): Uint8Array;
   restore(snapshot: Uint8Array, index: number): void;
@@ -78,6 +78,7 @@ export interface ProposalOptions {
   readonly deferrable?: boolean;
 }
 
+/** Implemented by `RaftNode` in src/raft/node/raft-node.ts. */
 export interface ReplicatedLog<Result> {
   /**
    * Restores the newest valid snapshot, replays the committed entries and starts serving. Rejects with `log_corrupt` if

@@ -39,7 +39,10 @@ const POOLED_LIFETIME_MS = 1_000;
 const AWAIT_STANDBY = 'SELECT zkraft_await_standby()';
 
 export type Row = QueryResultRow;
-/** Executes a statement. If `name` is given, the statement is prepared once per connection under that name. */
+/**
+ * Executes a statement. If `name` is given, the statement is prepared once per connection under that name. `Database`
+ * below supplies such a function, for single statements or for a transaction.
+ */
 export type Run = (text: string, values?: readonly unknown[], name?: string) => Promise<Row[]>;
 
 export class Database {

@@ -72,7 +72,7 @@ export class Listener {
     client.on('error', () => this.#drop(client));
     client.on('end', () => this.#drop(client));
     client.on('notification', ({ channel, payload }) => {
-      // A new task continues in `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
+      // A new task continues with the subscribers of `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
       // A finished task continues in `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.
       for (const { notified } of this.#channels.get(channel) ?? []) notified(payload ?? '');
     });

@@ -38,13 +38,16 @@ interface Message {
 export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
 export interface OutboxOptions {
-  /** Waits for a registered connection; rejects once `signal` is aborted. */
+  /** Waits for a registered connection or for `signal`, with `Link.connected` in src/worker/link.ts. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
-  /** Called when a report is acknowledged or permanently rejected. `elapsedMs` is the time since the first report of its message was added. */
+  /**
+   * Passes an acknowledged or permanently rejected report to `Reporter.#onSettled` in src/worker/reporter.ts.
+   * `elapsedMs` is the time since the first report of its message was added.
+   */
   readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;
 }
 

@@ -466,6 +466,7 @@ export class TaskRunner {
           'result' in value
             ? { kind: 'proved', result: value.result }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
+        // The proof leaves here, and reaches `Reporter.reportResult` in src/worker/reporter.ts.
         this.#finish(chunk, leaseKey(task.lease), result);
         hasTimedOut = result.kind === 'failed' && result.error.code === 'witness_timeout';
       }
@@ -483,6 +484,7 @@ export class TaskRunner {
       // Do not wait here, because waiting for a hung prover would keep the slot occupied.
       items.return?.().catch(() => undefined);
     }
+    // Normally every task has finished by now, and this result applies to none.
     const error = new ZkraftError('prover_crashed', 'the prover finished the batch without a result for this task');
     return { kind: 'failed', error, outcome: 'failed' };
   }

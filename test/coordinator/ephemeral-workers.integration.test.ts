@@ -22,7 +22,7 @@ const DAY_MS = 86_400_000;
 const secretHash = 'a'.repeat(64);
 
 /** The workers of one ephemeral invitation, and their leader. */
-class Group {
+class Pool {
   state = createState();
   nowMs = 0;
   #leader = this.elect();
@@ -123,65 +123,65 @@ class Group {
 }
 
 test('20,000 workers that leave, die or never register leave nothing in the state, also across elections', async () => {
-  const group = new Group(100);
-  const empty = group.snapshot;
+  const pool = new Pool(100);
+  const empty = pool.snapshot;
   for (let wave = 0; wave < 200; wave++) {
     const ids = Array.from({ length: 100 }, (_, i) => `pod-${wave}-${i}`);
-    for (const id of ids) assert.equal(group.join(id), undefined);
-    assert.equal(group.join('surplus'), 'occupied');
-    for (const id of ids.slice(0, 80)) group.register(id);
-    for (const id of ids.slice(5, 15)) group.prove(id, true);
-    for (const workerId of ids.slice(9, 11)) group.commit({ kind: 'worker_state', workerId, to: 'drained' });
-    for (const id of ids.slice(10, 90)) group.leave(id);
-    await group.wait(TIMEOUT_MS / 2);
-    assert.equal(group.state.joined.size, 20, 'the silent workers keep their places until the timeout');
-    if (wave % 3 === 0) group.failOver();
-    await group.wait(TIMEOUT_MS);
-    assert.equal(group.snapshot, empty);
+    for (const id of ids) assert.equal(pool.join(id), undefined);
+    assert.equal(pool.join('surplus'), 'occupied');
+    for (const id of ids.slice(0, 80)) pool.register(id);
+    for (const id of ids.slice(5, 15)) pool.prove(id, true);
+    for (const workerId of ids.slice(9, 11)) pool.commit({ kind: 'worker_state', workerId, to: 'drained' });
+    for (const id of ids.slice(10, 90)) pool.leave(id);
+    await pool.wait(TIMEOUT_MS / 2);
+    assert.equal(pool.state.joined.size, 20, 'the silent workers keep their places until the timeout');
+    if (wave % 3 === 0) pool.failOver();
+    await pool.wait(TIMEOUT_MS);
+    assert.equal(pool.snapshot, empty);
   }
 });
 
 test('a registration and a removal that cross in the log leave the worker either whole or absent', () => {
-  const group = new Group(1);
-  const empty = group.snapshot;
-  group.join('w');
-  group.register('w');
-  group.leave('w', 0);
-  assert.ok(group.state.joined.has('w'));
-  group.leave('w');
-  group.register('w');
-  assert.equal(group.snapshot, empty);
+  const pool = new Pool(1);
+  const empty = pool.snapshot;
+  pool.join('w');
+  pool.register('w');
+  pool.leave('w', 0);
+  assert.ok(pool.state.joined.has('w'));
+  pool.leave('w');
+  pool.register('w');
+  assert.equal(pool.snapshot, empty);
 });
 
 test('a quarantined worker keeps its place until it is released', async () => {
-  const group = new Group(1);
-  group.cheat('bad', BAD_PROOFS_MAX);
-  await group.wait(2 * TIMEOUT_MS);
-  assert.equal(group.join('next'), 'occupied');
-  group.commit({ kind: 'worker_state', workerId: 'bad', to: 'released' });
-  await group.wait(TIMEOUT_MS);
-  assert.equal(group.join('next'), undefined);
+  const pool = new Pool(1);
+  pool.cheat('bad', BAD_PROOFS_MAX);
+  await pool.wait(2 * TIMEOUT_MS);
+  assert.equal(pool.join('next'), 'occupied');
+  pool.commit({ kind: 'worker_state', workerId: 'bad', to: 'released' });
+  await pool.wait(TIMEOUT_MS);
+  assert.equal(pool.join('next'), undefined);
 });
 
 test('a worker that joins again after each invalid proof is stopped, and the other workers continue', () => {
-  const group = new Group(1_000);
-  group.join('honest');
+  const pool = new Pool(1_000);
+  pool.join('honest');
   for (const id of ['a', 'a', 'b', 'c', 'd']) {
-    assert.equal(group.cheat(id), undefined);
-    group.failOver();
+    assert.equal(pool.cheat(id), undefined);
+    pool.failOver();
   }
-  group.nowMs += 30 * DAY_MS;
-  assert.deepEqual([group.join('a'), group.join('e')], ['quarantined', 'quarantined']);
-  group.register('honest');
-  group.prove('honest', true);
-  group.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'released' });
-  assert.equal(group.join('e'), undefined);
+  pool.nowMs += 30 * DAY_MS;
+  assert.deepEqual([pool.join('a'), pool.join('e')], ['quarantined', 'quarantined']);
+  pool.register('honest');
+  pool.prove('honest', true);
+  pool.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'released' });
+  assert.equal(pool.join('e'), undefined);
 });
 
 test('a year with two broken workers a day does not close an invitation', () => {
-  const group = new Group(1_000);
-  for (; group.nowMs < 365 * DAY_MS; group.nowMs += DAY_MS / 2)
-    assert.equal(group.cheat(`w${group.nowMs}`, BAD_PROOFS_MAX), undefined);
+  const pool = new Pool(1_000);
+  for (; pool.nowMs < 365 * DAY_MS; pool.nowMs += DAY_MS / 2)
+    assert.equal(pool.cheat(`w${pool.nowMs}`, BAD_PROOFS_MAX), undefined);
 });
 
 for (const command of [
@@ -189,15 +189,15 @@ for (const command of [
   { kind: 'worker_revoked', workerId: 'running' },
 ] as const) {
   test(`${command.kind} revokes every worker of the invitation, even after its expiry`, () => {
-    const group = new Group(4, DAY_MS);
-    for (const id of ['running', 'starting']) group.join(id);
-    group.register('running');
-    group.cheat('bad', BAD_PROOFS_MAX);
-    group.nowMs = DAY_MS;
-    assert.equal(group.join('late'), 'expired');
-    assert.ok(!isObsolete(group.state.invitations.get(secretHash) ?? assert.fail(), group.nowMs));
-    group.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'quarantined' });
-    assert.equal(group.commit(command).filter(({ kind }) => kind === 'worker_revoked').length, 3);
-    assert.equal(group.snapshot, Buffer.from(encodeState(createState())).toString());
+    const pool = new Pool(4, DAY_MS);
+    for (const id of ['running', 'starting']) pool.join(id);
+    pool.register('running');
+    pool.cheat('bad', BAD_PROOFS_MAX);
+    pool.nowMs = DAY_MS;
+    assert.equal(pool.join('late'), 'expired');
+    assert.ok(!isObsolete(pool.state.invitations.get(secretHash) ?? assert.fail(), pool.nowMs));
+    pool.commit({ kind: 'worker_state', workerId: invitationName(secretHash), to: 'quarantined' });
+    assert.equal(pool.commit(command).filter(({ kind }) => kind === 'worker_revoked').length, 3);
+    assert.equal(pool.snapshot, Buffer.from(encodeState(createState())).toString());
   });
 }

@@ -29,7 +29,7 @@ export interface ProjectorOptions {
   readonly onOutcome?: (error?: ZkraftError) => void;
 }
 
-/** Number of rows at which a batch is full. */
+/** Number of rows at which a batch is full. With three events for each task, such a batch still fits in one statement. */
 const BATCH_ROWS = 320;
 /** A batch is full once its base64-encoded public signals reach this size, regardless of the number of rows. */
 const BATCH_BYTES = 1024 * 1024;

@@ -1,5 +1,5 @@
 /**
- * Groups related tasks into chunks of about two seconds of work, based on each worker's measured speed (speeds.ts).
+ * Combines related tasks into chunks of about two seconds of work, based on each worker's measured speed (speeds.ts).
  *
  * Tasks with the same group key are much cheaper to prove together, and assigning a chunk needs only one log entry.
  * However, with large chunks a worker failure loses more work, and other workers sit idle at the end of a batch. Two

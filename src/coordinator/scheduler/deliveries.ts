@@ -157,12 +157,15 @@ export class Deliveries {
     const { staleMs, timeoutMs, witness } = limitsOf(lease, version);
     const isShared = replica.state.workers.get(workerId)?.owners === undefined;
     const taskIds = tasks.map(({ spec }) => spec.id);
-    const inputs = await store.inputs(taskIds, { isShared }).catch(async (thrown: unknown) => {
+    let inputs: ReadonlyMap<string, Uint8Array>;
+    try {
+      inputs = await store.inputs(taskIds, { isShared });
+    } catch (thrown) {
       if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
       // The owner was given dedicated workers after the scheduler had read these tasks.
       await replica.propose({ kind: 'tasks_preempted', leases: this.#chunkOf(lease), isWithdrawn: true });
-    });
-    if (inputs === undefined) return;
+      return;
+    }
     this.#options.onOutcome();
     await this.#failLostInputs(this.#chunkOf(lease).filter(({ taskId }) => !inputs.has(taskId)));
     // Read the state again: tasks may have been cancelled while the inputs were loading.

@@ -286,13 +286,6 @@ export class Scheduler {
     return this.#results.hasRoom(owner) && this.#options.unverifiedOf(owner) < UNVERIFIED_MAX;
   }
 
-  /** Returns the opposite of `hasRoom`, and sets `isThrottled` if the owner has no room. */
-  #mustThrottle({ owner }: Account): boolean {
-    const isFull = !this.hasRoom(owner);
-    this.isThrottled ||= isFull;
-    return isFull;
-  }
-
   /** Schedules a pass that starts at the head of every owner's queue instead of at the saved scan positions. */
   rescan(): void {
     this.#mustRescan = true;
@@ -466,10 +459,14 @@ export class Scheduler {
       const scan = pass.scans.get(account);
       if (account.isDedicated) this.fair.setAside(account);
       else if (scan !== undefined) await this.#considerHead(scan, pass);
-      else if (this.#mustThrottle(account)) this.fair.setAside(account);
-      else {
+      else if (!this.hasRoom(account.owner)) {
+        this.isThrottled = true;
+        this.fair.setAside(account);
+      } else {
         const turns = this.fair.next(Math.min(index.sharedFreeSlots, OWNERS_PER_QUERY_MAX));
-        const eligible = turns.filter((next) => !next.isDedicated && !this.#mustThrottle(next));
+        const shared = turns.filter(({ isDedicated }) => !isDedicated);
+        const eligible = shared.filter(({ owner }) => this.hasRoom(owner));
+        if (eligible.length < shared.length) this.isThrottled = true;
         await this.#openScans(eligible, pass);
       }
     }
@@ -482,7 +479,11 @@ export class Scheduler {
     const turns = this.fair.limitedTurns(index.ownersWithFreeSlots());
     // The loop also visits the owners that it appends.
     for (const [i, account] of turns.entries()) {
-      if (!canPlace(account) || this.#mustThrottle(account)) continue;
+      if (!canPlace(account)) continue;
+      if (!this.hasRoom(account.owner)) {
+        this.isThrottled = true;
+        continue;
+      }
       if (!pass.scans.has(account)) await this.#openScans(turns.slice(i, i + OWNERS_PER_QUERY_MAX), pass);
       const scan = pass.scans.get(account) as Scan;
       const { limitedTurn } = account;
@@ -512,7 +513,9 @@ export class Scheduler {
     if (accounts.length === 0) return;
     // Read more rows than there are free slots, because some tasks may have no eligible worker.
     const slots = accounts.reduce((max, account) => Math.max(max, fleet.index.freeSlotsFor(account)), 0);
-    const rows = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, PAGE_ROWS_MIN + 2 * slots);
+    const rowsForSlots = PAGE_ROWS_MIN + 2 * slots;
+    const rowsForChunks = accounts.reduce((sum, { chunkRows }) => sum + chunkRows, 0);
+    const rows = rowsForSlots + rowsForChunks;
     const pageRows = Math.min(PAGE_ROWS_MAX, Math.ceil(rows / accounts.length));
     const starts = accounts.map((account) => ({
       account,

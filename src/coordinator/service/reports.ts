@@ -267,7 +267,10 @@ export class Reports {
     const nowMs = now();
     leases.renew(lease, nowMs);
     // Measure the time before verification, which is not the worker's work.
-    const provingMs = this.#provingMs.get(task) ?? speeds.meter(lease, nowMs, remaining) ?? this.#estimateMs(task);
+    // A repeated report keeps its first measurement, and a lease that this leader has not timed gets an estimate.
+    let measuredMs = this.#provingMs.get(task);
+    measuredMs ??= speeds.meter(lease, nowMs, remaining);
+    const provingMs = measuredMs ?? this.#estimateMs(task);
     const isWanted = () => replica.isLeader && taskUnder(replica.state, lease) !== undefined;
     const { proof, publicSignals: signals, backend } = request;
     const expectsMore = remaining > 1;

@@ -51,7 +51,7 @@ export interface VerificationQueueOptions {
   readonly verifier: Pick<Prover, 'verifyPacked' | 'threads'>;
   /** Maximum number of one owner's queued proofs. All owners together can queue twice as many. */
   readonly queueMax: number;
-  /** Maximum time that a proof waits for its batch to fill while a thread is idle. Capped at one second. */
+  /** Maximum time that a proof waits for its batch to fill while a thread is idle. */
   readonly waitMs: number;
   /** Timeout for verifying one batch. */
   readonly timeoutMs: number;
@@ -234,7 +234,8 @@ export class VerificationQueue {
     const batch = this.#batch(waiting);
     if (batch.length === 0) return individual && [individual];
     // Wait no longer than the oldest proof may, even if another owner goes first.
-    const [oldest] = waiting === this.#waiting ? batch : this.#batch(this.#waiting);
+    const isInArrivalOrder = waiting === this.#waiting;
+    const [oldest] = isInArrivalOrder ? batch : this.#batch(this.#waiting);
     const leftMs = (oldest as Entry).dueMs - performance.now();
     // Dispatch a partial batch early if a proof is waiting for individual verification. Otherwise the batch could be
     // delayed by that verification, which may be slow.

@@ -97,7 +97,7 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
 /**
  * Adds `POST /tasks/merkle`. Before the handler, a request passes the hooks of
  * `addAccessControl` in src/gateway/access.ts and `addAdmission` in src/gateway/admission.ts.
- * The response has only the task's ID and status. For the proof, see `addStatusRoute` in src/gateway/tasks/routes.ts.
+ * The response identifies the task. For the proof, see `addStatusRoute` in src/gateway/tasks/routes.ts.
  */
 function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   const requests = new MerkleRequests(deps);

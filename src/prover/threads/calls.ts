@@ -70,7 +70,7 @@ export interface CallEvent<Event> {
  * call, and a map that holds the shared values during each call.
  *
  * The returned function never throws, so that a rejection in the pool always means that the thread was lost. Its
- * response arrives in `ThreadPool.#dispatch` in src/prover/threads/thread-pool.ts.
+ * response arrives in `ThreadPool.#onResponse` in src/prover/threads/thread-pool.ts.
  */
 export function serveCalls<Calls, Data>(
   create: (data: Data, shared: SharedValues) => Calls | Promise<Calls>,

@@ -247,24 +247,8 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       this.#piscina.options.maxThreads = Math.max(this.#piscina.minThreads, this.#running.size);
       this.#post(next)
         .then(
-          (response: CallResponse<Event>) => {
-            this.#running.delete(next.id);
-            try {
-              const overtakenEvents = response.events?.slice(next.eventsDelivered) ?? [];
-              for (const event of overtakenEvents) deliverEvent(next, event);
-              next.settle('ok' in response ? response : { error: unpackError(response.error) });
-            } catch (error) {
-              // An exception from the caller's event listener fails the call.
-              next.settle({ error: ZkraftError.from(error) });
-            }
-            next.options.onReleased?.();
-          },
-          (cause: unknown) => {
-            next.settle({ error: this.#threadLostError(cause) });
-            setImmediate(() => this.#failWithoutThreads(cause));
-            const { onReleased } = next.options;
-            if (onReleased) void this.#waitForRemovedThreads().then(onReleased);
-          },
+          (response) => this.#onResponse(next, response),
+          (cause: unknown) => this.#onThreadLost(next, cause),
         )
         .finally(() => {
           clearTimeout(slowTimer);
@@ -273,6 +257,27 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
           this.#dispatch();
         });
     }
+  }
+
+  #onResponse(queued: Queued<Calls, Event>, response: CallResponse<Event>): void {
+    // The thread is free, also for a call that one of the callbacks below makes.
+    this.#running.delete(queued.id);
+    try {
+      const overtakenEvents = response.events?.slice(queued.eventsDelivered) ?? [];
+      for (const event of overtakenEvents) deliverEvent(queued, event);
+      queued.settle('ok' in response ? response : { error: unpackError(response.error) });
+    } catch (error) {
+      // An exception from the caller's event listener fails the call.
+      queued.settle({ error: ZkraftError.from(error) });
+    }
+    queued.options.onReleased?.();
+  }
+
+  #onThreadLost(queued: Queued<Calls, Event>, cause: unknown): void {
+    queued.settle({ error: this.#threadLostError(cause) });
+    setImmediate(() => this.#failWithoutThreads(cause));
+    const { onReleased } = queued.options;
+    if (onReleased) void this.#waitForRemovedThreads().then(onReleased);
   }
 
   async #post({ id, call, stop: { signal } }: Queued<Calls, Event>): Promise<CallResponse<Event>> {

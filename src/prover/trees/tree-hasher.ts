@@ -109,6 +109,7 @@ export class TreeHasher implements AsyncDisposable {
       workerData: { kernel: this.#kernel } satisfies TreeThreadData,
     });
     const options = { timeoutMs: CALL_TIMEOUT_MS, isUrgent: call.kind !== 'block' && call.kind !== 'words' };
+    // In the thread, `call.kind` selects a handler of `hashCalls` in src/prover/trees/hash-calls.ts.
     return await this.#pool.run(call, options);
   }
 

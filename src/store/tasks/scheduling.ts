@@ -209,6 +209,14 @@ const TERMINATE_OTHER_CONNECTIONS = `
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = current_user`;
 
+/**
+ * Writes one batch of the projection. It is one statement, so that it is atomic and costs one round trip:
+ *
+ * - `moved` advances the cursor by compare-and-set. If that fails, the other parts write nothing.
+ * - `decided` holds the new rows, and `written` stores those that pass their task's fence.
+ * - `statistics` and `counted` add the written outcomes to the statistics and to the owners' usage.
+ * - `recorded` appends to the tasks' histories.
+ */
 const PROJECT = `
 WITH moved AS (
   UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND cursor = $3 RETURNING generation
@@ -489,6 +497,9 @@ export class PgSchedulingStore {
    * row is skipped if the stored task is terminal or was written in the same generation with an equal or higher
    * `fenceIndex`. Returns false, writing nothing, if the stored cursor is not `expectedCursor`. Rejects with
    * `foreign_cluster` if the stored cluster ID or generation differs from `cluster`.
+   *
+   * The trigger `tasks_end_inputs` erases the private input of a completed task, with
+   * `zkraft_end_inputs` in src/store/migrations/sql/0003_initial_schema.up.sql.
    *
    * The leader never calls a gateway. Instead, the statement fires the trigger `tasks_done`, which runs
    * `zkraft_finish_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql.

@@ -23,7 +23,7 @@ export interface Submission {
   readonly circuitId: string;
   /** Hex digest of the circuit's manifest. */
   readonly circuitDigest: string;
-  /** Tasks with the same owner, circuit and group can share proving work. */
+  /** Tells the task's group from the others of its owner and circuit. For a Merkle task, it is the root. */
   readonly group: string;
   /** The tree versions from which the inputs were read. A Merkle task or a transition chain has at most one. */
   readonly trees?: readonly TreeReference[] | undefined;

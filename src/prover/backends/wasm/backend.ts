@@ -108,6 +108,8 @@ export class WasmBackend implements Backend {
     });
     const { job, space } = reservation;
     const startedAtMs = performance.now();
+    // A split proof generates its witness while the key loads, so `loading` is not awaited here. It records its duration
+    // for the result, and its precomputation for the `finally` block.
     let loadMs = 0;
     let precomputing: Promise<void> | undefined;
     const loading = space.key.ready.then(async (key) => {

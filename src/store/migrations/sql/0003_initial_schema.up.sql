@@ -602,6 +602,8 @@ CREATE TRIGGER tasks_inserted AFTER INSERT ON tasks REFERENCING NEW TABLE AS ins
 -- Erases the inputs of the tasks that a statement has completed, and starts the retention time of the remainders and of
 -- the inputs of failed and cancelled tasks. Releases the tree versions of all those tasks. A cached plan must not depend
 -- on the size of the table.
+--
+-- Fired by `PgSchedulingStore.project` in src/store/tasks/scheduling.ts.
 CREATE FUNCTION zkraft_end_inputs() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
   completed uuid[] := ARRAY(SELECT id FROM changed WHERE status = 'completed');
@@ -693,8 +695,9 @@ DECLARE
   ended_batches uuid[] := '{}';
   batch_status text;
 BEGIN
+  PERFORM pg_notify('zkraft_task_done', id::text) FROM changed WHERE status IN ('completed', 'failed', 'cancelled');
   FOR finished IN
-    SELECT owner, batch_id, count(pg_notify('zkraft_task_done', id::text)) AS tasks, max(completed_at) AS at,
+    SELECT owner, batch_id, count(*) AS tasks, max(completed_at) AS at,
       count(*) FILTER (WHERE status = 'completed') AS completed, count(*) FILTER (WHERE status = 'failed') AS failed,
       count(*) FILTER (WHERE status = 'cancelled') AS cancelled
     FROM changed WHERE status IN ('completed', 'failed', 'cancelled') GROUP BY owner, batch_id
