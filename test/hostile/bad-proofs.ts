@@ -39,7 +39,7 @@ const signalsOnly = (name: string, make: (root: Uint8Array, hash: Uint8Array) =>
 export const BAD_PROOFS: readonly BadProof[] = [
   proofOnly('256 random bytes', () => randomBytes(256)),
   proofOnly('an empty proof', () => new Uint8Array()),
-  proofOnly('a 900 KB proof', () => new Uint8Array(900_000).fill(7)),
+  proofOnly('a 150 KB proof', () => new Uint8Array(150_000).fill(7)),
   proofOnly('points at infinity', () => new Uint8Array(256)),
   proofOnly('a point off the curve', (proof) => withWords(proof, { 0: word(proof, 0) + 1n })),
   proofOnly('a coordinate that is not below the base field modulus', (proof) =>

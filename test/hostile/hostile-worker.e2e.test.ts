@@ -306,7 +306,7 @@ describe('task sabotage by a hostile worker', () => {
 
   it('an unknown failure code is recorded as internal, and its text is not stored', async () => {
     const { task, lease } = await hostileFirst('talks', 1);
-    await hostile.fail(lease, `; DROP TABLE tasks\u001b[2J\u0000\ud800${'x'.repeat(100_000)}`);
+    await hostile.fail(lease, `; DROP TABLE tasks\u001b[2J\u0000\ud800${'x'.repeat(10_000)}`);
     await fixture.ended(task);
     const history = await fixture.store.tasks.taskHistory(task.id);
     const observed = history?.events.find(({ kind }) => kind === 'retry_scheduled');

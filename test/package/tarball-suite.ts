@@ -144,6 +144,8 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     assert.ok(pages.includes('README.md'));
     const broken = pages.flatMap((page) =>
       [...readFileSync(join(root, page), 'utf8').matchAll(/\]\((?!https?:)([^)#\s]+)/g)]
+        // The map of a task is for contributors, and says that its links need a clone.
+        .filter(([, link = '']) => page !== 'ARCHITECTURE.md' || !link.endsWith('.ts'))
         .filter(([, link = '']) => !existsSync(join(root, dirname(page), link)))
         .map(([, link]) => `${page}: ${link}`),
     );

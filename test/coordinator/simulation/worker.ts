@@ -14,6 +14,7 @@ import {
   type SendReportsResponse,
   type TaskAssignment,
   WORKER_KEY_HEADER,
+  WORKER_PROTOCOL,
 } from '../../../src/common/rpc/index.ts';
 import type { WorkerLimits } from '../../../src/coordinator/state/index.ts';
 import type { ScheduledVersion } from '../../../src/store/index.ts';
@@ -166,6 +167,7 @@ export class SimulatedWorker {
         slots: this.slots,
         memoryBytes: BigInt(this.#memoryBytes),
         chunkMax: LIMITS.chunkMax,
+        protocol: WORKER_PROTOCOL,
         softwareVersion: '1.0.0',
         backends: [{ name: PROOF.backend }],
         taskKinds: ['merkle', 'circuit'],

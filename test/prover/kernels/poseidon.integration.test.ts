@@ -114,10 +114,10 @@ describe('LaneHasher', () => {
     }
   });
 
-  it('LaneHasher rejects an incomplete group and an arity outside 1 to 16', async () => {
+  it('LaneHasher rejects an incomplete tuple and an arity outside 1 to 16', async () => {
     const hasher = await LaneHasher.create(await loadKernelModule('int2'));
     assert.throws(() => hasher.hashElements([1n, 2n, 3n]), /multiple of the arity/);
-    assert.throws(() => hasher.hashWords(new Uint8Array(32), new Uint8Array(64), 3), /one group/);
+    assert.throws(() => hasher.hashWords(new Uint8Array(32), new Uint8Array(64), 3), /one tuple/);
     assert.throws(() => hasher.hashElements(new Array(17).fill(0n), 17), /1 to 16 inputs/);
   });
 
