@@ -1017,6 +1017,6 @@ CREATE FUNCTION zkraft_await_standby() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('synchronous_standby_names') <> '' AND pg_current_xact_id_if_assigned() IS NULL
     AND current_setting('transaction_read_only') = 'off' THEN
-    PERFORM FROM schema_migrations WHERE version = 1 FOR KEY SHARE;
+    PERFORM FROM schema_migrations ORDER BY version LIMIT 1 FOR KEY SHARE;
   END IF;
 END $$;
