@@ -216,12 +216,12 @@ describe('backup and restore of a network', () => {
       code: 'target_not_empty',
       message: /has schema version \d+, newer than version \d+ .*use an empty database/,
     });
-    assert.equal((await zkraft(['admin', 'migrate', 'down'], env())).code, 0);
-    await assert.rejects(restore({ only: 'database', replaceDatabase }), {
+    const newer = { ...manifest, database: { ...database, schema_version: database.schema_version + 1 } };
+    writeFileSync(join(earlier, 'manifest.json'), encodeManifest(newer));
+    await assert.rejects(restore({ from: earlier, only: 'database', replaceDatabase }), {
       code: 'target_not_empty',
       message: /has schema version \d+, older than version \d+ .*first run: zkraft admin migrate up$/,
     });
-    assert.equal((await zkraft(['admin', 'migrate', 'up'], env())).code, 0);
     await startGateway();
     await assert.rejects(restore({ only: 'database', replaceDatabase }), { code: 'already_running' });
     await stop();

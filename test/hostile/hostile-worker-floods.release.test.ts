@@ -115,7 +115,7 @@ describe('RPC floods against the coordinator', () => {
         });
       }
       const lease = { ...forgedLease(1, 'large'), taskId: 'x'.repeat(900_000) };
-      await assert.rejects(flooder.start(lease), /a report exceeds/);
+      await assert.rejects(flooder.start(lease), /deserializing/);
     });
     flooder.disconnect();
   });
