@@ -51,6 +51,18 @@ const externalHashSchema = Type.String({
     '(required in items; otherwise the default is 0)',
 });
 
+const rootSchema = Type.String({
+  pattern: ELEMENT,
+  description: 'a root, which selects the newest retained version that has it, instead of version',
+});
+const leafValueSchema = Type.String({
+  pattern: ELEMENT,
+  'x-error-code': 'invalid_leaf',
+  description:
+    'a leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value, instead of ' +
+    'leaf_index; in a stored tree, this requires the leaves scope',
+});
+
 export const merkleBody = (leavesMax: number, defaultDepth: number) =>
   Type.Object(
     {
@@ -79,6 +91,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           description: 'the version of the stored tree; defaults to the current version at the time of submission',
         }),
       ),
+      root: Type.Optional(rootSchema),
       path: Type.Optional(
         Type.Object(
           {
@@ -97,6 +110,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
         ),
       ),
       leaf_index: Type.Optional(leafIndexSchema),
+      leaf: Type.Optional(leafValueSchema),
       key: Type.Optional(key),
       leaf_indices: Type.Optional(
         Type.Array(leafIndexSchema, {
@@ -105,20 +119,25 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           'x-error-code': 'invalid_leaf_index',
           description:
             `1 to ${BATCH_SIZE_MAX} leaf indices to prove as a batch with one external hash, instead of leaf_index; ` +
-            'results follow this order, duplicates are allowed, and ascending order is proved fastest',
+            'results follow this order, which does not affect the proving time, and duplicates are allowed',
           examples: [[0, 1, 2]],
         }),
       ),
       items: Type.Optional(
         Type.Array(
           Type.Object(
-            { leaf_index: Type.Optional(leafIndexSchema), key: Type.Optional(key), external_hash: externalHashSchema },
+            {
+              leaf_index: Type.Optional(leafIndexSchema),
+              leaf: Type.Optional(leafValueSchema),
+              key: Type.Optional(key),
+              external_hash: externalHashSchema,
+            },
             { title: 'BatchItem', ...closed },
           ),
           {
             minItems: 1,
             maxItems: BATCH_SIZE_MAX,
-            description: `1 to ${BATCH_SIZE_MAX} items to prove as a batch, instead of leaf_indices; each has its own external hash, and a leaf_index or, for a sparse tree, a key`,
+            description: `1 to ${BATCH_SIZE_MAX} items to prove as a batch, instead of leaf_indices; each has its own external hash, and a leaf_index, a leaf or, for a sparse tree, a key`,
           },
         ),
       ),
@@ -165,14 +184,9 @@ const pathSelector = Type.Object(
     version: Type.Optional(
       version('a retained version; by default, the version that is current when the gateway resolves the request'),
     ),
-    root: Type.Optional(
-      Type.String({
-        pattern: ELEMENT,
-        description: 'a root, which selects the newest retained version that has it, instead of version',
-      }),
-    ),
+    root: Type.Optional(rootSchema),
     leaf_index: Type.Optional(leafIndexSchema),
-    leaf: Type.Optional(leaf),
+    leaf: Type.Optional(leafValueSchema),
     key: Type.Optional(key),
     pad_to: Type.Optional(
       Type.Integer({

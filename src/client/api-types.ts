@@ -1187,8 +1187,8 @@ export interface PathSelector {
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
   leaf_index?: number;
   /**
-   * A leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or
-   * "0x1f".
+   * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
+   * instead of leaf_index; in a stored tree, this requires the leaves scope.
    */
   leaf?: FieldElement;
   /**
@@ -2418,6 +2418,8 @@ export interface MerkleBody {
   tree_id?: string;
   /** The version of the stored tree; defaults to the current version at the time of submission. */
   version?: number;
+  /** A root, which selects the newest retained version that has it, instead of version. */
+  root?: FieldElement;
   /**
    * A Merkle path to prove, instead of leaves and leaf_index; the output of zkraft trees path and of GET
    * /api/v1/trees/{id}/path is accepted unchanged.
@@ -2426,18 +2428,23 @@ export interface MerkleBody {
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
   leaf_index?: number;
   /**
+   * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
+   * instead of leaf_index; in a stored tree, this requires the leaves scope.
+   */
+  leaf?: FieldElement;
+  /**
    * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
    * such as "7" or "0x1f".
    */
   key?: FieldElement;
   /**
    * 1 to 1000 leaf indices to prove as a batch with one external hash, instead of leaf_index; results follow
-   * this order, duplicates are allowed, and ascending order is proved fastest.
+   * this order, which does not affect the proving time, and duplicates are allowed.
    */
   leaf_indices?: readonly number[];
   /**
    * 1 to 1000 items to prove as a batch, instead of leaf_indices; each has its own external hash, and a
-   * leaf_index or, for a sparse tree, a key.
+   * leaf_index, a leaf or, for a sparse tree, a key.
    */
   items?: readonly BatchItem[];
   /**
@@ -2489,6 +2496,11 @@ export interface MerklePath {
 export interface BatchItem {
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
   leaf_index?: number;
+  /**
+   * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
+   * instead of leaf_index; in a stored tree, this requires the leaves scope.
+   */
+  leaf?: FieldElement;
   /**
    * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
    * such as "7" or "0x1f".
