@@ -193,6 +193,10 @@ const errorDetails = Type.Partial(
     position: Type.Integer({ description: 'position of the public signal, from 0' }),
     rate: Type.Number({ description: 'requests per second that the rate limit allows, if that limit was reached' }),
     conflict: Type.String({ description: 'the other field with which the field disagrees' }),
+    rejected_items: Type.Array(Type.Object({ position: Type.Integer(), code: Type.String() }), {
+      description: 'every rejected item of a batch, by ascending position from 0; the error is that of the first one',
+    }),
+    item_errors: Type.Array(Type.String(), { description: 'the message of each of rejected_items, for people' }),
   }),
   { description: 'facts about the error, for programs' },
 );

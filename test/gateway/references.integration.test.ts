@@ -1,4 +1,7 @@
-/** Tests `paths` and references in `POST /tasks/prove`, with real stored trees and placeholder circuits. */
+/**
+ * Tests `paths` and references in `POST /tasks/prove`, and the rules that Merkle tasks share with them. Uses real stored
+ * trees and placeholder circuits.
+ */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, beforeEach, describe, test } from 'node:test';
@@ -78,14 +81,20 @@ describe('paths in the input of a circuit', () => {
     client = createClient({ url: gateway.url, apiKey: ownerKey });
   });
 
-  async function prove(body: object, { key = ownerKey, headers = {}, via = gateway } = {}): Promise<JsonResponse> {
-    const response = await fetch(`${via.url}/api/v1/tasks/prove`, {
+  async function prove(
+    body: object,
+    { key = ownerKey, headers = {}, via = gateway, route = 'prove' } = {},
+  ): Promise<JsonResponse> {
+    const response = await fetch(`${via.url}/api/v1/tasks/${route}`, {
       method: 'POST',
       headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json', ...headers },
       body: JSON.stringify({ circuit_id: 'any', ...body }, (_, v) => (typeof v === 'bigint' ? String(v) : v)),
     });
     return { status: response.status, headers: response.headers, json: await response.json() };
   }
+
+  const proveMerkle = (body: object, options = {}) =>
+    prove({ circuit_id: undefined, ...body }, { route: 'merkle', ...options });
 
   /** Creates a stored tree at version 1, and the same tree in a third-party library. */
   async function createTree(name: string, shape: TreeShape, size: number) {
@@ -369,6 +378,7 @@ describe('paths in the input of a circuit', () => {
       for (const [body, wanted] of [[single, field] as const, [batch, inBatch] as const]) {
         const { json } = await prove({ circuit_id, ...body });
         assert.deepEqual([json.code, json.field], [code, wanted], json.error);
+        assert.deepEqual(json.details?.rejected_items, body === batch ? [{ position: 1, code }] : undefined);
         assert.match(json.error, message);
         assert.doesNotMatch(json.error.replace(String(R), ''), /987654|\d{20}/);
       }
@@ -385,6 +395,95 @@ describe('paths in the input of a circuit', () => {
     }
     assert.match((await prove({ input: whole })).json.error, /add the path to paths/);
     assert.deepEqual(await queue(), []);
+  });
+
+  /** Asserts that a batch is rejected with these codes by position, where `undefined` stands for a valid item. */
+  function assertRejected({ json }: JsonResponse, codes: readonly (string | undefined)[]): void {
+    const expected = codes.map((code, position) => ({ position, code })).filter(({ code }) => code !== undefined);
+    assert.deepEqual(json.details?.rejected_items, expected, json.error);
+    assert.deepEqual([json.code, json.error], [expected[0]?.code, json.details.item_errors[0]]);
+    for (const [i, { position }] of expected.entries())
+      assert.ok(json.details.item_errors[i].includes(`[${position}]`));
+    assert.doesNotMatch(JSON.stringify(json.details), /987654/);
+  }
+
+  test('the error of a batch of inputs lists every rejected item, whichever check rejects it', async () => {
+    await createTree('t', FIXED, 4);
+    const good = { tree_id: 't', leaf: leafAt(1) };
+    const cases: [object, unknown, string?][] = [
+      [good, {}],
+      [good, { x: '$m.index' }, 'invalid_input'],
+      [{ ...good, leaf: leafAt(7) }, {}, 'leaf_not_found'],
+      [{ ...good, leaf: leafAt(8) }, {}, 'leaf_not_found'],
+      [{ ...good, tree_id: 'absent' }, {}, 'tree_not_found'],
+      [{ ...good, tree_id: 'absent' }, {}, 'tree_not_found'],
+      [{ ...good, root: '5' }, {}, 'tree_version_not_found'],
+      [{ ...good, root: '5' }, {}, 'tree_version_not_found'],
+      [good, { x: 'text' }, 'invalid_input'],
+      [{ ...good, leaf: R }, {}, 'invalid_leaf'],
+      [{ ...good, leaf: 'text' }, { x: '$m.leaf' }, 'invalid_leaf'],
+      [good, null, 'invalid_input'],
+      [good, { x: '$m.leaf' }],
+    ];
+    const batchOf = (list: typeof cases) => ({
+      paths: list.map(([m]) => ({ m })),
+      inputs: list.map(([, input]) => input),
+    });
+    const headers = { 'idempotency-key': 'k' };
+    assertRejected(
+      await prove(batchOf(cases), { headers }),
+      cases.map(([, , code]) => code),
+    );
+    assert.deepEqual(await queue(), []);
+    const valid = cases.filter(([, , code]) => code === undefined);
+    assert.equal((await prove(batchOf(valid), { headers })).status, 202);
+    assert.equal((await prove(batchOf([...valid, [good, null]]), { headers })).json.code, 'idempotency_conflict');
+  });
+
+  test('the error of a Merkle batch lists every rejected item, whichever check rejects it', async () => {
+    await createTree('t', FIXED, 3);
+    await client.removeLeaves('t', [2]);
+    for (const source of [{ tree_id: 't' }, { leaves: [leafAt(0), leafAt(1), 0n] }]) {
+      const cases: [object, string?][] = [
+        [{ leaf: leafAt(1) }],
+        [{ leaf_index: 2 }, 'invalid_leaf'],
+        [{ leaf: leafAt(2) }, 'leaf_not_found'],
+        [{ leaf: '0' }, 'leaf_not_found'],
+        [{ leaf_index: 987654 }, 'invalid_leaf_index'],
+        [{ key: leafAt(0) }, 'tree_id' in source ? 'wrong_tree_kind' : 'invalid_request'],
+        [{ leaf: R }, 'invalid_leaf'],
+        [{ leaf: leafAt(0), leaf_index: 0 }, 'invalid_request'],
+        [{ leaf: `${leafAt(0)}x` }, 'invalid_leaf'],
+        [{ leaf_index: 0, external_hash: -1 }, 'invalid_external_hash'],
+        [{ leaf_index: 0 }],
+      ];
+      const items = cases.map(([item]) => ({ external_hash: '1', ...item }));
+      assertRejected(
+        await proveMerkle({ ...source, items }),
+        cases.map(([, code]) => code),
+      );
+      const codes = ['invalid_leaf', undefined, 'invalid_leaf_index', 'invalid_leaf_index'];
+      assertRejected(await proveMerkle({ ...source, leaf_indices: [2, 1, -1, 3] }), codes);
+    }
+    const { json } = await proveMerkle({ tree_id: 't', root: '5', leaf_indices: [0, 1] });
+    assert.deepEqual([json.code, json.field, json.details], ['tree_version_not_found', 'root', undefined]);
+    assert.deepEqual(await queue(), []);
+  });
+
+  test('without the leaves scope, a leaf of a stored tree gets 403 before any lookup or replay [mutant:leaf-tested-without-scope]', async (t) => {
+    const { reference } = await createTree('t', FIXED, 4);
+    const body = { tree_id: 't', leaf: leafAt(1) };
+    const headers = { 'idempotency-key': 'k' };
+    assert.equal((await proveMerkle(body, { headers })).status, 202);
+    const key = await createKey(['submit', 'read', 'trees', 'cancel']);
+    const { mock } = t.mock.method(store.trees, 'paths');
+    const items = [{ leaf_index: 0 }, { leaf: leafAt(9) }].map((item) => ({ ...item, external_hash: '1' }));
+    assert.equal((await proveMerkle(body, { key, headers })).status, 403);
+    assert.equal((await proveMerkle({ tree_id: 't', items }, { key })).status, 403);
+    assert.equal(mock.callCount(), 0);
+    // Neither request tells its sender anything about the leaves. The first one would, if it were a duplicate.
+    assert.equal((await proveMerkle({ leaves: range(4).map(leafAt), leaf: leafAt(1) }, { key })).status, 202);
+    assert.equal((await proveMerkle({ tree_id: 't', root: reference.root, leaf_index: 0 }, { key })).status, 202);
   });
 
   test('without the leaves scope, paths get 403 before any lookup or replay [mutant:paths-without-leaves-scope] [mutant:paths-replayed-without-scope]', async (t) => {
@@ -480,7 +579,16 @@ describe('paths in the input of a circuit', () => {
         }),
       );
     const best = await asMerkle(range(SIZE));
-    assert.ok((await asMerkle(shuffled)).changes > 2 * best.changes);
+    assert.deepEqual(best.order, range(SIZE));
+    const merkleByIndex = await asMerkle(shuffled);
+    assert.deepEqual([merkleByIndex.pages, merkleByIndex.changes], [best.pages, best.changes]);
+    const items = shuffled.map((i) => ({ leaf: leafAt(i), external_hash: '0' }));
+    const merkleByLeaf = await work(
+      shuffled,
+      async () => (await proveMerkle({ leaves: range(SIZE).map(leafAt), items })).json,
+    );
+    assert.equal(merkleByLeaf.changes, best.changes);
+    assert.notDeepEqual(merkleByLeaf.order, merkleByIndex.order);
     assert.deepEqual(await withPaths(range(SIZE), (i) => ({ leaf_index: i })), best);
     const byIndex = await withPaths(shuffled, (i) => ({ leaf_index: i }));
     assert.deepEqual([byIndex.pages, byIndex.changes], [best.pages, best.changes]);
@@ -500,6 +608,7 @@ describe('paths in the input of a circuit', () => {
       [{ paths: { m }, input: { siblings: '$m.siblings' }, circuit_id: 'vast' }, /references stand for more than/],
       [{ paths: { m }, input: {}, expected_public_signals: repeated(17).x }, /at most 4096 values/],
       [{ paths: Array(30).fill({ m }), inputs: Array(30).fill(repeated(100)) }, /^the encoded inputs exceed/],
+      [{ paths: Array(30).fill({ m }), inputs: Array(30).fill(repeated(200)) }, /^the encoded inputs exceed/],
       [{ paths: versions, inputs: versions.map(() => ({})) }, /more than 1000 different trees/],
     ] as const) {
       assert.match((await prove(body)).json.error, message);
@@ -513,6 +622,8 @@ describe('paths in the input of a circuit', () => {
     await using via = await start({ memoryBytesMax: 16 * 2 ** 20, 'server.body_limit_bytes': 1024 });
     assert.equal((await prove(batch(10), { via })).status, 202);
     assert.equal((await prove(batch(100), { via })).json.code, 'body_too_large');
+    const { json } = await prove({ inputs: Array(1000).fill({ x: Array(30).fill(1) }) }, { via });
+    assert.deepEqual([json.code, json.field, json.details], ['body_too_large', undefined, undefined]);
     assert.equal((await prove(batch(1000))).status, 202);
   });
 

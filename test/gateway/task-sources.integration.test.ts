@@ -80,6 +80,32 @@ describe('task sources and deletion', () => {
     }
   });
 
+  test('leaf selects the first leaf with that value, and root the newest version with that root', async () => {
+    const tree_id = await createTree();
+    const leaves = LEAVES.with(3, '12');
+    for (const leaf of ['12', '15', '12']) await setLeaf(tree_id, 3, leaf);
+    await setLeaf(tree_id, 1, '0');
+    const expected = await referencePath(leaves, 1);
+    const root = String(expected.root);
+    const id = await created({ tree_id, root, leaf: '0xc' });
+    assert.deepEqual([await storedPath(id), (await read(`/tasks/${id}`)).version], [expected, 4]);
+    assert.deepEqual(await storedPath(await created({ leaves, leaf: '12' })), expected);
+    assert.equal((await storedPath(await created({ tree_id, leaf: '12' }))).leafIndex, 3);
+    for (const [body, field] of [
+      [{ tree_id, root, version: 4, leaf: '12' }, 'root'],
+      [{ leaves, root, leaf: '12' }, 'root'],
+      [{ tree_id, leaf: '12', leaf_index: 1 }, 'leaf'],
+    ] as const) {
+      const { json } = await submit(body);
+      assert.deepEqual([json.code, json.field], ['invalid_request', field]);
+    }
+    const key = { 'idempotency-key': 'by-value' };
+    await created({ tree_id, root, leaf: '11' }, key);
+    for (const other of [{ leaf: '11' }, { root, leaf_index: 11 }, { root, key: '11' }]) {
+      assertError(await submit({ tree_id, ...other }, key), [409, 'idempotency_conflict']);
+    }
+  });
+
   test('a task keeps its tree version, and only a request that resolves to that version is a duplicate', async () => {
     const body = { tree_id: await createTree(), leaf_index: 1 };
     const first = await created(body);

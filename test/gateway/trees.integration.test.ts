@@ -612,7 +612,9 @@ describe('stored trees', () => {
     assert.ok(bytes - before.storage_bytes < 50_000, `${bytes - before.storage_bytes} bytes`);
     const indices = async (version: number, values: number[]) => {
       const selection = values.map((value) => ({ leaf: BigInt(value), field: 'leaf' }));
-      return (await store.trees.paths(owner, 't', { version }, selection, hasher)).paths.map((path) => path.leafIndex);
+      return (await store.trees.paths(owner, 't', { version }, selection, hasher)).paths.map((path) =>
+        'code' in path ? path.code : path.leafIndex,
+      );
     };
     const statements = t.mock.method(Client.prototype, 'query');
     assert.deepEqual(await indices(before.version, range(1_500, 2)), range(1_500, size - 1_500));

@@ -66,7 +66,7 @@ const GATEWAY: readonly Mutant[] = [
     id: 'gateway-item-memory',
     description: 'The paths of a batch reserve no memory.',
     edits: [
-      { file: 'src/gateway/tasks/merkle-request.ts', find: 'selection.length * ITEM_BYTES', replace: '0 * ITEM_BYTES' },
+      { file: 'src/gateway/tasks/merkle-request.ts', find: 'leafItems.length * ITEM_BYTES', replace: '0 * ITEM_BYTES' },
     ],
   },
   {

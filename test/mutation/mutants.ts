@@ -621,6 +621,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'leaf-tested-without-scope',
+    description: 'A key without the leaves scope can test whether a stored tree has a leaf.',
+    edits: [
+      {
+        file: 'src/gateway/tasks/merkle-request.ts',
+        find: '(hasKeys || hasLeaves)',
+        replace: '(hasKeys || (hasLeaves && !isBatch))',
+      },
+    ],
+  },
+  {
     id: 'witness-logged',
     description: 'The prover prints the log output of a circuit, which can contain private inputs.',
     edits: [
@@ -906,8 +917,9 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'paths-order-reveals-indices',
-    description: 'The IDs of the items of a shuffled batch ascend with their leaf indices.',
-    edits: [{ file: 'src/gateway/tasks/references.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
+    description:
+      'The IDs of the items of a shuffled batch, of Merkle tasks or with paths, ascend with their leaf indices.',
+    edits: [{ file: 'src/gateway/tasks/item-order.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
   },
   {
     id: 'browser-skips-subgroup-check',

@@ -38,6 +38,13 @@ export interface ErrorDetails {
   readonly worker?: string;
   /** `rate_limited`: the requests per second that the rate limit allows. Absent if another limit was reached. */
   readonly rate?: number;
+  /**
+   * A batch that was rejected because of its items: every such item, by ascending position from 0. The error itself
+   * is that of the first one. No task was created, so submit the other items again.
+   */
+  readonly rejected_items?: readonly { readonly position: number; readonly code: ErrorCode }[];
+  /** The message of each of `rejected_items`, for people. */
+  readonly item_errors?: readonly string[];
   /** @internal Distinguishes the faults that share a code, but for which snarkjs has different messages. */
   readonly reason?: (typeof REASONS)[number];
   /** @internal circom's instance number for each template of `chain`. */
@@ -50,6 +57,12 @@ const isTemplate = matches(/^[\w$]{0,64}$/);
 const isLine = (entry: TemplateLine | null): boolean =>
   isTemplate(entry?.template) && isCount(entry?.line) && Object.keys(entry as object).length === 2;
 const isRemedy = matches(/^\P{Cc}{1,1000}$/u);
+/** A newer gateway can send a code that the error table lacks. */
+const isCode = matches(/^\w{1,64}$/);
+
+/** Length at which each of `ErrorDetails.item_errors` is cut. */
+export const ITEM_ERROR_CHARS_MAX = 500;
+const isItemMessage = (value: unknown): boolean => typeof value === 'string' && value.length <= ITEM_ERROR_CHARS_MAX;
 
 const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boolean>> = {
   expected: isCount,
@@ -59,6 +72,9 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   reason: (value) => REASONS.some((reason) => reason === value),
   instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
   chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),
+  rejected_items: (value) =>
+    Array.isArray(value) && value.every((item) => isCount(item?.position) && isCode(item.code)),
+  item_errors: (value) => Array.isArray(value) && value.every(isItemMessage),
   conflict: matches(/^[\w.[\]]{1,128}$/),
   worker: matches(/^[\w.-]{1,128}$/),
 };

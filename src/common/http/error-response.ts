@@ -87,14 +87,18 @@ interface AnnotatedSchema {
   readonly properties?: Readonly<Record<string, unknown>>;
 }
 
-/** Describes the first schema violation, naming the field and the requirement without quoting the value. */
-function validationError(
+/**
+ * Describes the first schema violation, naming the field and the requirement without quoting the value. `pointer` is the
+ * JSON pointer of the validated value, if that is only a part of the body.
+ */
+export function validationError(
   violations: readonly (FastifySchemaValidationError & { parentSchema?: unknown })[],
+  pointer = '',
 ): ZkraftError {
   const violation = violations[0];
   if (violation === undefined) return new ZkraftError('invalid_request', 'the request is malformed');
   const schema: AnnotatedSchema = (violation.parentSchema ?? {}) as AnnotatedSchema;
-  const path = fieldName(violation.instancePath);
+  const path = fieldName(pointer + violation.instancePath);
   if (violation.keyword === 'additionalProperties') {
     const name = childPath(path, violation.params.additionalProperty);
     const known = Object.keys(schema.properties ?? {}).join(', ');

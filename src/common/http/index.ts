@@ -1,5 +1,5 @@
 /** The HTTP server shared by the gateway, coordinator and worker. See ../README.md. */
-export { bodyTooLarge, errorResponse, extendReadTimeout } from './error-response.ts';
+export { bodyTooLarge, errorResponse, extendReadTimeout, validationError } from './error-response.ts';
 export type { JsonLimits } from './json-body.ts';
 export {
   addLiveRoute,

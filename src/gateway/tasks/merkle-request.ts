@@ -1,7 +1,7 @@
 /**
  * The body of `POST /tasks/merkle`: its validation and its resolution to one Merkle path per task.
  *
- * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf_index`, `leaf_indices`, `key` or
+ * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf`, `leaf_index`, `leaf_indices`, `key` or
  * `items`). A request with `path` has no selection field, because the path identifies the leaf. Leaves, leaf indices and
  * keys are private, so errors name the field but never its value.
  */
@@ -29,11 +29,14 @@ import {
   type TreeHasher,
 } from '../../prover/internal.ts';
 import type { MerklePath } from '../../prover/types.ts';
-import type { NewBatchItem, TreeReference, TreeStore } from '../../store/index.ts';
+import type { KeyRequest, NewBatchItem, PathRequest, TreeReference, TreeStore } from '../../store/index.ts';
 import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
-import { ENCODED_COPIES, mapItems } from './prove-request.ts';
+import type { ItemChecks } from './item-checks.ts';
+import { provingOrder } from './item-order.ts';
+import { ENCODED_COPIES } from './prove-request.ts';
+import { readTarget, readVersion, targetIdentity } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -44,6 +47,7 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
   'invalid_depth',
   'invalid_external_hash',
   'invalid_entry',
+  'leaf_not_found',
   'wrong_path',
   'wrong_tree_kind',
   'tree_not_found',
@@ -64,19 +68,19 @@ export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_dept
 const ITEM_BYTES = 16 * 1024;
 const INLINE_TREE_TTL_MS = 30_000;
 
-type Selected = ({ readonly leafIndex: number } | { readonly key: bigint }) & {
+interface Selected {
+  readonly target: PathRequest | KeyRequest;
   readonly externalHash: bigint;
-  /** The request field that selects the leaf or the key, for error messages. */
-  readonly field: string;
-};
+}
 
-type SelectedLeaf = Extract<Selected, { leafIndex: number }>;
+/** The items of a request, with `undefined` for each one that has been rejected. */
+type Selection = readonly (Selected | undefined)[];
 
 /** Where the paths come from. `MerkleRequests.#source` in src/gateway/tasks/merkle-request.ts selects the implementation. */
 interface Source {
   /** Canonical form of the source that the client specified. This value is part of the request hash. */
   readonly identity: readonly unknown[];
-  /** Returns the path of each selected leaf or key, and the circuit for the depth of those paths. */
+  /** Returns the path of each item, and the circuit for the depth of those paths. Throws if any item is rejected. */
   read(): Promise<{ circuit: PinnedCircuit; paths: readonly (MerklePath | SparsePath)[]; trees?: TreeReference[] }>;
 }
 
@@ -93,71 +97,57 @@ export class MerkleRequests {
   }
 
   /** Validates a body that matches `merkleBody`. A list of leaf indices or items is a batch, even if its length is 1. */
-  parse(body: MerkleBody, submitter: Submitter): TaskRequest {
-    const { admission } = submitter;
+  async parse(body: MerkleBody, submitter: Submitter): Promise<TaskRequest> {
+    const { admission, itemChecks } = submitter;
+    const { isBatch } = itemChecks;
     checkCombination(body);
-    const selection = readSelection(body);
-    // The proof of a key publishes its entry. The check precedes the replay of an idempotency key.
-    const hasKeys = selection.some((item) => 'key' in item);
-    if (hasKeys) submitter.requireScope('leaves');
-    else admission.reserve(selection.length * ITEM_BYTES);
-    const isBatch = body.items !== undefined || body.leaf_indices !== undefined;
-    const source = this.#source(body, submitter, selection);
-    const selected = selection.map((item) => [
-      'key' in item ? String(item.key) : item.leafIndex,
-      item.externalHash.toString(16),
-    ]);
+    const hasKeys = (body.items ?? [body]).some((item) => item.key !== undefined);
+    const hasLeaves = (body.items ?? [body]).some((item) => item.leaf !== undefined);
+    // The proof of a key publishes its entry, and the response for a leaf shows whether the tree has it. The check
+    // precedes every read, and the replay of an idempotency key.
+    const revealsContents = body.tree_id !== undefined && (hasKeys || hasLeaves);
+    if (revealsContents) submitter.requireScope('leaves');
+    const selection = await readSelection(body, itemChecks);
+    const leafItems = selection.filter((item) => item !== undefined && !('key' in item.target));
+    admission.reserve(leafItems.length * ITEM_BYTES);
+    const source = await this.#source(body, submitter, selection);
+    const selected = selection.map((item) => item && [targetIdentity(item.target), item.externalHash.toString(16)]);
     return {
       hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
       // Called by `submit` in src/gateway/tasks/submission.ts.
       resolve: async () => {
         const { paths, ...found } = await source.read();
-        const items = await mapItems<Selected, NewBatchItem>(
-          selection,
-          false,
-          async ({ externalHash, field }, position) => {
-            const path = paths[position] as MerklePath | SparsePath;
-            if ('key' in path) {
-              admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
-              // Every public signal is an input, so an ordinary circuit task binds the whole statement.
-              return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
-            }
-            if (path.leaf !== 0n) return merkleTask(path, externalHash);
-            throw fieldError(
-              'invalid_leaf',
-              field,
-              'selects a leaf that is zero, which marks a removed or empty position and cannot be proved',
-              'select another leaf',
-            );
-          },
-        );
+        const items = await itemChecks.map(selection, async ({ externalHash }, position): Promise<NewBatchItem> => {
+          const path = paths[position] as MerklePath | SparsePath;
+          if (!('key' in path)) return merkleTask(path, externalHash);
+          admission.reserve(ENCODED_COPIES * ELEMENT_BYTES * path.siblings.length);
+          // Every public signal is an input, so an ordinary circuit task binds the whole statement.
+          return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
+        });
+        const order = provingOrder(paths.map((path) => [path]));
+        const content = contentOf(itemChecks.requireAll(items), isBatch, order);
         // Proofs of keys share the work for the levels below their paths, even if their roots differ.
-        return { group: hasKeys ? '' : String(paths[0]?.root), content: contentOf(items, isBatch), ...found };
+        return { group: hasKeys ? '' : String(paths[0]?.root), content, ...found };
       },
     };
   }
 
-  #source(body: MerkleBody, submitter: Submitter, selection: readonly Selected[]): Source {
+  async #source(body: MerkleBody, submitter: Submitter, selection: Selection): Promise<Source> {
     if (body.tree_id !== undefined) return this.#treeSource(body.tree_id, body, submitter, selection);
-    const leaves = selection.map((item) => {
-      if ('leafIndex' in item) return item;
-      throw fieldError('invalid_request', item.field, 'applies only to a stored sparse tree: send its tree_id');
-    });
     if (body.leaves === undefined) return this.#pathSource(body);
-    return this.#leavesSource(body.leaves, body, submitter.owner, leaves);
+    return await this.#leavesSource(body.leaves, body, submitter, selection);
   }
 
-  #leavesSource(texts: readonly string[], body: MerkleBody, owner: string, selection: readonly SelectedLeaf[]): Source {
+  async #leavesSource(
+    texts: readonly string[],
+    body: MerkleBody,
+    submitter: Submitter,
+    selection: Selection,
+  ): Promise<Source> {
+    const { owner, itemChecks } = submitter;
     const leaves = texts.map((text, i) => parseElement(text, `leaves[${i}]`, 'invalid_leaf'));
-    const count = leaves.length;
-    const outside = selection.find(({ leafIndex }) => leafIndex >= count);
-    if (outside)
-      throw fieldError(
-        'invalid_leaf_index',
-        outside.field,
-        `must be 0 to ${count - 1} for ${plural(count, 'leaf', 'leaves')}`,
-      );
-    const depth = depthFor(count, body.depth, this.#deps['zkp.merkle_tree_depth']);
+    const leafIndices = itemChecks.requireAll(await itemChecks.map(selection, leafFinder(leaves)));
+    const depth = depthFor(leaves.length, body.depth, this.#deps['zkp.merkle_tree_depth']);
     const identity = ['leaves', depth, sha256Hex(packElements(leaves))];
     return {
       identity,
@@ -166,7 +156,7 @@ export class MerkleRequests {
         // The cache key includes the owner. Otherwise, a fast response would reveal that another owner had submitted
         // the same leaves.
         const tree = await this.#inlineTree(owner, JSON.stringify([owner, identity]), leaves, depth);
-        return { circuit, paths: selection.map(({ leafIndex }) => tree.path(leafIndex)) };
+        return { circuit, paths: leafIndices.map((leafIndex) => tree.path(leafIndex)) };
       },
     };
   }
@@ -190,22 +180,25 @@ export class MerkleRequests {
     return tree;
   }
 
-  #treeSource(idOrName: string, body: MerkleBody, submitter: Submitter, selection: readonly Selected[]): Source {
+  #treeSource(idOrName: string, body: MerkleBody, submitter: Submitter, selection: Selection): Source {
     const { trees, hasher } = this.#deps;
+    const at = readVersion(body, '');
     return {
-      identity: ['tree', idOrName, body.version, body.depth],
+      identity: ['tree', idOrName, at.version, at.root?.toString(), body.depth],
       read: async () => {
-        const { owner, admission } = submitter;
-        const found = await trees.paths(
-          owner,
-          idOrName,
-          { version: body.version },
-          selection,
-          hasher,
-          admission.reservePeak,
-        );
-        const { treeId, shape, version, paths } = found;
+        const { owner, admission, itemChecks } = submitter;
+        const targets = selection.filter((item) => item !== undefined).map(({ target }) => target);
+        const found = await trees.paths(owner, idOrName, at, targets, hasher, admission.reservePeak);
+        const { treeId, shape, version } = found;
         if (shape.kind !== 'sparse') checkProvableShape(shape, 'tree_id');
+        const outcomes = new Map(targets.map((target, i) => [target, found.paths[i]]));
+        const checked = await itemChecks.map(selection, ({ target }) => {
+          const outcome = outcomes.get(target) as MerklePath | SparsePath | ZkraftError;
+          if (outcome instanceof ZkraftError) throw outcome;
+          if (!('key' in outcome)) checkLeaf(outcome.leaf, target.field);
+          return outcome;
+        });
+        const paths = itemChecks.requireAll(checked);
         return { circuit: await this.#circuit(shape.depth, body, shape.kind), paths, trees: [{ id: treeId, version }] };
       },
     };
@@ -218,6 +211,7 @@ export class MerkleRequests {
       read: async () => {
         const circuit = await this.#circuit(path.siblings.length, body);
         const root = await this.#deps.hasher.rootOf(path);
+        checkLeaf(path.leaf, 'path');
         if (root === path.root) return { circuit, paths: [path] };
         throw fieldError(
           'wrong_path',
@@ -245,33 +239,75 @@ function checkCombination(body: MerkleBody): void {
   };
   requireOne(['leaves', 'tree_id', 'path'], 'send exactly one of leaves, tree_id (a stored tree) and path');
   requireOne(
-    ['leaf_index', 'leaf_indices', 'key', 'items', 'path'],
+    ['leaf_index', 'leaf', 'leaf_indices', 'key', 'items', 'path'],
     body.path === undefined
-      ? 'send leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
+      ? 'send leaf or leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
       : 'a path already selects its leaf, so send only the path',
   );
-  if (body.version !== undefined && body.tree_id === undefined) {
-    throw fieldError('invalid_request', 'version', 'applies only to a stored tree: send tree_id, or omit version');
+  for (const field of ['version', 'root'] as const) {
+    if (body[field] === undefined || body.tree_id !== undefined) continue;
+    throw fieldError('invalid_request', field, `applies only to a stored tree: send tree_id, or omit ${field}`);
   }
   if (body.items !== undefined) requireOne(['items', 'external_hash'], 'set external_hash only in each item');
 }
 
-function readSelection(body: MerkleBody): Selected[] {
-  const keyAt = (text: string, field: string) => ({ key: parseElement(text, field, 'invalid_entry'), field });
+async function readSelection(body: MerkleBody, itemChecks: ItemChecks): Promise<Selection> {
   if (body.items !== undefined) {
-    return body.items.map(({ leaf_index: leafIndex, key, external_hash: text }, i) => {
-      const externalHash = parseElement(text, `items[${i}].external_hash`, 'invalid_external_hash');
-      const field = `items[${i}].leaf_index`;
-      if (key === undefined && leafIndex !== undefined) return { leafIndex, externalHash, field };
-      if (key !== undefined && leafIndex === undefined) return { ...keyAt(key, `items[${i}].key`), externalHash };
-      throw fieldError('invalid_request', field, 'or, for a sparse tree, key is required: send exactly one of them');
-    });
+    return await itemChecks.map(body.items, (item, i) => ({
+      externalHash: parseElement(item.external_hash, `items[${i}].external_hash`, 'invalid_external_hash'),
+      target: readTarget(item, `items[${i}]`),
+    }));
   }
   const externalHash = parseElement(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
-  if (body.key !== undefined) return [{ ...keyAt(body.key, 'key'), externalHash }];
-  if (body.path !== undefined) return [{ leafIndex: body.path.leaf_index, externalHash, field: 'path' }];
-  if (body.leaf_index !== undefined) return [{ leafIndex: body.leaf_index, externalHash, field: 'leaf_index' }];
-  return (body.leaf_indices ?? []).map((leafIndex, i) => ({ leafIndex, externalHash, field: `leaf_indices[${i}]` }));
+  if (body.path !== undefined) return [{ target: { leafIndex: body.path.leaf_index, field: 'path' }, externalHash }];
+  if (body.leaf_indices === undefined) return [{ target: readTarget(body, ''), externalHash }];
+  return await itemChecks.map(body.leaf_indices, (leafIndex, i) => ({
+    target: { leafIndex, field: `leaf_indices[${i}]` },
+    externalHash,
+  }));
+}
+
+/** Returns a function that finds the index of an item among the `leaves` of the request, or throws the item's error. */
+function leafFinder(leaves: readonly bigint[]): (item: Selected) => number {
+  let indices: Map<string, number> | undefined;
+  return ({ target }) => {
+    const { field } = target;
+    if ('key' in target) {
+      throw fieldError('invalid_request', field, 'applies only to a stored sparse tree: send its tree_id');
+    }
+    if ('leaf' in target) {
+      indices ??= firstIndices(leaves);
+      const found = indices.get(target.leaf.toString(16));
+      if (found !== undefined) return found;
+      throw fieldError('leaf_not_found', field, 'is not among the nonzero values of leaves', 'check the value');
+    }
+    const leaf = leaves[target.leafIndex];
+    if (leaf === undefined) {
+      const problem = `must be 0 to ${leaves.length - 1} for ${plural(leaves.length, 'leaf', 'leaves')}`;
+      throw fieldError('invalid_leaf_index', field, problem);
+    }
+    checkLeaf(leaf, field);
+    return target.leafIndex;
+  };
+}
+
+/**
+ * Maps each nonzero leaf, in hexadecimal, to its first index. V8 hashes only the low 64 bits of a bigint, so with bigint
+ * keys a client could make the map take quadratic time.
+ */
+function firstIndices(leaves: readonly bigint[]): Map<string, number> {
+  const indices = new Map<string, number>();
+  for (const [index, leaf] of leaves.entries()) {
+    const text = leaf.toString(16);
+    if (leaf !== 0n && !indices.has(text)) indices.set(text, index);
+  }
+  return indices;
+}
+
+function checkLeaf(leaf: bigint, field: string): void {
+  if (leaf !== 0n) return;
+  const problem = 'selects a leaf that is zero, which marks a removed or empty position and cannot be proved';
+  throw fieldError('invalid_leaf', field, problem, 'select another leaf');
 }
 
 const fieldError = (code: ErrorCode, field: string, problem: string, remedy?: string): ZkraftError =>

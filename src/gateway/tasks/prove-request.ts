@@ -1,7 +1,6 @@
 /** The body of `POST /tasks/prove`: its validation and its conversion to tasks for a registered circuit. */
 
 import { createHash } from 'node:crypto';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { NamedPaths, ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
 import {
@@ -26,6 +25,7 @@ import {
   witnessTask,
 } from '../../tasks/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
+import { isItemError } from './item-checks.ts';
 import { type ItemValues, PATH_ERRORS, type PathDependencies, RequestPaths } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
@@ -58,8 +58,6 @@ export const JSON_EXPANSION = 3;
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** Copies of the encoded signals that can exist at once: the records, the task's input and its ciphertext. */
 export const ENCODED_COPIES = 3;
-/** Time after which the conversion of a batch yields to the event loop. */
-const TURN_MS = 5;
 
 export interface ProveDependencies extends PathDependencies, Pick<Settings, 'server.body_limit_bytes'> {
   readonly circuits: Pick<Circuits, 'forTask'>;
@@ -71,18 +69,24 @@ export async function parseProveRequest(
   submitter: Submitter,
   deps: ProveDependencies,
 ): Promise<TaskRequest> {
-  const { owner, admission } = submitter;
+  const { owner, admission, itemChecks } = submitter;
   // A circuit can output its input. The check precedes the replay of an idempotency key, whose response has the roots.
   if (body.paths !== undefined) submitter.requireScope('leaves');
-  const isBatch = body.inputs !== undefined;
+  const { isBatch } = itemChecks;
   if ([body.input, body.inputs, body.witness].filter((given) => given !== undefined).length !== 1) {
     throw requestError('input', 'send exactly one of input (for one proof), inputs (for a batch) and witness');
   }
   if (body.witness !== undefined) return parseWitnessRequest(body.witness, body, submitter, deps);
   const inputs = body.inputs ?? [body.input as CircuitInput];
   const lists = perInput(body, 'expected_public_signals', 'list');
-  const paths = new RequestPaths(perInput(body, 'paths', 'object') as NamedPaths[], isBatch, submitter, deps);
+  const paths = await RequestPaths.parse(perInput(body, 'paths', 'object') as NamedPaths[], submitter, deps);
   const items = inputs.map((input, i): ItemValues => ({ input, expected: lists[i] }));
+  const mapInputs = <To>(convert: (item: ItemValues, position: number) => Promise<To>) =>
+    itemChecks.map(items, (item, position) =>
+      convert(item, position).catch((thrown: unknown) => {
+        throw isBatch && isItemError(thrown) ? atPosition(thrown, position) : thrown;
+      }),
+    );
   let bytes = 0;
   const encode = async (item: ItemValues) => {
     const signals = await encodeSignals(item.input, inputBytesMax(deps));
@@ -90,14 +94,14 @@ export async function parseProveRequest(
     // References can make the expected values much larger than their part of the body.
     const itemBytes = signals.reduce((sum, { record }) => sum + record.length, (expected?.length ?? 0) * ELEMENT_BYTES);
     bytes += itemBytes;
-    if (bytes > BATCH_BYTES_MAX) {
-      throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes`, 'split the batch');
-    }
+    checkBatchBytes(bytes);
     admission.reserve(ENCODED_COPIES * itemBytes);
     return { signals, expected };
   };
-  const hash = createHash('sha256').update(JSON.stringify(['circuit', body.circuit_id, body.circuit_version, isBatch]));
-  const parsed = await mapItems(items, isBatch, async (item, i) => {
+  // The hash omits rejected items, so without the number of items it could equal that of a valid request.
+  const identity = ['circuit', body.circuit_id, body.circuit_version, isBatch, items.length];
+  const hash = createHash('sha256').update(JSON.stringify(identity));
+  const parsed = await mapInputs(async (item, i) => {
     const { signals, expected } = await encode(paths.withPlaceholders(item, i));
     const encoded = Buffer.concat(signals.map(({ record }) => record));
     hash.update(JSON.stringify([encoded.length, expected?.map(String), paths.identity(i)])).update(encoded);
@@ -115,18 +119,25 @@ export async function parseProveRequest(
         throw requestError(isBatch ? 'inputs' : 'input', message, remedy);
       }
       await paths.read();
+      let referencedValues = 0;
       const limits = {
+        // An input can be rejected after its references were replaced, and `bytes` does not count that work.
+        addValues(count: number): void {
+          referencedValues += count;
+          checkBatchBytes(referencedValues * ELEMENT_BYTES);
+        },
         valuesMax: inputValuesMax(deps),
         lengthOf: (signal: string) => inputLength(manifest, signal),
       };
       bytes = 0;
-      const tasks = await mapItems(parsed, isBatch, async (literal, i) => {
-        const filled = body.paths && paths.withValues(items[i] as ItemValues, i, limits);
-        const { signals, expected } = literal ?? (await encode(filled as ItemValues));
+      const converted = await mapInputs(async (item, i) => {
+        const filled = body.paths && paths.withValues(item, i, limits);
+        const { signals, expected } = parsed[i] ?? (await encode(filled as ItemValues));
         const task = circuitTask(manifest, signals, expected);
         if (filled?.unpadded) throw filled.unpadded;
         return { trees: paths.treesOf(i), ...task };
       });
+      const tasks = itemChecks.requireAll(converted);
       // The group is constant, because all tasks with the same owner and circuit can share proving work.
       return { circuit, group: '', trees: paths.treesOf(), content: contentOf(tasks, isBatch, paths.provingOrder()) };
     },
@@ -192,31 +203,18 @@ function perInput(body: ProveBody, field: 'expected_public_signals' | 'paths', e
   throw requestError(field, `${field} ${has} for ${plural(inputs.length, 'input')}`, `send one ${entry} per input`);
 }
 
-/** Converts items in order, yielding to the event loop regularly. In a batch, an error names the failed item. */
-export async function mapItems<From, To>(
-  items: readonly From[],
-  isBatch: boolean,
-  convert: (item: From, i: number) => To | Promise<To>,
-): Promise<To[]> {
-  const converted: To[] = [];
-  let turnStartMs = performance.now();
-  for (const [i, item] of items.entries()) {
-    try {
-      converted.push(await convert(item, i));
-    } catch (error) {
-      if (!isBatch || !(error instanceof ZkraftError) || error.field === 'inputs') throw error;
-      const [isPart, list = 'inputs', rest = ''] =
-        /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
-      const field = `${list}[${i}]${rest}`;
-      throw isPart
-        ? error.withField(field)
-        : new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
-    }
-    if (performance.now() - turnStartMs < TURN_MS) continue;
-    await nextTurn();
-    turnStartMs = performance.now();
-  }
-  return converted;
+function checkBatchBytes(bytes: number): void {
+  if (bytes <= BATCH_BYTES_MAX) return;
+  throw requestError('inputs', `the encoded inputs exceed ${BATCH_BYTES_MAX} bytes`, 'split the batch');
+}
+
+/** Makes the error of one input name its position in the batch, as in `inputs[3].a` for `input.a`. */
+function atPosition(error: ZkraftError, position: number): ZkraftError {
+  const [isPart, list = 'inputs', rest = ''] =
+    /^(?:input|(expected_public_signals))\b(.*)/.exec(error.field ?? '') ?? [];
+  const field = `${list}[${position}]${rest}`;
+  if (isPart) return error.withField(field);
+  return new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
 }
 
 function readExpected(list: unknown): ExpectedSignals | undefined {

@@ -5,7 +5,6 @@
  * Leaves, leaf indices, keys and roots are private, and a string that looks like a reference may be data. Errors therefore
  * name a field of the request and never quote its value.
  */
-import { randomInt } from 'node:crypto';
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
 import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
@@ -20,6 +19,8 @@ import {
   type TreeStore,
   type VersionSelector,
 } from '../../store/index.ts';
+import { isItemError } from './item-checks.ts';
+import { provingOrder } from './item-order.ts';
 import type { Submitter } from './submission.ts';
 
 /** Errors of a request with paths. */
@@ -50,11 +51,10 @@ const PATH_BYTES = 3 * 1024;
 const PAGES_BYTES = 16 * 1024;
 /** Memory for one sibling of a sparse path that has been read. */
 const SIBLING_BYTES = 64;
-/** Number of levels by which paths are ordered. It covers every leaf index in a stored tree. */
-const ORDER_BITS = 24;
 
 /** One path of one input. */
 interface Selector {
+  readonly position: number;
   readonly name: string;
   /** The part of the request that selects the path, such as `paths[3].member`. */
   readonly field: string;
@@ -116,6 +116,8 @@ interface Reference {
 /** What bounds the values of the references in one input. */
 export interface ExpansionLimits {
   readonly valuesMax: number;
+  /** Called before a reference is replaced with `count` values. Throws if the request as a whole has too many. */
+  addValues(count: number): void;
   /** Returns the number of values of an input signal, if it is known. */
   lengthOf(signal: string): number | undefined;
 }
@@ -129,12 +131,38 @@ export class RequestPaths {
   readonly #trees = new Map<string, UsedTree>();
 
   /** Validates `paths`, which has one entry for each input or is empty. Reads no stored data. */
-  constructor(paths: readonly NamedPaths[], isBatch: boolean, submitter: Submitter, deps: PathDependencies) {
-    this.#items = paths.map((named, position) =>
+  static async parse(
+    paths: readonly NamedPaths[],
+    submitter: Submitter,
+    deps: PathDependencies,
+  ): Promise<RequestPaths> {
+    const { itemChecks } = submitter;
+    const items = await itemChecks.map(paths, (named, position) =>
       Object.entries(named)
         .sort(([a], [b]) => (a < b ? -1 : 1))
-        .map(([name, path]) => readSelector(name, path, `paths${isBatch ? `[${position}]` : ''}.${name}`)),
+        .map(([name, path]): Selector => {
+          const field = `paths${itemChecks.isBatch ? `[${position}]` : ''}.${name}`;
+          const target = readTarget(path, field);
+          return {
+            position,
+            name,
+            field,
+            target,
+            tree: path.tree_id,
+            at: readVersion(path, field),
+            padTo: path.pad_to,
+          };
+        }),
     );
+    return new RequestPaths(
+      items.map((selectors) => selectors ?? []),
+      submitter,
+      deps,
+    );
+  }
+
+  private constructor(items: readonly (readonly Selector[])[], submitter: Submitter, deps: PathDependencies) {
+    this.#items = items;
     this.#submitter = submitter;
     this.#deps = deps;
     if (new Set(this.#items.flat().map(({ tree, at }) => sourceKey(tree, at))).size > SOURCES_MAX) {
@@ -146,8 +174,7 @@ export class RequestPaths {
   /** Returns the canonical form of an input's paths, for the request hash. */
   identity(position: number): string[] {
     return (this.#items[position] ?? []).map(
-      ({ name, tree, at, target: { field: _, ...target }, padTo }) =>
-        `${name} ${sourceKey(tree, at)} ${Object.entries(target)} ${padTo}`,
+      ({ name, tree, at, target, padTo }) => `${name} ${sourceKey(tree, at)} ${targetIdentity(target)} ${padTo}`,
     );
   }
 
@@ -163,7 +190,10 @@ export class RequestPaths {
     });
   }
 
-  /** Reads all paths. Those of one tree version are read together, so that they share their pages. */
+  /**
+   * Reads all paths, and rejects each input of which one is missing. The paths of one tree version are read together, so
+   * that they share their pages.
+   */
   async read(): Promise<void> {
     const { owner, admission } = this.#submitter;
     const selectors = this.#items.flat();
@@ -171,9 +201,18 @@ export class RequestPaths {
     admission.reserve(selectors.length * PATH_BYTES + Math.min(leaves.length, READ_PATHS_MAX) * PAGES_BYTES);
     // A tree is opened once, whether it is given by name or by ID. That fixes the version of all paths that name none.
     const opened = new Map<string, StoredTree>();
+    const missing = new Map<string, ZkraftError>();
     const sources = new Map<string, { tree: StoredTree; at: VersionSelector; selectors: Selector[] }>();
     for (const selector of selectors) {
-      const current = opened.get(selector.tree) ?? (await within(selector, this.#deps.trees.get(owner, selector.tree)));
+      const current =
+        opened.get(selector.tree) ??
+        missing.get(selector.tree) ??
+        (await orItemError(this.#deps.trees.get(owner, selector.tree)));
+      if (current instanceof ZkraftError) {
+        missing.set(selector.tree, current);
+        this.#rejectSource(selector, current);
+        continue;
+      }
       const tree = opened.get(current.id) ?? current;
       opened.set(selector.tree, tree);
       opened.set(tree.id, tree);
@@ -189,33 +228,47 @@ export class RequestPaths {
 
   async #readSource(stored: StoredTree, first: VersionSelector, selectors: readonly Selector[]): Promise<void> {
     const { trees, hasher } = this.#deps;
-    const { owner, admission } = this.#submitter;
+    const { owner, admission, itemChecks } = this.#submitter;
     for (let from = 0, at = first; from < selectors.length; from += READ_PATHS_MAX) {
       const slice = selectors.slice(from, from + READ_PATHS_MAX);
       const targets = slice.map(({ target }) => target);
-      const reading = trees.paths(owner, stored.id, at, targets, hasher, admission.reservePeak);
-      const { version, root, shape, paths } = await within(slice[0] as Selector, reading);
+      const found = await orItemError(trees.paths(owner, stored.id, at, targets, hasher, admission.reservePeak));
+      if (found instanceof ZkraftError) {
+        for (const selector of slice) this.#rejectSource(selector, found);
+        continue;
+      }
+      const { version, root, shape, paths } = found;
       at = { version };
       const tree = this.#trees.get(sourceKey(stored.id, at)) ?? describeTree({ ...stored, version, root });
       this.#trees.set(sourceKey(stored.id, at), tree);
       for (const [i, selector] of slice.entries()) {
-        const path = paths[i] as TreePath | SparsePath;
+        const path = paths[i] as TreePath | SparsePath | ZkraftError;
+        if (path instanceof ZkraftError) {
+          itemChecks.reject(selector.position, path);
+          continue;
+        }
         let { siblings } = path;
         if (shape.kind === 'sparse') {
           siblings = siblings.slice(0, siblings.findLastIndex((sibling) => sibling !== 0n) + 1);
           admission.reserve(siblings.length * SIBLING_BYTES);
         }
         if (siblings.length > (selector.padTo ?? Infinity)) {
-          throw fieldError(
-            `${selector.field}.pad_to`,
-            'is less than the length of the path',
-            'invalid_input',
-            'raise it',
-          );
+          const field = `${selector.field}.pad_to`;
+          const error = fieldError(field, 'is less than the length of the path', 'invalid_input', 'raise it');
+          itemChecks.reject(selector.position, error);
         }
         this.#found.set(selector, { tree, shape, ...path, siblings });
       }
     }
+  }
+
+  /** Rejects the input of a path whose `tree_id`, `version` or `root` is at fault. */
+  #rejectSource(selector: Selector, error: ZkraftError): void {
+    const { itemChecks } = this.#submitter;
+    if (itemChecks.isRejected(selector.position)) return;
+    const field = `${selector.field}.${error.field}`;
+    const named = new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
+    itemChecks.reject(selector.position, named);
   }
 
   /**
@@ -271,6 +324,7 @@ export class RequestPaths {
       if (values > limits.valuesMax) {
         throw inputError(place, `makes the references stand for more than ${limits.valuesMax} values; use fewer`);
       }
+      limits.addValues(length);
       return length === value.length ? value : value.concat(new Array(length - value.length).fill(0));
     });
     return { ...replaced, ...(unpadded && { unpadded }) };
@@ -283,25 +337,15 @@ export class RequestPaths {
     return this.#trees.size === 0 ? undefined : [...trees].map(({ tree_id: id, version }) => ({ id, version }));
   }
 
-  /**
-   * Returns the positions in an order in which consecutive inputs have the most similar paths, after `read`. Returns
-   * undefined if the request has that order already.
-   */
+  /** Returns the positions in the order in which to prove them, after `read`. Returns undefined without paths. */
   provingOrder(): number[] | undefined {
+    if (this.#items.length === 0) return undefined;
     const numbers = new Map([...this.#trees.values()].map((tree, number) => [tree, number]));
-    const bits = (value: number | bigint = 0) => value.toString(2).padStart(ORDER_BITS, '0');
-    // The path of a key follows its bits from the least significant.
-    const turns = ({ leafIndex, key }: FoundPath) =>
-      key === undefined ? bits(leafIndex) : [...bits(BigInt.asUintN(ORDER_BITS, key))].reverse().join('');
-    const length = 2 * ORDER_BITS * Math.max(0, ...this.#items.map((selectors) => selectors.length));
-    const keys = this.#items.map((selectors) =>
-      selectors
-        .map((selector) => this.#found.get(selector) as FoundPath)
-        .map((path) => bits(numbers.get(path.tree)) + turns(path))
-        .join('')
-        .padEnd(length, '0'),
-    );
-    return keys.every((key, i) => key >= (keys[i - 1] ?? '')) ? undefined : randomTraversal(keys, [...keys.keys()]);
+    const endOf = (selector: Selector) => {
+      const { tree, leafIndex, key } = this.#found.get(selector) as FoundPath;
+      return { treeNumber: numbers.get(tree), leafIndex, key };
+    };
+    return provingOrder(this.#items.map((selectors) => selectors.map(endOf)));
   }
 
   /** Adds names and roots to tree versions. Tasks store no roots, so the versions of an earlier request are read again. */
@@ -321,23 +365,35 @@ export class RequestPaths {
   }
 }
 
-function readSelector(name: string, path: PathSelector, field: string): Selector {
-  if ([path.leaf_index, path.leaf, path.key].filter((value) => value !== undefined).length !== 1) {
-    throw fieldError(field, 'must have exactly one of leaf_index, leaf and, for a sparse tree, key');
+const childField = (parent: string, name: string): string => (parent === '' ? name : `${parent}.${name}`);
+
+/** Reads the leaf or key that a part of a request selects. `parent` names that part, and is empty for the body itself. */
+export function readTarget(
+  { leaf_index: leafIndex, leaf, key }: Pick<PathSelector, 'leaf_index' | 'leaf' | 'key'>,
+  parent: string,
+): PathRequest | KeyRequest {
+  if ([leafIndex, leaf, key].filter((value) => value !== undefined).length !== 1) {
+    throw fieldError(parent, 'must have exactly one of leaf_index, leaf and, for a sparse tree, key');
   }
-  if (path.version !== undefined && path.root !== undefined) {
-    throw fieldError(`${field}.root`, 'and version were sent together; send at most one of them');
-  }
-  const root = path.root === undefined ? undefined : parseElement(path.root, `${field}.root`, 'invalid_request');
-  const selector = { name, field, tree: path.tree_id, at: { version: path.version, root }, padTo: path.pad_to };
-  if (path.leaf_index !== undefined) {
-    return { target: { leafIndex: path.leaf_index, field: `${field}.leaf_index` }, ...selector };
-  }
-  const target =
-    path.key === undefined
-      ? { leaf: parseElement(path.leaf, `${field}.leaf`, 'invalid_leaf'), field: `${field}.leaf` }
-      : { key: parseElement(path.key, `${field}.key`, 'invalid_entry'), field: `${field}.key` };
-  return { target, ...selector };
+  if (leafIndex !== undefined) return { leafIndex, field: childField(parent, 'leaf_index') };
+  const field = childField(parent, key === undefined ? 'leaf' : 'key');
+  if (key === undefined) return { leaf: parseElement(leaf, field, 'invalid_leaf'), field };
+  return { key: parseElement(key, field, 'invalid_entry'), field };
+}
+
+/** Returns the canonical form of a leaf index, leaf or key, for the request hash. */
+export const targetIdentity = ({ field: _, ...target }: PathRequest | KeyRequest): string =>
+  Object.entries(target).join();
+
+/** Reads the tree version that a part of a request selects. `parent` is as in `readTarget`. */
+export function readVersion(
+  { version, root }: Pick<PathSelector, 'version' | 'root'>,
+  parent: string,
+): VersionSelector {
+  if (root === undefined) return { version };
+  const field = childField(parent, 'root');
+  if (version !== undefined) throw fieldError(field, 'and version were sent together; send at most one of them');
+  return { root: parseElement(root, field, 'invalid_request') };
 }
 
 /** Copies an item, with the result of `valueFor` in place of each string that begins with `$`. */
@@ -370,28 +426,9 @@ function replaceReferences(
   return { input: copyFields(input, '') as CircuitInput, expected: Array.isArray(list) ? list.flatMap(flatten) : list };
 }
 
-/**
- * Orders positions by a depth-first traversal of the binary trie of their keys, which have equal lengths. Each node's
- * children are visited in random order. That shares as much work as ascending order, but a task's rank, which its ID
- * shows, is not its leaf index even if the batch covers the whole tree.
- */
-function randomTraversal(keys: readonly string[], positions: number[], depth = 0): number[] {
-  if (positions.every((position) => keys[position] === keys[positions[0] as number])) return positions;
-  const halves = ['0', '1'].map((bit) => positions.filter((position) => keys[position]?.[depth] === bit));
-  if (randomInt(2) === 1) halves.reverse();
-  return halves.flatMap((half) => randomTraversal(keys, half, depth + 1));
-}
-
-/** Makes an error about the `tree_id`, `version` or `root` of a path name that field of the request. */
-async function within<T>({ field: prefix }: Selector, work: Promise<T>): Promise<T> {
-  try {
-    return await work;
-  } catch (error) {
-    if (!(error instanceof ZkraftError) || !['tree_id', 'version', 'root'].includes(error.field ?? '')) throw error;
-    const field = `${prefix}.${error.field}`;
-    throw new ZkraftError(error.code, `${field}: ${error.message}`, { field, quotes: error });
-  }
-}
+/** Returns the result of `work`, or its error if that is a fault of the inputs that asked for the work. */
+const orItemError = <T>(work: Promise<T>): Promise<T | ZkraftError> =>
+  work.catch((thrown: unknown) => (isItemError(thrown) ? thrown : Promise.reject(thrown)));
 
 const sourceKey = (tree: string, { version, root }: VersionSelector): string => `${tree} ${version} ${root}`;
 

@@ -20,6 +20,7 @@ import {
   type TreeStore,
 } from '../../store/index.ts';
 import type { HealthChecks } from '../service-routes.ts';
+import { checkItemSchemas } from './item-checks.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { collectMetadata, readMetadata } from './metadata.ts';
@@ -84,6 +85,7 @@ const SUBMIT_RESPONSES = {
 };
 
 export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): void {
+  api.decorateRequest('itemChecks');
   addMerkleRoute(api, deps);
   addProveRoute(api, deps);
   addTransitionRoute(api, deps);
@@ -109,11 +111,13 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         operationId: 'submitMerkleTask',
         summary: 'Submit a task to prove Merkle membership of leaves, or the presence or absence of keys',
         description:
-          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf_index, leaf_indices, key or items). ' +
+          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf, leaf_index, leaf_indices, key or items). ' +
+          'With tree_id, root or version selects a retained version. ' +
           'A key requires the tree_id of a sparse tree. Its proof publishes the root, the key, whether it exists, its value and the external hash. ' +
           'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
-          'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. Requires the submit scope, and with keys also the leaves scope.',
+          'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. If items are invalid, no task is created, ' +
+          'and details.rejected_items lists them all. Requires the submit scope, and with a leaf or key in a stored tree also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -125,7 +129,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       },
       ...submitHooks(deps),
     },
-    async (request, reply) => await accept(requests.parse(request.body, request), request, reply, deps),
+    async (request, reply) => await accept(await requests.parse(request.body, request), request, reply, deps),
   );
 }
 
@@ -147,7 +151,8 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'A proof is accepted only if it has the submitted public inputs and the values in expected_public_signals. The operator ' +
           'and the workers can read the private inputs. Returns 202 once the task is stored. An identical request (same owner, ' +
           'circuit version, input values, expected values and metadata) returns the existing task with 200, unless fresh is true or that task ' +
-          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. With paths, the gateway ' +
+          'failed or was cancelled. With inputs, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. ' +
+          'If inputs are invalid, no task is created, and details.rejected_items lists them all. With paths, the gateway ' +
           'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
           'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
           'wtns_invalid if the witness does not satisfy the constraints. Requires the submit scope, and with paths also the leaves scope.',
@@ -195,7 +200,10 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
 }
 
 const submitHooks = (deps: TaskRouteDependencies) => ({
-  preValidation: async (request: FastifyRequest) => checkIdempotencyKey(request),
+  preValidation: async (request: FastifyRequest) => {
+    checkIdempotencyKey(request);
+    checkItemSchemas(request);
+  },
   onError: async (_request: FastifyRequest, _reply: FastifyReply, error: Error) => deps.checks.recordSubmission(error),
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
     if (request.errorCode === 'circuit_preparing') return;

@@ -35,7 +35,7 @@ export interface TaskRequest {
 }
 
 /** The parts of an HTTP request that the parsers of submissions use. */
-export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket' | 'requireScope'>;
+export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket' | 'requireScope' | 'itemChecks'>;
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'trees'> {
   readonly circuit: PinnedCircuit;

@@ -605,9 +605,9 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     },
     async (request) => {
       const { owner, params, query } = request;
-      const selection = [{ leafIndex: Number(query.leaf_index), field: 'leaf_index' }];
+      const selection = { leafIndex: Number(query.leaf_index), field: 'leaf_index' };
       const at = { version: numberOf(query.version), root: parseRoot(query.root, 'root') };
-      return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
+      return successBody(request, describePath(await trees.path(owner, params.id, at, selection, hasher)));
     },
   );
 
@@ -648,11 +648,11 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       }
       const at = { version: body.version, root: parseRoot(body.root, 'root') };
       if (body.key === undefined) {
-        const selection = [{ leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' }];
-        return successBody(request, describePath(await trees.paths(owner, params.id, at, selection, hasher)));
+        const selection = { leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' };
+        return successBody(request, describePath(await trees.path(owner, params.id, at, selection, hasher)));
       }
-      const selection = [{ key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' }];
-      const { treeId, version, paths } = await trees.paths(
+      const selection = { key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' };
+      const { treeId, version, paths } = await trees.path(
         owner,
         params.id,
         at,

@@ -29,7 +29,6 @@ import {
   type SparseEntry,
   type TreeChange,
   type TreeHasher,
-  type TreePath,
   type TreeShape,
   type TreeState,
   truncateLeaves,
@@ -441,8 +440,8 @@ export class TreeStore {
   }
 
   /**
-   * Returns paths of one version, in the order of `selection`. Rejects with `wrong_tree_kind`, `invalid_leaf_index` or
-   * `leaf_not_found` for the first request that selects no path. Errors about `at` name the field `version` or `root`.
+   * Returns paths of one version, in the order of `selection`. A request that selects no path gets its error instead:
+   * `wrong_tree_kind`, `invalid_leaf_index` or `leaf_not_found`. Errors about `at` name the field `version` or `root`.
    * Rejects with `tree_syncing` for an intermediate version of a sync, so that no task can use one.
    * `meter` follows the memory of a lookup of keys, which depends on the lengths of their paths.
    */
@@ -453,26 +452,45 @@ export class TreeStore {
     selection: readonly Request[],
     hasher: TreeHasher,
     meter?: MemoryMeter,
-  ): Promise<TreePaths<PathOf<Request>>> {
-    const requests: readonly (PathRequest | KeyRequest)[] = selection;
+  ): Promise<TreePaths<PathOf<Request> | ZkraftError>> {
     for (let attempt = 1; ; attempt++) {
       const { tree, key } = await this.#select(owner, reference, at);
       checkComplete(tree);
-      for (const request of requests) checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
       const open = () => new VersionPages(this.#read, key, tree);
       try {
-        const keys = requests.filter((request) => 'key' in request).map((request) => request.key);
+        const pages = open();
+        const located = await locate(pages, key, tree, selection);
+        const keys = located.filter((place) => typeof place === 'bigint');
+        const leafIndices = located.filter((place) => typeof place === 'number');
+        let found: readonly unknown[] = [];
         // Keep no pages of a sparse tree, because long paths have many.
-        const paths = await (keys.length > 0
-          ? lookupKeys(tree, keys, (ids) => open().read(ids), hasher, meter)
-          : leafPaths(open(), key, tree, requests as PathRequest[], hasher));
+        if (keys.length > 0) found = await lookupKeys(tree, keys, (ids) => open().read(ids), hasher, meter);
+        if (leafIndices.length > 0) found = await readPaths(tree, leafIndices, pages.read, hasher);
+        const remaining = found.values();
+        const paths = located.map((place) =>
+          place instanceof ZkraftError ? place : (remaining.next().value as PathOf<Request>),
+        );
         const { id: treeId, shape, version, root } = tree;
-        return { treeId, shape, version, root, paths: paths as PathOf<Request>[] };
+        return { treeId, shape, version, root, paths };
       } catch (error) {
         // Select again if the version was removed during the read.
         if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
       }
     }
+  }
+
+  /** Like `paths` for one request, but rejects with its error. */
+  async path<Request extends PathRequest | KeyRequest>(
+    owner: string,
+    reference: string,
+    at: VersionSelector,
+    request: Request,
+    hasher: TreeHasher,
+    meter?: MemoryMeter,
+  ): Promise<TreePaths<PathOf<Request>>> {
+    const found = await this.paths(owner, reference, at, [request], hasher, meter);
+    if (found.paths[0] instanceof ZkraftError) throw found.paths[0];
+    return found as TreePaths<PathOf<Request>>;
   }
 
   /** Removes a bounded number of expired versions. Returns whether more work may remain. */
@@ -583,16 +601,19 @@ function checkReadBytes(bytes: number): void {
   throw new ZkraftError('body_too_large', text, { remedy });
 }
 
-async function leafPaths(
+/** Returns, for each request, the key or the leaf index that it selects, or else its error. */
+async function locate(
   pages: VersionPages,
   key: DataKey,
   tree: StoredTree,
-  selection: readonly PathRequest[],
-  hasher: TreeHasher,
-): Promise<TreePath[]> {
+  selection: readonly (PathRequest | KeyRequest)[],
+): Promise<(bigint | number | ZkraftError)[]> {
   const values = selection.filter((request) => 'leaf' in request).map((request) => request.leaf);
-  const found = values.length === 0 ? undefined : await new LookupIndex(pages, key, tree).find(values);
-  const leafIndices = selection.map(({ field, ...request }) => {
+  const needsIndex = values.length > 0 && tree.shape.kind !== 'sparse';
+  const found = needsIndex ? await new LookupIndex(pages, key, tree).find(values) : undefined;
+  const locateOne = ({ field, ...request }: PathRequest | KeyRequest): bigint | number => {
+    checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', field);
+    if ('key' in request) return request.key;
     const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
     if (leafIndex === undefined) {
       const message = `${field} is not in version ${tree.version} of the tree`;
@@ -601,8 +622,14 @@ async function leafPaths(
     }
     checkLeafIndex(leafIndex, tree.size, field);
     return leafIndex;
+  };
+  return selection.map((request) => {
+    try {
+      return locateOne(request);
+    } catch (error) {
+      return ZkraftError.from(error);
+    }
   });
-  return await readPaths(tree, leafIndices, pages.read, hasher);
 }
 
 /** The columns of a version that describe its change. `updates` and `cursor` are encrypted. */
