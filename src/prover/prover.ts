@@ -6,7 +6,7 @@
  */
 
 import { setImmediate as immediately } from 'node:timers/promises';
-import { invariant, SLOTS_MAX, ZkraftError } from '../common/core/index.ts';
+import { invariant, MERKLE_DEPTH_MAX, SLOTS_MAX, ZkraftError } from '../common/core/index.ts';
 import { availableMemoryBytes } from '../common/node/index.ts';
 import {
   BATCH_WINDOW,
@@ -291,7 +291,11 @@ export class PooledProver implements Prover {
         const prove = (item: PathStatement, limits: ProveOptions) => this.proveMerkle(circuit, item, limits);
         yield* proveSequentially(items, prove, options);
       } else {
-        yield* proveByLeafIndex(items, (inputs, reordered) => this.#proveBatch(circuit, inputs, reordered), options);
+        yield* proveNeighboursTogether(
+          items,
+          (inputs, reordered) => this.#proveBatch(circuit, inputs, reordered),
+          options,
+        );
       }
     } finally {
       items.return();
@@ -451,10 +455,10 @@ function itemsOf(batch: MerkleBatch): Iterable<unknown> {
 }
 
 /**
- * Proves Merkle statements and yields the outcomes in request order. Each window of statements is proved in the order
- * of root and leaf index, because nearby leaves of one tree share most of their path.
+ * Proves Merkle statements and yields the outcomes in request order. Each window of statements is proved one subtree
+ * after another, because nearby leaves of one tree share most of their path.
  */
-async function* proveByLeafIndex(
+async function* proveNeighboursTogether(
   items: Iterator<ResolvedItem>,
   prove: (inputs: Generator<BatchInput, void>, options: BatchOptions) => AsyncIterable<BatchItem>,
   options: BatchOptions,
@@ -463,9 +467,9 @@ async function* proveByLeafIndex(
   const submitted: { readonly position: number; readonly item: ResolvedItem }[] = [];
   function* inputs(): Generator<BatchInput, void> {
     for (let first = 0; ; first += BATCH_WINDOW) {
-      const window = readNext(items, BATCH_WINDOW).map((item, i) => ({ position: first + i, item }));
-      if (window.length === 0) return;
-      window.sort((a, b) => compareItems(a.item, b.item));
+      const entries = readNext(items, BATCH_WINDOW).map((item, i) => ({ position: first + i, item }));
+      if (entries.length === 0) return;
+      const window = bySubtree(entries);
       submitted.push(...window);
       for (const { item } of window) yield item instanceof ZkraftError ? item : { signals: statementInput(item) };
     }
@@ -491,11 +495,30 @@ async function* proveByLeafIndex(
   }
 }
 
-/** Orders invalid items first, and statements by root and leaf index. */
-function compareItems(a: ResolvedItem, b: ResolvedItem): number {
-  if (a instanceof ZkraftError) return b instanceof ZkraftError ? 0 : -1;
-  if (b instanceof ZkraftError) return 1;
-  return Number(a.path.root - b.path.root) || a.path.leafIndex - b.path.leafIndex;
+/**
+ * Orders entries by a depth-first traversal of their trees, which visits first the subtree that was requested first.
+ * That shares as much work as ascending order, and keeps an order that is a traversal already. The gateway sends a random
+ * one, and if a worker sorted it, the times of its results would show which of two leaves is the left one.
+ */
+function bySubtree<Entry extends { readonly item: ResolvedItem }>(
+  entries: Entry[],
+  height = MERKLE_DEPTH_MAX,
+): Entry[] {
+  if (entries.length === 1 || height < 0) return entries;
+  const subtrees = new Map<bigint | number | undefined, Entry[]>();
+  for (const entry of entries) {
+    const id = subtreeOf(entry.item, height);
+    const members = subtrees.get(id) ?? [];
+    members.push(entry);
+    subtrees.set(id, members);
+  }
+  return [...subtrees.values()].flatMap((members) => bySubtree(members, height - 1));
+}
+
+/** Identifies the subtree of a height that holds an item's leaf: by the root at the greatest height, and else by its index. */
+function subtreeOf(item: ResolvedItem, height: number): bigint | number | undefined {
+  if (item instanceof ZkraftError) return undefined;
+  return height === MERKLE_DEPTH_MAX ? item.path.root : item.path.leafIndex >>> height;
 }
 
 /** Returns false if `outcome` is a proof for other public signals than those of `item`. */

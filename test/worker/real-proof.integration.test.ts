@@ -72,13 +72,14 @@ it('a worker downloads the keys and proves a chunk, reporting wrong_path only fo
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '99']), true);
     assert.equal(await prover.verify(verificationKey, proof, [String(root), '98']), false);
 
-    // The prover reorders a Merkle batch by leaf, but announces each item by its position in the request.
+    // The prover proves neighbours together without sorting them, and announces each item by its position in the request.
     const events: string[] = [];
     const onItemStart = (position: number) => void events.push(`start ${position}`);
-    const batch = { leaves, depth: DEPTH, leafIndices: [3, 1], externalHash: 0n };
+    const batch = { leaves, depth: DEPTH, leafIndices: [3, 1, 2], externalHash: 0n };
     for await (const item of prover.proveMerkleBatch(await loadCircuit(source, pinned), batch, { onItemStart }))
       events.push(`end ${item.position}`);
-    assert.deepEqual([...new Set(events)], ['start 1', 'start 0', 'end 0', 'end 1']);
+    const positionsOf = (kind: string) => [...new Set(events)].filter((event) => event.startsWith(kind)).join();
+    assert.deepEqual([positionsOf('start'), positionsOf('end')], ['start 0,start 2,start 1', 'end 0,end 1,end 2']);
 
     // Heartbeats continue during the download and the proofs.
     const beats = leader.of<SendHeartbeatRequest>('sendHeartbeat').length;
