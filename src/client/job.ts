@@ -1,66 +1,36 @@
 /**
  * Proves many rows on a network as one resumable job: a bounded pipeline of batches whose results stream to disk.
  *
- * A batch's idempotency key consists of the job's ID, the pass, and the batch's offset and size. A resumed job
- * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
- *
  * The first batch determines the circuit version. All later batches request that version, so one verification key
  * covers the whole job even if the circuit's key is rotated. Each run compares the job's versions with the network's
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { setMaxListeners } from 'node:events';
-import { type ErrorCode, pickSetupStatus, setupLabel, untilAborted, ZkraftError } from '../common/core/index.ts';
+import { type ErrorCode, setupLabel, ZkraftError } from '../common/core/index.ts';
 import { checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
-import type { BatchItem, Circuit, PathSelector, ProveBody, TaskOrBatch, Tree, UsedTree } from './api-types.ts';
-import { JobDirectory, type JobFailure, type JobPass, type JobResult, RESTART } from './job-files.ts';
+import type { BatchItem, PathSelector, Tree, UsedTree } from './api-types.ts';
+import { JobDirectory, type JobFailure, RESTART } from './job-files.ts';
+import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './job-pass.ts';
 import {
   bindItems,
   bindTemplate,
   checkRows,
   type RowRequest,
   type RowSource,
-  type Rows,
   type Template,
   TreeUse,
 } from './job-rows.ts';
-import { cancelled } from './transport.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
-import { checkInteger, jsonOf, leafLines } from './values.ts';
+import { checkInteger, jsonOf, leafLines, Reference } from './values.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one
  * batch can be queued while another is being proved.
  */
 const BATCH_ROWS = 500;
-/**
- * Maximum JSON size of a batch of several rows. Any such batch is within the gateway's limits on the size of a body,
- * on its number of values and on the encoded inputs, whatever the gateway's settings.
- */
-const BATCH_BYTES_MAX = 512 * 1024;
-/** Size that each path adds to a row, for the values that the gateway puts in place of its references. */
-const PATH_BYTES = 512;
 /** Default limit of the window: the batches that are submitted ahead of the results. It is 32,000 rows of the usual size. */
 const BATCHES_MAX = 64;
-/**
- * The window has this many batches, and one more for each that ended in the last `RECENT_MS`. A large fleet thus doubles
- * it in each round, and a small one does not get hours of work that the owner's other tasks would wait behind.
- */
-const BATCHES_MIN = 8;
-const RECENT_MS = 60_000;
-/** Maximum number of submissions in progress. The client, the gateway and PostgreSQL can each work on one. */
-const SUBMISSIONS_MAX = 3;
-/** Number of rows that the gateway must reject before the job attributes an error to the template. */
-const SAMPLE_ROWS = 10;
-/** Maximum time that an aborted job spends on cancelling its batches. */
-const CANCEL_MS = 10_000;
-
-/** How the gateway's errors name an item of a batch, and what each list is called in a template. */
-const ITEM_FIELD = /\b(inputs|paths|expected_public_signals|items)\[(\d+)\]/g;
-const TEMPLATE_FIELDS: Readonly<Record<string, string>> = { inputs: 'input', items: 'item' };
-
-type SharedFields = Pick<ProveBody, 'priority' | 'circuit_version' | 'metadata'>;
 
 interface JobRequest extends SharedFields {
   /** The output directory. If the directory holds an earlier run of the same job, that job is resumed. */
@@ -95,16 +65,11 @@ export interface JobOptions {
   readonly batchRows?: number;
   /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 64. A slow network gets fewer. */
   readonly batchesMax?: number;
+  /** Receives the number of proved rows. It includes proofs that the network has, but that wait for an earlier row. */
   readonly onProgress?: (progress: { readonly proved: number; readonly total: number }) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
 }
-
-/** The circuit version of all proofs of a job, as recorded in `job.json`. */
-export type JobCircuit = Pick<
-  Circuit,
-  'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file' | 'verification_key_id'
->;
 
 export interface JobSummary {
   readonly total: number;
@@ -137,15 +102,13 @@ export interface JobSummary {
 type Pin = <At extends Pick<PathSelector, 'tree_id' | 'version' | 'root'>>(at: At) => At;
 
 /** What distinguishes one kind of job from another. */
-interface JobKind<Item> {
-  readonly rows: Rows<Item>;
+interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'rowsNameVersions'> {
   /** The fields other than the rows and the shared fields that must stay the same between runs. */
   readonly identity: unknown;
   /** The stored trees, by ID or name. */
   readonly trees: ReadonlyMap<string, TreeUse>;
   /** Returns the ID of the circuit, if it is known before the first batch. */
   circuitId(trees: readonly Tree[]): string | undefined;
-  readonly pathsPerRow: number;
   submit(items: Item[], pin: Pin, shared: SharedFields & { fresh: true }, call: WriteOptions): Promise<SubmittedTask>;
 }
 
@@ -155,7 +118,8 @@ interface JobKind<Item> {
  * `invalid_input` before anything is submitted or written.
  *
  * After the gateway has responded once, the job retries indefinitely if the gateway is unavailable or reports a rate
- * limit or the pending task limit. Failed rows do not reject the promise; see `JobSummary.failed`.
+ * limit or the pending task limit. Failed rows do not reject the promise; see `JobSummary.failed`. But if the gateway
+ * rejects every row, the promise rejects with the first row's error, and `out` holds no job.
  *
  * Rejects with `file_exists` if `out` holds a different job or verification key, with `circuit_retired` if the job's circuit version is
  * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a circuit or
@@ -181,6 +145,9 @@ export async function proveRows(
     trees,
     circuitId: () => circuit_id,
     pathsPerRow: Object.keys(template.paths ?? {}).length,
+    rowsNameVersions: Object.values(template.paths ?? {}).some(
+      ({ version, root }) => (version ?? root) instanceof Reference,
+    ),
     submit(items, pin, shared, call) {
       const paths = items.map(({ paths = {} }) =>
         Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pin(path)])),
@@ -219,6 +186,7 @@ export async function proveItems(
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
+    rowsNameVersions: false,
     submit(items, pin, shared, call) {
       const source: TreeSource = tree_id === undefined ? { leaves, depth } : pin({ tree_id, version });
       return client.submitMerkleBatch({ ...source, ...shared, items }, call);
@@ -299,10 +267,11 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
       const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
       if (difference) warn(`${difference}. Then ${RESTART}`);
     }
-    const report = (): void => onProgress?.({ proved: job.proved, total });
-    report();
+    const report = onProgress && ((proved: number) => onProgress({ proved, total }));
+    report?.(job.proved);
+    const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, pin, shared, call);
     await job
-      .run((pass) => provePass({ client, job, kind, pin, request, batchesMax, signal, report }, pass))
+      .run((pass) => provePass({ ...kind, client, job, submit, request, batchesMax, signal, report, warn }, pass))
       .catch(async (thrown: unknown) => {
         const hasTasks = circuitOf(job) !== undefined;
         if (!hasTasks && !signal?.aborted) await job.discard();
@@ -326,18 +295,6 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   } finally {
     job.close();
   }
-}
-
-function pickCircuit(circuit: JobCircuit): JobCircuit {
-  const { circuit_id, circuit_version, verification_key_id } = circuit;
-  return { circuit_id, circuit_version, ...pickSetupStatus(circuit), verification_key_id };
-}
-
-const circuitOf = ({ pins }: JobDirectory): JobCircuit | undefined =>
-  pins.circuit_version === undefined ? undefined : pickCircuit(pins as JobCircuit);
-
-async function saveKey(client: Client, job: JobDirectory, circuit: JobCircuit, call: CallOptions): Promise<void> {
-  await job.saveKey(await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call));
 }
 
 const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>
@@ -388,234 +345,4 @@ async function describeChanges(
   }
   if (changes.length === 0) return undefined;
   return `${changes.join(', and ')}. To use the current versions, ${RESTART}${isReplaced ? keyAdvice : ''}`;
-}
-
-interface Pipeline<Item> {
-  readonly client: Client;
-  readonly job: JobDirectory;
-  readonly kind: JobKind<Item>;
-  readonly pin: Pin;
-  readonly request: JobRequest;
-  readonly batchesMax: number;
-  readonly signal: AbortSignal | undefined;
-  readonly report: () => void;
-}
-
-/** Consecutive rows of a pass. `offset` is the place of the first one in `JobPass.rows`. */
-interface RowSlice<Item> {
-  readonly offset: number;
-  readonly members: { readonly row: number; readonly item: Item }[];
-}
-
-interface Batch {
-  readonly offset: number;
-  readonly size: number;
-  /** Task ID of the batch, or undefined if the gateway rejected every row of the batch. */
-  readonly taskId: string | undefined;
-  /** The failures of the rows that the gateway rejected, by row number. */
-  readonly rejected: ReadonlyMap<number, JobResult>;
-}
-
-/** Divides a pass into batches, and yields those that lack results. Every run divides a pass in the same way. */
-async function* slicesOf<Item>({ job, kind }: Pipeline<Item>, pass: JobPass): AsyncGenerator<RowSlice<Item>, void> {
-  let slice: RowSlice<Item> = { offset: 0, members: [] };
-  let bytes = 0;
-  for await (const member of kind.rows.read(pass.rows)) {
-    const rowBytes = jsonOf(member.item).length + kind.pathsPerRow * PATH_BYTES;
-    const size = slice.members.length;
-    if (size === job.pins.batch_rows || (size > 0 && bytes + rowBytes > BATCH_BYTES_MAX)) {
-      if (slice.offset + size > pass.done) yield slice;
-      slice = { offset: slice.offset + size, members: [] };
-      bytes = 0;
-    }
-    slice.members.push(member);
-    bytes += rowBytes;
-  }
-  yield slice;
-}
-
-/** Describes the gateway's rejection of one item of a batch in the terms of the template. Rethrows any other error. */
-export function rejectionOf(thrown: unknown) {
-  const rejection = ZkraftError.from(thrown);
-  const { code, field = '' } = rejection;
-  const [item] = field.matchAll(ITEM_FIELD);
-  if (item?.index !== 0) throw thrown;
-  const rename = (text: string): string => text.replaceAll(ITEM_FIELD, (_, list) => TEMPLATE_FIELDS[list] ?? list);
-  const { message } = rejection.withField(rename(field));
-  return { index: Number(item[2]), code, error: message, field: rename(field) };
-}
-
-async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise<void> {
-  const { client, job, kind, pin, request, batchesMax, signal, report } = pipeline;
-  const retriesMax = Number.POSITIVE_INFINITY;
-  // Submissions do not use the caller's signal: an aborted job needs their responses to cancel the batches.
-  const submitting = new AbortController();
-  setMaxListeners(0, submitting.signal);
-  /** The codes and fields of the errors that are known to affect only some rows. */
-  const rowFaults = new Set<string>();
-  /** Whether an earlier run may have submitted the next batch. That is ruled out once the gateway has created one. */
-  let isRepeating = circuitOf(job) !== undefined;
-
-  const circuitVersion = () => circuitOf(job)?.circuit_version ?? request.circuit_version;
-
-  function send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
-    if (signal?.aborted && !isRepeating) throw cancelled(signal);
-    const shared = {
-      priority: request.priority,
-      metadata: request.metadata,
-      // A repeated submission must equal the original request. If the job's first batch was submitted without a
-      // circuit version, or with a prefix of one, submit that batch in the same way again.
-      circuit_version:
-        idempotencyKey === job.pins.unversioned_batch ? job.pins.version_prefix?.toString() : circuitVersion(),
-      // Without `fresh`, two jobs could share a batch, and one job could then cancel the other's rows.
-      fresh: true as const,
-    };
-    return kind.submit(items, pin, shared, { signal: submitting.signal, retriesMax, idempotencyKey });
-  }
-
-  async function submit({ offset, members }: RowSlice<Item>): Promise<Batch> {
-    const batch = { offset, size: members.length, rejected: new Map<number, JobResult>() };
-    for (let first = members[0]; first !== undefined; first = members[0]) {
-      const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${members.length}`;
-      const items = members.map(({ item }) => item);
-      try {
-        return { ...batch, taskId: await sendBatch(items, idempotencyKey, first.row) };
-      } catch (thrown) {
-        // One row that cannot be proved, such as an absent leaf, makes the gateway reject the whole batch. Record that
-        // row as failed and submit the others. The tree versions are pinned, so a resumed job repeats the same steps.
-        const { index, code, error, field } = rejectionOf(thrown);
-        const [member] = members.splice(index, 1);
-        if (member === undefined) throw thrown;
-        // The gateway reports the first item that fails a check, so an error of every row is reported for item 0.
-        if (index === 0 && !rowFaults.has(code + field) && (await rejectsOtherRows(member.item))) {
-          const remedy =
-            circuitOf(job) === undefined
-              ? ' (the job proved nothing; check the template, the columns and the trees)'
-              : '';
-          throw new ZkraftError(
-            code,
-            `the gateway rejected row ${member.row} and a sample of the other rows: ${error}${remedy}`,
-            { field },
-          );
-        }
-        rowFaults.add(code + field);
-        batch.rejected.set(member.row, { code, error });
-      }
-    }
-    return { ...batch, taskId: undefined };
-  }
-
-  /**
-   * Returns whether the gateway also rejects a row that it accepted earlier or, if there is none, evenly spaced rows of
-   * the job. Each row is sent ahead of `rejected`, so that the request fails either way and creates no task.
-   */
-  async function rejectsOtherRows(rejected: Item): Promise<boolean> {
-    const spacing = (kind.rows.count - 1) / (SAMPLE_ROWS - 1);
-    const spaced = new Set(Array.from({ length: SAMPLE_ROWS }, (_, i) => Math.round(i * spacing)));
-    const sample = job.pins.accepted_row === undefined ? [...spaced] : [Number(job.pins.accepted_row)];
-    for await (const { item } of kind.rows.read(sample)) {
-      const rejection = await send([item, rejected], randomUUID()).then(() => undefined, rejectionOf);
-      if (rejection?.index !== 0) return false;
-    }
-    return true;
-  }
-
-  /** Submits a batch that begins with `row`, and returns its task ID. The first batch pins the circuit version. */
-  async function sendBatch(items: Item[], idempotencyKey: string, row: number): Promise<string> {
-    const { task_id: taskId, created } = await send(items, idempotencyKey);
-    if (created) isRepeating = false;
-    const pinned = circuitOf(job);
-    if (pinned && idempotencyKey !== job.pins.unversioned_batch) return taskId;
-    const call = { signal: submitting.signal, retriesMax };
-    const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, call);
-    if (pinned === undefined) {
-      const described = await client.getCircuit(circuit_id, circuit_version, call);
-      const circuit = pickCircuit({ ...described, circuit_id, circuit_version });
-      await saveKey(client, job, circuit, call);
-      const unversioned = request.circuit_version !== circuit_version && {
-        unversioned_batch: idempotencyKey,
-        ...(request.circuit_version && { version_prefix: request.circuit_version }),
-      };
-      await job.pin({ ...circuit, accepted_row: row, ...unversioned });
-    } else if (circuit_version !== pinned.circuit_version) {
-      // The network no longer had the first batch, and created it again with a later default version.
-      await client.cancelTask(taskId, call).catch(() => {});
-      return await sendBatch(items, `${idempotencyKey}-pinned`, row);
-    }
-    return taskId;
-  }
-
-  /** Yields the results of a batch from position `first`. */
-  async function* resultsOf(taskId: string, first: number): AsyncGenerator<JobResult, undefined> {
-    let next = first;
-    const after = first === 0 ? {} : { after: first - 1 };
-    for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
-      if (result.position !== next) return;
-      next += 1;
-      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
-    }
-  }
-
-  async function collect({ offset, size, taskId, rejected }: Batch): Promise<void> {
-    await job.replacePrevious();
-    const from = Math.max(offset, pass.done);
-    const received = pass.rows.slice(offset, from).filter((row) => !rejected.has(row)).length;
-    const results = taskId === undefined ? undefined : resultsOf(taskId, received);
-    for (const row of pass.rows.slice(from, offset + size)) {
-      const result = rejected.get(row) ?? (await results?.next())?.value;
-      pass.append(result ?? { code: 'task_not_found', error: `batch ${taskId} has no result for this row` });
-      report();
-    }
-  }
-
-  async function cancel(batch: Promise<Batch | undefined>): Promise<void> {
-    const taskId = (await batch)?.taskId;
-    if (taskId !== undefined) await client.cancelTask(taskId, { signal: submitting.signal });
-  }
-
-  const slices = slicesOf(pipeline, pass);
-  /** The window, oldest first. A place after the last batch of the pass resolves to undefined. */
-  const batches: Promise<Batch | undefined>[] = [];
-  let lastTurn: Promise<unknown> = Promise.resolve();
-
-  /**
-   * Adds a place to the window. Its rows are read only in its turn, so the window holds few rows in memory. Turns are
-   * taken in order, so fewer than `SUBMISSIONS_MAX` batches can overtake one that waits for a quota or has been refused.
-   */
-  function extendWindow(): void {
-    const previous = batches.at(-1);
-    const earlier = batches.at(-SUBMISSIONS_MAX);
-    const turn = lastTurn.then(async () => {
-      // Until a batch has determined the circuit version, submit one at a time.
-      await (circuitOf(job) === undefined ? previous : earlier);
-      return await slices.next();
-    });
-    lastTurn = turn;
-    const batch = turn.then(({ done, value }) => (done ? undefined : submit(value)));
-    batch.catch(() => {});
-    batches.push(batch);
-  }
-
-  try {
-    for (let endsMs: number[] = []; ; batches.shift()) {
-      while (batches.length < Math.min(batchesMax, BATCHES_MIN + endsMs.length)) extendWindow();
-      const oldest = await untilAborted(batches[0] as Promise<Batch | undefined>, signal, () =>
-        cancelled(signal as AbortSignal),
-      );
-      if (oldest === undefined) return;
-      await collect(oldest);
-      const nowMs = performance.now();
-      endsMs = [...endsMs.slice(-batchesMax).filter((endMs) => nowMs - endMs < RECENT_MS), nowMs];
-    }
-  } finally {
-    if (signal?.aborted) {
-      // A killed run may have had a wider window. Only a repeated submission gives the IDs of its other batches.
-      while (isRepeating && batches.length < batchesMax) extendWindow();
-      const timer = setTimeout(() => submitting.abort(), CANCEL_MS);
-      await Promise.allSettled(batches.map(cancel));
-      clearTimeout(timer);
-    }
-    submitting.abort();
-    await slices.return();
-  }
 }

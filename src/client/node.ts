@@ -8,7 +8,6 @@ export { type FollowOptions, type FollowProgress, followTree } from './follow.ts
 export * from './index.ts';
 export {
   type ItemsJobRequest,
-  type JobCircuit,
   type JobOptions,
   type JobSummary,
   proveItems,
@@ -16,6 +15,7 @@ export {
   type RowsJobRequest,
 } from './job.ts';
 export type { JobFailure, JobResult } from './job-files.ts';
+export type { JobCircuit } from './job-pass.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 export type {
   ContractEvent,

@@ -177,7 +177,7 @@ describe('templates and jobs', () => {
     );
   });
 
-  it('a fault of the template stops the job after a sample of the rows, and the corrected job can use the directory', async () => {
+  it('a fault of the template fails the job with one request, and the corrected job can use the directory', async () => {
     await client.appendLeaves((await client.createTree({ name: 'deep', depth: DEPTH + 1 })).tree_id, [leafAt(0)]);
     for (const [template, field] of [
       [{ paths: { member: { tree_id: 'members', leaf: rowRef('secret') } }, input: INPUT }, 'paths.member.leaf'],
@@ -188,11 +188,20 @@ describe('templates and jobs', () => {
       [{ ...TEMPLATE, expected_public_signals: [null] }, 'expected_public_signals'],
     ] as const) {
       const job = run('faulty', template, rowsOf(100));
-      await assert.rejects(job, { field, message: /check the template/ });
-      assert.equal(job.bodies.length, 11, field);
+      await assert.rejects(job, { field, message: /check the template|has no version 9/ });
+      assert.equal(job.bodies.length, 1, field);
     }
     const absent = rowsOf(30).map((row, i) => (i < 28 ? { ...row, leaf: 1n } : row));
     assert.equal((await run('faulty', TEMPLATE, absent)).proved, 2);
+  });
+
+  it('a row that names an unknown root fails alone, also when it is retried', async () => {
+    const template = { paths: { member: { ...BY_LEAF.member, root: rowRef('root') } }, input: INPUT };
+    const rows = rowsOf(2).map((row, i) => ({ ...row, root: i === 0 ? 5n : root }));
+    for (const provedNow of [1, 0]) {
+      const summary = await run('roots', template, rows);
+      assert.deepEqual([summary.provedNow, summary.failures[0]?.code], [provedNow, 'tree_version_not_found']);
+    }
   });
 
   it('a job refuses a changed template or row, and stops with a remedy when its tree version is gone', async () => {

@@ -36,6 +36,8 @@ export async function startFakeGateway(t: TestContext) {
     removed: [] as number[],
     /** Error codes with which the next submissions are rejected. */
     rejections: [] as string[],
+    /** The number of items of each submission, accepted or not. */
+    sizesSent: [] as number[],
     batches: [] as Batch[],
     cancelled: [] as number[],
     /** Peak number of submitted batches whose results the client had not yet read completely. */
@@ -77,9 +79,16 @@ export async function startFakeGateway(t: TestContext) {
       const parsed = JSON.parse(body);
       // An input of a registered circuit must have the fields of an item.
       const submission: Batch & { circuit_version?: string } = { items: parsed.inputs, version, ...parsed };
-      const removed = submission.items.findIndex((item) => gateway.removed.includes(item.leaf_index));
-      if (removed >= 0)
-        return send({ code: 'invalid_leaf', error: 'zero', field: `items[${removed}].leaf_index` }, 400);
+      gateway.sizesSent.push(submission.items.length);
+      const removed = submission.items.flatMap((item, i) => (gateway.removed.includes(item.leaf_index) ? [i] : []));
+      if (removed.length > 0) {
+        const details = {
+          rejected_items: removed.map((position) => ({ position, code: 'invalid_leaf' })),
+          item_errors: removed.map((position) => `items[${position}].leaf_index is zero`),
+        };
+        const field = `items[${removed[0]}].leaf_index`;
+        return send({ code: 'invalid_leaf', error: details.item_errors[0], field, details }, 400);
+      }
       const key = String(request.headers['idempotency-key']);
       let index = batches.findIndex((batch) => batch.key === key);
       const pinned = submission.circuit_version ?? circuitVersion;
@@ -96,7 +105,8 @@ export async function startFakeGateway(t: TestContext) {
     if (action === 'cancel') gateway.cancelled.push(Number(id));
     if (action !== 'results') {
       const task = { task_id: id, status: 'completed', circuit_id: 'merkle-20', attempt: 1, created_at: '' };
-      return send({ ...task, merkle_root: String(batch.version), circuit_version: batch.circuitVersion });
+      const counts = { completed: batch.items.length };
+      return send({ ...task, counts, merkle_root: String(batch.version), circuit_version: batch.circuitVersion });
     }
     while (batches.length < gateway.holdUntilBatches) await once(server, 'batch');
     const first = Number(searchParams.get('after') ?? -1) + 1;

@@ -226,12 +226,34 @@ test('a job keeps the circuit version and verification key of its first batch ac
   assert.equal(JSON.parse(readFileSync(join(out, 'verification_key.json'), 'utf8')).version, 'a');
 });
 
-test("a job identifies a rejected item by the error's field, and proves the other items of the batch", async (t) => {
+test('a job removes all rejected items of a batch at once, and reports them without their positions', async (t) => {
   const { gateway, run, signals } = await setUp(t);
-  gateway.removed = [4, 6, 7, 8];
-  assert.deepEqual((await run()).failed, gateway.removed);
+  gateway.removed = [0, 1, 2, 3, 4, 6, 7, 9, 15];
+  const { failures, warnings } = await run({ batchRows: 5, batchesMax: 1 });
+  assert.deepEqual(gateway.sizesSent, [5, 5, 2, 5, 5, 4]);
+  assert.deepEqual(failures, [
+    { code: 'invalid_leaf', error: 'item.leaf_index is zero', count: 9, rows: gateway.removed },
+  ]);
+  assert.match(warnings.join(), /^the gateway rejected all of the first 5 rows: item\.leaf_index is zero/);
   const expected = signalsOf(20).map((values, i) => (gateway.removed.includes(i) ? undefined : values));
   assert.deepEqual(signals(), expected);
+});
+
+test('a job that is resumed in a batch with rejected items gives each row its own result', async (t) => {
+  const { gateway, run, crashAt, signals, submitted } = await setUp(t);
+  gateway.removed = [3];
+  await crashAt(4);
+  await run();
+  assert.deepEqual(signals(), signalsOf(20).with(3, undefined as never));
+  assert.equal(submitted().length, 19);
+});
+
+test('a job reports the proofs of a batch whose first result has not arrived', { timeout: 60_000 }, async (t) => {
+  const { gateway, run } = await setUp(t);
+  gateway.holdUntilBatches = 9;
+  const abort = new AbortController();
+  const onProgress = ({ proved = 0 }) => proved === 3 && abort.abort();
+  await assert.rejects(run({ signal: abort.signal, onProgress }), { code: 'cancelled' });
 });
 
 test('an aborted job cancels the batches whose results are unread, and submits no further batches', async (t) => {

@@ -1,0 +1,395 @@
+/**
+ * One pass of a job over its rows: a `BatchSubmitter` turns rows into batches, and a `BatchWindow` keeps a bounded
+ * number of them in progress and writes their results in row order.
+ *
+ * A batch's idempotency key consists of the job's ID, the pass, and the batch's offset and size. A resumed job
+ * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
+ */
+import { setMaxListeners } from 'node:events';
+import { type ErrorCode, pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
+import type { Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
+import type { JobDirectory, JobPass, JobResult } from './job-files.ts';
+import type { Rows } from './job-rows.ts';
+import { cancelled, pause } from './transport.ts';
+import type { CallOptions, Client, SubmittedTask, WriteOptions } from './types.ts';
+import { jsonOf } from './values.ts';
+
+/**
+ * Maximum JSON size of a batch of several rows. Any such batch is within the gateway's limits on the size of a body,
+ * on its number of values and on the encoded inputs, whatever the gateway's settings.
+ */
+const BATCH_BYTES_MAX = 512 * 1024;
+/** Size that each path adds to a row, for the values that the gateway puts in place of its references. */
+const PATH_BYTES = 512;
+/**
+ * The window has this many batches, and one more for each that ended in the last `RECENT_MS`. A large fleet thus doubles
+ * it in each round, and a small one does not get hours of work that the owner's other tasks would wait behind.
+ */
+const BATCHES_MIN = 8;
+const RECENT_MS = 60_000;
+/** Maximum number of submissions in progress. The client, the gateway and PostgreSQL can each work on one. */
+const SUBMISSIONS_MAX = 3;
+/** Time between two requests for the status of the oldest batch. */
+const STATUS_INTERVAL_MS = 2_000;
+/** Maximum time that an aborted job spends on cancelling its batches. */
+const CANCEL_MS = 10_000;
+
+/** How the gateway's errors name an item of a batch, and what each list is called in a template. */
+const ITEM_FIELD = /\b(inputs|paths|expected_public_signals|items)\[\d+\]/g;
+const TEMPLATE_FIELDS: Readonly<Record<string, string>> = { inputs: 'input', items: 'item' };
+
+const TEMPLATE_ADVICE = 'check the template, the columns and the trees';
+
+export type SharedFields = Pick<ProveBody, 'priority' | 'circuit_version' | 'metadata'>;
+
+/** The circuit version of all proofs of a job, as recorded in `job.json`. */
+export type JobCircuit = Pick<
+  Circuit,
+  'circuit_id' | 'circuit_version' | 'trusted_setup' | 'ptau_file' | 'verification_key_id'
+>;
+
+function pickCircuit(circuit: JobCircuit): JobCircuit {
+  const { circuit_id, circuit_version, verification_key_id } = circuit;
+  return { circuit_id, circuit_version, ...pickSetupStatus(circuit), verification_key_id };
+}
+
+export const circuitOf = ({ pins }: JobDirectory): JobCircuit | undefined =>
+  pins.circuit_version === undefined ? undefined : pickCircuit(pins as JobCircuit);
+
+export async function saveKey(
+  client: Client,
+  job: JobDirectory,
+  circuit: JobCircuit,
+  call: CallOptions,
+): Promise<void> {
+  await job.saveKey(await client.verificationKey(circuit.circuit_id, circuit.circuit_version, call));
+}
+
+export interface Pipeline<Item> {
+  readonly client: Client;
+  readonly job: JobDirectory;
+  readonly request: SharedFields;
+  readonly rows: Rows<Item>;
+  readonly pathsPerRow: number;
+  /** Whether a column gives the version or the root of a path. */
+  readonly rowsNameVersions: boolean;
+  readonly batchesMax: number;
+  readonly signal: AbortSignal | undefined;
+  readonly submit: (
+    items: Item[],
+    shared: SharedFields & { fresh: true },
+    call: WriteOptions,
+  ) => Promise<SubmittedTask>;
+  readonly report: ((proved: number) => void) | undefined;
+  readonly warn: (message: string) => void;
+}
+
+/** Consecutive rows of a pass. `offset` is the place of the first one in `JobPass.rows`. */
+interface RowSlice<Item> {
+  readonly offset: number;
+  readonly items: Item[];
+}
+
+interface Batch {
+  readonly offset: number;
+  /** Task ID of the batch, or undefined if the gateway rejected every row of the batch. */
+  readonly taskId: string | undefined;
+  /** For each row, its failure if the gateway rejected it. */
+  readonly rejections: readonly (JobResult | undefined)[];
+  /** The error of the first row that the gateway rejected. */
+  readonly error: ZkraftError | undefined;
+}
+
+/** Appends one result to `pass` for each row that has none. Rejects if the gateway has accepted no row of the job. */
+export async function provePass<Item>(pipeline: Pipeline<Item>, pass: JobPass): Promise<void> {
+  const window = new BatchWindow(pipeline, pass);
+  try {
+    await window.run();
+  } finally {
+    await window.close();
+  }
+}
+
+/** Divides a pass into batches, and yields those that lack results. Every run divides a pass in the same way. */
+async function* slicesOf<Item>(
+  { job, rows, pathsPerRow }: Pipeline<Item>,
+  pass: JobPass,
+): AsyncGenerator<RowSlice<Item>, void> {
+  let slice: RowSlice<Item> = { offset: 0, items: [] };
+  let bytes = 0;
+  for await (const { item } of rows.read(pass.rows)) {
+    const rowBytes = jsonOf(item).length + pathsPerRow * PATH_BYTES;
+    const size = slice.items.length;
+    if (size === job.pins.batch_rows || (size > 0 && bytes + rowBytes > BATCH_BYTES_MAX)) {
+      if (slice.offset + size > pass.done) yield slice;
+      slice = { offset: slice.offset + size, items: [] };
+      bytes = 0;
+    }
+    slice.items.push(item);
+    bytes += rowBytes;
+  }
+  yield slice;
+}
+
+/** Removes the positions in a batch from a field or a message, as in `input.a` for `inputs[3].a`. */
+const inTemplateTerms = (text: string): string =>
+  text.replaceAll(ITEM_FIELD, (_, list) => TEMPLATE_FIELDS[list] ?? list);
+
+/** Sends the batches of a pass to the gateway, without the rows that it rejects. */
+class BatchSubmitter<Item> {
+  /** Whether an earlier run may have submitted the next batch. That is ruled out once the gateway has created one. */
+  isRepeating: boolean;
+  readonly #pipeline: Pipeline<Item>;
+  readonly #passName: string;
+  /** Submissions do not use the caller's signal: an aborted job needs their responses to cancel the batches. */
+  readonly #stop = new AbortController();
+  readonly #call = { signal: this.#stop.signal, retriesMax: Number.POSITIVE_INFINITY };
+
+  constructor(pipeline: Pipeline<Item>, passName: string) {
+    this.#pipeline = pipeline;
+    this.#passName = passName;
+    this.isRepeating = circuitOf(pipeline.job) !== undefined;
+    setMaxListeners(0, this.#stop.signal);
+  }
+
+  /**
+   * One row that cannot be proved, such as an absent leaf, makes the gateway reject the whole batch. Its error lists all
+   * such rows, so the second request succeeds. The tree versions are pinned, so a resumed job repeats the same steps.
+   */
+  async submit({ offset, items }: RowSlice<Item>): Promise<Batch> {
+    const rejections = new Array<JobResult | undefined>(items.length).fill(undefined);
+    let error: ZkraftError | undefined;
+    let places = [...items.keys()];
+    while (places.length > 0) {
+      const idempotencyKey = `${this.#pipeline.job.pins.job_id}-${this.#passName}-${offset}-${places.length}`;
+      const remaining = places.map((place) => items[place] as Item);
+      try {
+        return { offset, taskId: await this.#sendPinned(remaining, idempotencyKey), rejections, error };
+      } catch (thrown) {
+        const rejection = ZkraftError.from(thrown);
+        const failures = this.#failuresOf(rejection);
+        const accepted = places.filter((_, position) => !failures.has(position));
+        if (accepted.length === places.length) throw thrown;
+        for (const [position, place] of places.entries()) rejections[place] = failures.get(position);
+        places = accepted;
+        const { code, message, field } = rejection;
+        error ??= new ZkraftError(code, inTemplateTerms(message), { field: field && inTemplateTerms(field) });
+      }
+    }
+    return { offset, taskId: undefined, rejections, error };
+  }
+
+  async cancel({ taskId }: Batch): Promise<void> {
+    if (taskId !== undefined) await this.#pipeline.client.cancelTask(taskId, { signal: this.#stop.signal });
+  }
+
+  /** Aborts the requests in progress. */
+  stop(): void {
+    this.#stop.abort();
+  }
+
+  /** Returns the failure of each rejected item, by position. Throws if the fault is the job's and not a row's. */
+  #failuresOf({ details, field }: ZkraftError): Map<number, JobResult> {
+    const failures = new Map<number, JobResult>();
+    // The failures of a million rows can be in memory together, so rows with one reason share one object.
+    const byMessage = new Map<string, JobResult>();
+    for (const [i, { position, code }] of (details.rejected_items ?? []).entries()) {
+      const error = inTemplateTerms(details.item_errors?.[i] ?? code);
+      if (this.#hasLostTree(code)) {
+        throw new ZkraftError(code, error, { field: i === 0 ? inTemplateTerms(field ?? 'paths') : 'paths' });
+      }
+      const failure = byMessage.get(error) ?? { code, error };
+      byMessage.set(error, failure);
+      failures.set(position, failure);
+    }
+    return failures;
+  }
+
+  /** Whether an item's error means that a tree of the job, or the version that its rows share, does not exist. */
+  #hasLostTree(code: ErrorCode): boolean {
+    return code === 'tree_not_found' || (code === 'tree_version_not_found' && !this.#pipeline.rowsNameVersions);
+  }
+
+  /** Submits a batch for the job's circuit version, and returns its task ID. The first batch determines that version. */
+  async #sendPinned(items: Item[], idempotencyKey: string): Promise<string> {
+    const { client, job, request } = this.#pipeline;
+    const { task_id: taskId, created } = await this.#send(items, idempotencyKey);
+    if (created) this.isRepeating = false;
+    const pinned = circuitOf(job);
+    if (pinned && idempotencyKey !== job.pins.unversioned_batch) return taskId;
+    const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, this.#call);
+    if (pinned === undefined) {
+      const described = await client.getCircuit(circuit_id, circuit_version, this.#call);
+      const circuit = pickCircuit({ ...described, circuit_id, circuit_version });
+      await saveKey(client, job, circuit, this.#call);
+      const unversioned = request.circuit_version !== circuit_version && {
+        unversioned_batch: idempotencyKey,
+        ...(request.circuit_version && { version_prefix: request.circuit_version }),
+      };
+      await job.pin({ ...circuit, ...unversioned });
+    } else if (circuit_version !== pinned.circuit_version) {
+      // The network no longer had the first batch, and created it again with a later default version.
+      await client.cancelTask(taskId, this.#call).catch(() => {});
+      return await this.#sendPinned(items, `${idempotencyKey}-pinned`);
+    }
+    return taskId;
+  }
+
+  #send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
+    const { job, request, signal, submit } = this.#pipeline;
+    if (signal?.aborted && !this.isRepeating) throw cancelled(signal);
+    // A repeated submission must equal the original request. If the job's first batch was submitted without a
+    // circuit version, or with a prefix of one, submit that batch in the same way again.
+    const wasUnversioned = idempotencyKey === job.pins.unversioned_batch;
+    const circuitVersion = circuitOf(job)?.circuit_version ?? request.circuit_version;
+    const shared = {
+      priority: request.priority,
+      metadata: request.metadata,
+      circuit_version: wasUnversioned ? job.pins.version_prefix?.toString() : circuitVersion,
+      // Without `fresh`, two jobs could share a batch, and one job could then cancel the other's rows.
+      fresh: true as const,
+    };
+    return submit(items, shared, { ...this.#call, idempotencyKey });
+  }
+}
+
+/** The batches of a pass that are submitted ahead of their results. */
+class BatchWindow<Item> {
+  readonly #pipeline: Pipeline<Item>;
+  readonly #pass: JobPass;
+  readonly #submitter: BatchSubmitter<Item>;
+  readonly #slices: AsyncGenerator<RowSlice<Item>, void>;
+  /** Oldest first. A place after the last batch of the pass resolves to undefined. */
+  readonly #batches: Promise<Batch | undefined>[] = [];
+  #lastTurn: Promise<unknown> = Promise.resolve();
+  /** The times at which the recent batches ended. */
+  #endsMs: number[] = [];
+  #reported = 0;
+
+  constructor(pipeline: Pipeline<Item>, pass: JobPass) {
+    this.#pipeline = pipeline;
+    this.#pass = pass;
+    this.#submitter = new BatchSubmitter(pipeline, pass.name);
+    this.#slices = slicesOf(pipeline, pass);
+  }
+
+  /**
+   * A rejected row may mean a removed member or a wrong template, and its error cannot tell which. The job therefore
+   * writes nothing until the gateway has accepted some row. If it accepts none, a corrected job can use the directory.
+   */
+  async run(): Promise<void> {
+    const { job, warn } = this.#pipeline;
+    const unwritten: Batch[] = [];
+    for (let batch = await this.#oldest(); batch !== undefined; batch = await this.#oldest()) {
+      unwritten.push(batch);
+      const hasAcceptedRow = circuitOf(job) !== undefined;
+      const size = batch.rejections.length;
+      if (hasAcceptedRow) {
+        for (const next of unwritten.splice(0)) await this.#collect(next);
+      } else if (batch.offset === 0 && size < this.#pass.rows.length) {
+        const advice = `The job continues with the other rows. If you did not expect this, ${TEMPLATE_ADVICE}`;
+        warn(`the gateway rejected all of the first ${size} rows: ${batch.error?.message}. ${advice}`);
+      }
+      this.#batches.shift();
+    }
+    const error = unwritten[0]?.error;
+    if (error === undefined) return;
+    const message = `the gateway rejected every row: ${error.message} (the job proved nothing; ${TEMPLATE_ADVICE})`;
+    throw new ZkraftError(error.code, message, { field: error.field });
+  }
+
+  /** Stops the submissions. If the job was aborted, first cancels the batches of the window. */
+  async close(): Promise<void> {
+    const { signal, batchesMax } = this.#pipeline;
+    const submitter = this.#submitter;
+    if (signal?.aborted) {
+      // A killed run may have had a wider window. Only a repeated submission gives the IDs of its other batches.
+      while (submitter.isRepeating && this.#batches.length < batchesMax) this.#extend();
+      const timer = setTimeout(() => submitter.stop(), CANCEL_MS);
+      await Promise.allSettled(this.#batches.map((place) => place.then((batch) => batch && submitter.cancel(batch))));
+      clearTimeout(timer);
+    }
+    submitter.stop();
+    await this.#slices.return();
+  }
+
+  /** Fills the window, and waits until its oldest batch has been submitted. */
+  async #oldest(): Promise<Batch | undefined> {
+    const { signal, batchesMax } = this.#pipeline;
+    while (this.#batches.length < Math.min(batchesMax, BATCHES_MIN + this.#endsMs.length)) this.#extend();
+    const oldest = this.#batches[0] as Promise<Batch | undefined>;
+    return await untilAborted(oldest, signal, () => cancelled(signal as AbortSignal));
+  }
+
+  /**
+   * Adds a place to the window. Its rows are read only in its turn, so the window holds few rows in memory. Turns are
+   * taken in order, so fewer than `SUBMISSIONS_MAX` batches can overtake one that waits for a quota or has been refused.
+   */
+  #extend(): void {
+    const previous = this.#batches.at(-1);
+    const earlier = this.#batches.at(-SUBMISSIONS_MAX);
+    const turn = this.#lastTurn.then(async () => {
+      // Until a batch has determined the circuit version, submit one at a time.
+      await (circuitOf(this.#pipeline.job) === undefined ? previous : earlier);
+      return await this.#slices.next();
+    });
+    this.#lastTurn = turn;
+    const batch = turn.then(({ done, value }) => (done ? undefined : this.#submitter.submit(value)));
+    batch.catch(() => {});
+    this.#batches.push(batch);
+  }
+
+  /** Writes those results of a batch that no earlier run has written. */
+  async #collect({ offset, taskId, rejections }: Batch): Promise<void> {
+    const { job, batchesMax } = this.#pipeline;
+    const written = Math.max(0, this.#pass.done - offset);
+    const received = rejections.slice(0, written).filter((rejection) => rejection === undefined).length;
+    const results = taskId === undefined ? undefined : this.#resultsOf(taskId, received);
+    const collecting = new AbortController();
+    if (taskId !== undefined) this.#reportStatus(taskId, job.proved - received, collecting.signal).catch(() => {});
+    try {
+      for (const rejection of rejections.slice(written)) {
+        const result = rejection ?? (await results?.next())?.value;
+        this.#pass.append(result ?? { code: 'task_not_found', error: `batch ${taskId} has no result for this row` });
+        this.#report(job.proved);
+      }
+    } finally {
+      collecting.abort();
+      await results?.return(undefined);
+    }
+    if (taskId === undefined) return;
+    const nowMs = performance.now();
+    this.#endsMs = [...this.#endsMs.slice(-batchesMax).filter((endMs) => nowMs - endMs < RECENT_MS), nowMs];
+  }
+
+  /** Yields the results of a batch from position `first`. */
+  async *#resultsOf(taskId: string, first: number): AsyncGenerator<JobResult, undefined> {
+    const { client, signal } = this.#pipeline;
+    let next = first;
+    const after = first === 0 ? {} : { after: first - 1 };
+    for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
+      if (result.position !== next) return;
+      next += 1;
+      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
+    }
+  }
+
+  /**
+   * The gateway chooses the order of a batch's proofs, so the first row's result can be the last to arrive. This method
+   * reports the batch's progress meanwhile. It rejects when `signal` aborts.
+   */
+  async #reportStatus(taskId: string, provedBefore: number, signal: AbortSignal): Promise<void> {
+    const { client, report } = this.#pipeline;
+    if (report === undefined) return;
+    for (;;) {
+      await pause(STATUS_INTERVAL_MS, signal);
+      const status = await client.getTask<TaskOrBatch>(taskId, { signal, retriesMax: Number.POSITIVE_INFINITY });
+      this.#report(provedBefore + (status.counts?.completed ?? 0));
+    }
+  }
+
+  #report(proved: number): void {
+    this.#reported = Math.max(this.#reported, proved);
+    this.#pipeline.report?.(this.#reported);
+  }
+}
