@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
 import { R, toHex, WITNESS_WIRES_MAX, witnessLimitText } from '../../src/common/index.ts';
+import { ItemChecks } from '../../src/gateway/tasks/item-checks.ts';
 import { inputValuesMax, parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
 import type { Submitter } from '../../src/gateway/tasks/submission.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
@@ -63,8 +64,12 @@ describe('POST /tasks/prove', () => {
       hasher,
       'server.body_limit_bytes': 1024,
     };
-    const hashOf = async (body: object) =>
-      toHex((await parseProveRequest({ circuit_id: 'product', ...body }, submitter, deps)).hash);
+    const hashOf = async (body: object) => {
+      const itemChecks = new ItemChecks('inputs' in body, submitter.admission);
+      return toHex(
+        (await parseProveRequest({ circuit_id: 'product', ...body }, { ...submitter, itemChecks }, deps)).hash,
+      );
+    };
     const bodies = [
       { input },
       { inputs: [input] },
@@ -99,7 +104,12 @@ describe('POST /tasks/prove', () => {
     const client = createClient({ url: gateway.url });
     await assert.rejects(client.submitProof({ circuit_id: 'product', inputs: [input, { a: [1, 2] }] }), {
       field: 'inputs[1].a',
-      details: { expected: 1, given: 2 },
+      details: {
+        expected: 1,
+        given: 2,
+        rejected_items: [{ position: 1, code: 'invalid_input' }],
+        item_errors: ['inputs[1].a has 2 values; the circuit expects 1'],
+      },
     });
     await assert.rejects(client.submitProof({ circuit_id: 'product', input, expected_public_signals: [null, '5'] }), {
       details: { position: 1 },
