@@ -304,7 +304,11 @@ export const taskResponse = successResponse(
     verification_key_id: Type.Optional(Type.String({ description: 'SHA-256 of the verification key for this proof' })),
     verification_key_url: Type.Optional(Type.String({ description: 'path of that key, valid after a key rotation' })),
     ...failureFields,
-    waiting_reason: Type.Optional(Type.String({ description: 'human-readable reason why the task has not started' })),
+    waiting_reason: Type.Optional(
+      Type.String({
+        description: 'human-readable reason why the task has not started, or why the batch is not advancing',
+      }),
+    ),
     ...progressFields,
     cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
     resubmitted_from: resubmittedFrom,
@@ -316,6 +320,10 @@ export const taskResponse = successResponse(
         description: 'number of items in each status (batches only)',
       }),
     ),
+    proofs_per_second: Type.Optional(
+      Type.Number({ description: 'recent rate of an unfinished batch or chain; present only while it is advancing' }),
+    ),
+    estimated_completion_at: Type.Optional(time('time at which the batch or chain ends if it keeps proofs_per_second')),
   },
   {
     title: 'TaskOrBatch',
@@ -331,7 +339,7 @@ export const taskResponse = successResponse(
       Batch: {
         description: 'a batch or a transition chain, whose proofs are in its results',
         has: ['size', 'counts'],
-        mayHave: ['error', 'code'],
+        mayHave: ['error', 'code', 'proofs_per_second', 'estimated_completion_at'],
       },
     }),
   },

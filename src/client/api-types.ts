@@ -1442,7 +1442,7 @@ export interface TaskOrBatchFields {
   verification_key_url?: string;
   /** The party or component to which a failure is attributed. */
   fault?: Fault;
-  /** Human-readable reason why the task has not started. */
+  /** Human-readable reason why the task has not started, or why the batch is not advancing. */
   waiting_reason?: string;
   /** Number of proving attempts so far. */
   attempt: number;
@@ -1485,6 +1485,8 @@ export type CompletedTask = TaskOrBatchFields & {
   code?: undefined;
   size?: undefined;
   counts?: undefined;
+  proofs_per_second?: undefined;
+  estimated_completion_at?: undefined;
 };
 
 /** A task that the network could not prove. */
@@ -1499,6 +1501,8 @@ export type FailedTask = TaskOrBatchFields & {
   code: string;
   size?: undefined;
   counts?: undefined;
+  proofs_per_second?: undefined;
+  estimated_completion_at?: undefined;
 };
 
 /** A task that was cancelled before it had a proof. */
@@ -1513,6 +1517,8 @@ export type CancelledTask = TaskOrBatchFields & {
   code?: string;
   size?: undefined;
   counts?: undefined;
+  proofs_per_second?: undefined;
+  estimated_completion_at?: undefined;
 };
 
 /** A task that is waiting or running. */
@@ -1527,6 +1533,8 @@ export type UnfinishedTask = TaskOrBatchFields & {
   code?: string;
   size?: undefined;
   counts?: undefined;
+  proofs_per_second?: undefined;
+  estimated_completion_at?: undefined;
 };
 
 /** A batch or a transition chain, whose proofs are in its results. */
@@ -1551,6 +1559,10 @@ export type Batch = TaskOrBatchFields & {
     failed: number;
     cancelled: number;
   };
+  /** Recent rate of an unfinished batch or chain; present only while it is advancing. */
+  proofs_per_second?: number;
+  /** Time at which the batch or chain ends if it keeps proofs_per_second (UTC). */
+  estimated_completion_at?: string;
 };
 
 /** An entry of a task list, which omits the proof. */

@@ -7,7 +7,15 @@ import type { Client } from 'pg';
 import { sha256 } from '../../src/common/index.ts';
 import { Database } from '../../src/store/database.ts';
 import { type NewBatch, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
-import { assigned, completed, failed, sampleBatch, sampleContent, sampleTask } from '../support/store-samples.ts';
+import {
+  assigned,
+  completed,
+  failed,
+  pending,
+  sampleBatch,
+  sampleContent,
+  sampleTask,
+} from '../support/store-samples.ts';
 import { databasePerTest, HOUR_MS } from './support.ts';
 
 const CLUSTER = { clusterId: 'b0a9c1de-0000-4000-8000-000000000001', generation: 1 };
@@ -188,6 +196,41 @@ describe('batches', () => {
     const leader = { role: 'coordinator', name: 'c1', certificates: [], isLeader: true, preparations } as const;
     await store.scheduling.leaderStatus.report(leader, CLUSTER.clusterId);
     assert.match((await store.batches.findBatch('alice', id))?.waitingReason ?? '', /downloading .*1 B of 2 B/);
+  });
+
+  test("a batch has an estimate or a waiting reason, although the leader's clock is wrong", async () => {
+    const id = await insert('advancing', [1, 2, 3, 4, 5, 6]);
+    const ids = await itemsOf(id);
+    await client.query(
+      `SET session_replication_role = replica; -- The version needs no files.
+       INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
+       SELECT circuit_digest, '', 'c', '{"circuitId":"c"}', '{"keyBytes":1,"proofBytes":1}' FROM batches;
+       INSERT INTO cluster_status (generation, term, status) VALUES (1, 1, '{}')`,
+    );
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 });
+    const progress = async () => {
+      await client.query('UPDATE cluster_status SET updated_at = now()');
+      const batch = await store.batches.findBatch('alice', id);
+      return [batch?.estimate?.proofsPerSecond, batch?.waitingReason].join('');
+    };
+    const times = { startedAtMs: 1_700_000_000_000, completedAtMs: 1_700_000_000_500 };
+    assert.match(await progress(), /^the task is queued/);
+    await project(assigned(item(ids, 4), 0));
+    assert.equal(await progress(), '');
+    await project(completed(item(ids, 4), 0, times));
+    assert.equal(await progress(), '2');
+
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, {});
+    assert.match(await progress(), /^no worker/);
+    await store.scheduling.publishCapacity(CLUSTER.clusterId, { merkle: 2 });
+    await client.query(`UPDATE batches SET last_proof_at = now() - interval '1 minute'`);
+    await project(failed(item(ids, 1), 0, times), pending(item(ids, 3), 0, { errorCode: 'preempted' }));
+    assert.match(await progress(), /^the task was preempted/);
+
+    await project(completed(item(ids, 3), 0, times));
+    assert.equal(await progress(), '4');
+    await store.batches.cancelBatch('alice', id, 'r');
+    assert.equal(await progress(), '');
   });
 
   test('a batch reports a failed item immediately, but the batch status becomes "failed" only when all items have finished', async () => {

@@ -82,7 +82,7 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
  * Builds a batch's status response, which contains no proofs. Clients read the proofs from `GET /tasks/{id}/results`.
  */
 export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
-  const { failure } = row;
+  const { failure, estimate } = row;
   const { external_hash: _firstItemOnly, ...shared } = statementOf(row);
   return {
     success: true,
@@ -107,6 +107,10 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
     ...(row.metadata && { metadata: row.metadata }),
     size: row.size,
     counts: { ...row.counts },
+    ...(estimate && {
+      proofs_per_second: estimate.proofsPerSecond,
+      estimated_completion_at: estimate.completionAt.toISOString(),
+    }),
     request_id: requestId,
   };
 }

@@ -17,6 +17,7 @@ import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
 import { taskRowBytes } from '../storage.ts';
+import { type BatchProgress, batchProgress, type ProofTimes } from './batch-progress.ts';
 import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
@@ -39,7 +40,7 @@ import {
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import { PREPARATION_COLUMN, waitingColumn, waitingReasonOf } from './waiting-reasons.ts';
+import { PREPARATION_COLUMN, waitingColumn, waitOf } from './waiting-reasons.ts';
 
 /** Maximum number of items in a batch. */
 export const BATCH_SIZE_MAX = 1_000;
@@ -58,20 +59,20 @@ export type BatchStatus = 'pending' | 'in_progress' | 'completed' | 'failed' | '
  */
 export interface BatchRow
   extends Pick<
-    TaskRow,
-    | 'id'
-    | 'owner'
-    | 'circuitId'
-    | 'circuitDigest'
-    | 'trees'
-    | 'metadata'
-    | 'requestId'
-    | 'createdAt'
-    | 'startedAt'
-    | 'completedAt'
-    | 'fault'
-    | 'waitingReason'
-  > {
+      TaskRow,
+      | 'id'
+      | 'owner'
+      | 'circuitId'
+      | 'circuitDigest'
+      | 'trees'
+      | 'metadata'
+      | 'requestId'
+      | 'createdAt'
+      | 'startedAt'
+      | 'completedAt'
+      | 'fault'
+    >,
+    BatchProgress {
   /** Payload of the first item. */
   readonly payload: TaskPayload;
   /** The tree version at which a transition chain starts. */
@@ -159,34 +160,45 @@ const FIND_SAME = `SELECT id, cancel_requested_at IS NOT NULL AND status = 'open
   SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling FROM batches
 WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
-/** OFFSET 0 keeps a condition on the status out of the subquery, so the planner must read the items by their batch. */
-const ITEMS = '(SELECT * FROM tasks WHERE batch_id = batches.id ORDER BY position OFFSET 0) AS tasks';
+/**
+ * Returns a relation with the item that has `status` at `position`, an SQL expression. OFFSET 0 keeps the condition on the
+ * status out of the subquery, so the planner must find the item by its batch.
+ */
+const itemAt = (position: string, status: TaskStatus): string => `(
+  SELECT id, status, position, owner, circuit_digest, worker_id, error_code, error_message, failures, not_before
+  FROM tasks WHERE batch_id = batches.id AND position = ${position} OFFSET 0
+) AS tasks WHERE status = '${status}'`;
 
-/** Reads a batch with its item counts by status and the failed item with the lowest position, if any. */
+/**
+ * Reads a batch with its item counts by status, the times of its proofs while it is unfinished, and its first pending,
+ * assigned and failed items. Among the pending items, one that has been attempted says more about the wait.
+ */
 const FIND = `
-SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*
+SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at
 FROM batches
 CROSS JOIN LATERAL (
   SELECT payload, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
   SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
-         max(attempt) AS attempt, min(started_at) AS started_at
+         max(attempt) AS attempt, min(started_at) AS started_at,
+         coalesce(min(position) FILTER (WHERE error_code IS NOT NULL AND status = 'pending'),
+                  min(position) FILTER (WHERE status = 'pending')) AS pending_position,
+         min(position) FILTER (WHERE status = 'assigned') AS assigned_position,
+         min(position) FILTER (WHERE status = 'failed') AS failed_position,
+         string_agg(timestamptz_send(started_at) || timestamptz_send(completed_at), '')
+           FILTER (WHERE batches.ended_at IS NULL AND status = 'completed') AS proof_times
   FROM tasks WHERE batch_id = batches.id AND ${IS_CURRENT_ITEM}
 ) AS counts
 LEFT JOIN LATERAL (
-  SELECT ${waitingColumn('true')} FROM (
-    SELECT owner, circuit_digest, error_code, error_message, failures, not_before FROM ${ITEMS}
-    WHERE status = 'pending' AND counts.count_pending > 0 ORDER BY position LIMIT 1
-  ) AS tasks
+  SELECT ${waitingColumn('true')} FROM ${itemAt('pending_position', 'pending')} LIMIT 1
 ) AS first_pending ON true
 LEFT JOIN LATERAL (
-  SELECT ${PREPARATION_COLUMN} FROM ${ITEMS}
-  WHERE status = 'assigned' AND counts.count_assigned > 0 ORDER BY position LIMIT 1
+  SELECT ${PREPARATION_COLUMN} FROM ${itemAt('assigned_position', 'assigned')} LIMIT 1
 ) AS first_assigned ON true
 LEFT JOIN LATERAL (
-  SELECT position, error_code, error_message, failures FROM ${ITEMS}
-  WHERE status = 'failed' AND batches.failed > 0 AND ${IS_CURRENT_ITEM} ORDER BY position LIMIT 1
+  SELECT position, error_code, error_message, failures
+  FROM ${itemAt('failed_position', 'failed')} AND ${IS_CURRENT_ITEM} LIMIT 1
 ) AS failure ON true
 WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
 
@@ -463,6 +475,29 @@ const itemResultOf = (row: Row): ItemResult => ({
   ...(row.status === 'failed' && lastFaultOf(row)),
 });
 
+/** Decodes pairs of timestamps in PostgreSQL's binary format: microseconds, as big-endian 64-bit integers. */
+function proofTimesOf(bytes: Buffer): ProofTimes[] {
+  const msAt = (offset: number): number =>
+    (bytes.readInt32BE(offset) * 2 ** 32 + bytes.readUInt32BE(offset + 4)) / 1_000;
+  const times: ProofTimes[] = [];
+  for (let offset = 0; offset < bytes.length; offset += 16)
+    times.push({ startMs: msAt(offset), endMs: msAt(offset + 8) });
+  return times;
+}
+
+function progressOf(row: Row, counts: BatchRow['counts']): BatchProgress {
+  const hasEstimate = row.proof_times !== null && row.cancel_requested_at === null;
+  return batchProgress({
+    proofs: hasEstimate ? proofTimesOf(row.proof_times) : [],
+    remaining: counts.pending + counts.assigned + counts.in_progress,
+    // A worker does not report the start of a quick proof, so the item stays assigned.
+    isProving: counts.in_progress > 0 || (counts.assigned > 0 && !row.preparation),
+    wait: waitOf(row),
+    lastProofAtMs: row.last_proof_at?.getTime(),
+    nowMs: row.read_at.getTime(),
+  });
+}
+
 function batchRowOf(row: Row): BatchRow {
   const counts = Object.fromEntries(
     TASK_STATUSES.map((status) => [status, row[`count_${status}`] as number]),
@@ -485,7 +520,7 @@ function batchRowOf(row: Row): BatchRow {
     ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
     attempt: row.attempt as number,
     ...lastFaultOf(row),
-    ...waitingReasonOf(row),
+    ...(row.status === 'open' && progressOf(row, counts)),
     failure:
       row.error_code === null
         ? undefined

@@ -8,7 +8,7 @@ import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
 import type { Metadata } from './metadata.ts';
 import type { TreeReference } from './submission-types.ts';
-import { waitingReasonOf } from './waiting-reasons.ts';
+import { waitOf } from './waiting-reasons.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -170,6 +170,7 @@ export function taskRowOf(row: Row): TaskRow {
 }
 
 export function taskSummaryOf(row: Row): TaskSummary {
+  const wait = waitOf(row);
   return {
     status: row.status as TaskStatus,
     ...commonFieldsOf(row),
@@ -179,7 +180,7 @@ export function taskSummaryOf(row: Row): TaskSummary {
     errorCode: optional(row.error_code, String),
     errorMessage: optional(row.error_message, String),
     ...(row.status === 'failed' && lastFaultOf(row)),
-    ...waitingReasonOf(row),
+    ...(wait && { waitingReason: wait.reason }),
     startedAt: optional(row.started_at, (value) => value as Date),
     completedAt: optional(row.completed_at, (value) => value as Date),
     cancelRequestedAt: optional(row.cancel_requested_at, (value) => value as Date),

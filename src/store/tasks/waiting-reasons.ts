@@ -27,7 +27,7 @@ const IS_LEADER_FULL = `EXISTS (SELECT FROM service_reports
   WHERE role = 'coordinator' AND report @> '{"isLeader": true, "isDiskFull": true}' AND updated_at > now() - interval '6 s')`;
 
 /**
- * Returns the SQL for the `waiting` column, which `waitingReasonOf` reads. The query must read a relation named `tasks`
+ * Returns the SQL for the `waiting` column, which `waitOf` reads. The query must read a relation named `tasks`
  * with `owner`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`, and return `payload`. The column is null unless
  * the SQL condition `isPending` is true.
  */
@@ -41,7 +41,7 @@ export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPendi
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
 /**
- * A column for a query on `tasks`, which `waitingReasonOf` also reads: the download or load for which an assigned task
+ * A column for a query on `tasks`, which `waitOf` also reads: the download or load for which an assigned task
  * waits, from the leader's report.
  */
 export const PREPARATION_COLUMN = `CASE WHEN status = 'assigned' THEN (
@@ -51,31 +51,35 @@ export const PREPARATION_COLUMN = `CASE WHEN status = 'assigned' THEN (
 
 const MIB = 1024 * 1024;
 
-export function waitingReasonOf({ waiting, preparation, payload }: Row): { readonly waitingReason?: string } {
-  if (preparation) return { waitingReason: preparationReasonOf(preparation) };
-  if (!waiting) return {};
+export interface Wait {
+  readonly reason: string;
+  /** Whether the task cannot start until someone repairs or changes the network. Other waits end by themselves. */
+  readonly needsAction: boolean;
+}
+
+/** Returns why the task of `row` has not started, or undefined if it does not wait. */
+export function waitOf({ waiting, preparation, payload }: Row): Wait | undefined {
+  const obstacle = waiting && obstacleOf(waiting, payload.kind);
+  if (obstacle) return { reason: obstacle, needsAction: true };
+  if (preparation) return { reason: preparationReasonOf(preparation), needsAction: false };
+  return waiting ? { reason: queueReasonOf(waiting), needsAction: false } : undefined;
+}
+
+/** Explains why no worker can get a pending task. Returns undefined if one can. */
+function obstacleOf(waiting: Row, kind: string): string | undefined {
   const { suspended, cost, capacity, manifest, owner, dedicated } = waiting;
-  if (suspended !== null) {
-    return {
-      waitingReason: `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`,
-    };
-  }
+  if (suspended !== null)
+    return `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`;
   if (capacity === null || !waiting.hasLeader)
-    return { waitingReason: 'no coordinator is scheduling tasks; check the coordinators with zkraft status' };
+    return 'no coordinator is scheduling tasks; check the coordinators with zkraft status';
   const pools = dedicated ? [owner] : [owner, undefined];
-  const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(payload.kind, pool)] ?? -1));
-  if (offeredBytes < 0 && dedicated) {
-    return {
-      waitingReason: `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite --owners ${owner}`,
-    };
-  }
-  if (offeredBytes < 0)
-    return { waitingReason: 'no worker is available for this kind of task; zkraft status shows the remedy' };
+  const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(kind, pool)] ?? -1));
+  if (offeredBytes < 0 && dedicated)
+    return `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite --owners ${owner}`;
+  if (offeredBytes < 0) return 'no worker is available for this kind of task; zkraft status shows the remedy';
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
-  if (keyBytes + proofBytes <= offeredBytes) return { waitingReason: queueReasonOf(waiting) };
-  return {
-    waitingReason: `the circuit needs ${Math.ceil((keyBytes + proofBytes) / MIB)} MiB of memory, but the largest worker offers ${Math.floor(offeredBytes / MIB)} MiB; add a larger worker or raise worker.memory_mb`,
-  };
+  if (keyBytes + proofBytes <= offeredBytes) return undefined;
+  return `the circuit needs ${Math.ceil((keyBytes + proofBytes) / MIB)} MiB of memory, but the largest worker offers ${Math.floor(offeredBytes / MIB)} MiB; add a larger worker or raise worker.memory_mb`;
 }
 
 const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Row): string =>

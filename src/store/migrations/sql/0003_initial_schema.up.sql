@@ -198,6 +198,8 @@ CREATE TABLE batches (
     WHEN cancelled > 0 THEN 'cancelled'
     ELSE 'completed' END) STORED,
   ended_at timestamptz(3),
+  -- When the last proof of an item was stored. Unlike tasks.completed_at, it can be compared with the database's clock.
+  last_proof_at timestamptz(3),
   cancel_requested_at timestamptz(3),
 
   CONSTRAINT batches_count_check CHECK (completed + failed + cancelled <= size),
@@ -707,6 +709,7 @@ BEGIN
     CONTINUE WHEN finished.batch_id IS NULL;
     UPDATE batches SET
       completed = completed + finished.completed, failed = failed + finished.failed, cancelled = cancelled + finished.cancelled,
+      last_proof_at = CASE WHEN finished.completed > 0 THEN now() ELSE last_proof_at END,
       ended_at = CASE WHEN completed + failed + cancelled + finished.tasks = size THEN coalesce(finished.at, now()) END
     WHERE id = finished.batch_id RETURNING status INTO batch_status;
     IF batch_status <> 'open' THEN
