@@ -9,6 +9,7 @@
  */
 import { backoffMs, calldataFromJson, formatDurationMs, isErrorCode, ZkraftError } from '../common/core/index.ts';
 import type {
+  Batch,
   BatchResult,
   CancelledTask,
   CompletedTask,
@@ -52,6 +53,8 @@ import { exactJson, witnessText } from './values.ts';
 const POLL_MS = 20_000;
 /** Time allowed for a long poll's response in addition to the requested wait. */
 const POLL_SLACK_MS = 10_000;
+/** Interval at which the status of a batch is read for `onUpdate`. A long poll does not end when the batch advances. */
+const UPDATE_MS = 2_000;
 const WAIT_MS = 10 * 60_000;
 const RESULTS_MS = 60 * 60_000;
 /** Minimum interval between requests for batch results, unless the previous response contained a full page. */
@@ -92,6 +95,10 @@ export class TaskError extends ZkraftError {
     this.task = task;
   }
 }
+
+/** Returns a text that changes when `WaitOptions.onUpdate` is due. */
+const stateOf = (task: TaskOrBatch): string =>
+  JSON.stringify([task.status, task.attempt, task.waiting_reason, task.counts, task.proofs_per_second]);
 
 type SubmitOptions = WriteOptions & Pick<Request, 'hasDeadline'>;
 
@@ -180,10 +187,10 @@ export function createTaskClient(transport: Transport): TaskClient {
         // returns early enough for a timeout to name the status.
         const leftMs = Math.max(1, endMs - requestedMs);
         const firstMs = onUpdate || transport.arePollsBusy ? 0 : leftMs / 2;
-        const waitMs = Math.min(POLL_MS, last === undefined ? firstMs : leftMs);
+        const pollMs = onUpdate && last?.counts ? UPDATE_MS : POLL_MS;
+        const waitMs = Math.min(pollMs, last === undefined ? firstMs : leftMs);
         const task: T = await poll(taskId, waitMs, { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY });
-        const changed =
-          last?.status !== task.status || last.attempt !== task.attempt || last.waiting_reason !== task.waiting_reason;
+        const changed = last === undefined || stateOf(last) !== stateOf(task);
         const wasImmediate = last !== undefined && performance.now() - requestedMs < IDLE_BACKOFF.initialMs;
         last = task;
         if (changed) onUpdate?.(task);
@@ -206,18 +213,24 @@ export function createTaskClient(transport: Transport): TaskClient {
   }
 
   async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
-    const { signal, timeoutMs = RESULTS_MS, after } = options;
+    const { signal, timeoutMs = RESULTS_MS, after, onUpdate } = options;
     const deadline = timeoutSignal(timeoutMs);
-    const combinedSignal = eitherSignal(signal, deadline);
+    const call = { signal: eitherSignal(signal, deadline), retriesMax: Number.POSITIVE_INFINITY };
+    const waitMs = onUpdate ? UPDATE_MS : POLL_MS;
+    let updatedMs = performance.now();
     let next = after;
     for (;;) {
       const requestedMs = performance.now();
       const path = withQuery(pathOf(taskId, '/results'), { after: next });
       let page: ResultsPage;
       try {
+        if (onUpdate && requestedMs - updatedMs >= UPDATE_MS) {
+          updatedMs = requestedMs;
+          onUpdate(await poll<Batch>(taskId, 0, call));
+        }
         page = await transport.call<ResultsPage>(
-          { method: 'GET', path, waitMs: POLL_MS, timeoutMs: POLL_MS + POLL_SLACK_MS },
-          { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY },
+          { method: 'GET', path, waitMs, timeoutMs: POLL_MS + POLL_SLACK_MS },
+          call,
           { results: 'array' },
         );
       } catch (thrown) {

@@ -9,6 +9,7 @@ import type { EntrySource, LeafReader, Wording } from '../common/inputs/core.ts'
 import type {
   AddCircuitBody,
   ApiKey,
+  Batch,
   BatchResult,
   CancelledTask,
   ChangeEntriesBody,
@@ -419,7 +420,8 @@ export interface WaitOptions<T = Task> extends Pick<CallOptions, 'signal'> {
   readonly timeoutMs?: number;
   /**
    * Callback invoked with the task after the first poll, and whenever a later poll returns a different status,
-   * attempt number or waiting reason.
+   * attempt number or waiting reason. A batch is then polled every 2 seconds, and a change of its `counts` or
+   * `proofs_per_second` is reported too.
    */
   readonly onUpdate?: (task: T) => void;
 }
@@ -431,6 +433,12 @@ export interface ResultsOptions extends Pick<CallOptions, 'signal'> {
   readonly timeoutMs?: number;
   /** The `position` of the last result already received. Set this option to resume an interrupted read. */
   readonly after?: number;
+  /**
+   * Callback invoked with the batch's status about every 2 seconds, at the cost of one request each time. Use its `counts`,
+   * `proofs_per_second` and `estimated_completion_at` to show progress. The number of results does not show it, because
+   * one unfinished item holds back the results after it.
+   */
+  readonly onUpdate?: (batch: Batch) => void;
 }
 
 export interface RetryOptions {

@@ -4,6 +4,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { after, afterEach, before, describe, it } from 'node:test';
 import {
+  type Batch,
   type Client,
   type ClientOptions,
   createClient,
@@ -223,6 +224,14 @@ describe('waitForTask', () => {
     assert.deepEqual(done, task('completed', { proof, public_signals: ['3', '0'], merkle_root: '3', worker_id: 'w1' }));
     assert.equal(received[0]?.url, `/api/v1/tasks/${id}`);
     assert.equal(received[1]?.url, `/api/v1/tasks/${id}?wait=20000ms`);
+  });
+
+  it('waitForTask polls a batch more often for onUpdate, and reports its counts', async () => {
+    replies = [1, 2, 3].map((n) => json(200, task(n < 3 ? 'in_progress' : 'completed', { counts: { completed: n } })));
+    const updates: number[] = [];
+    await client().waitForTask<Batch>(id, { onUpdate: ({ counts }) => void updates.push(counts.completed) });
+    assert.deepEqual(updates, [1, 2, 3]);
+    assert.equal(received[1]?.url, `/api/v1/tasks/${id}?wait=2000ms`);
   });
 
   it('waitForTask resolves with the task and its error, instead of rejecting, if the task failed', async () => {
