@@ -232,17 +232,22 @@ export class ProofCollector {
     const { client, terminal, signal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
-    const timer = this.#watchWaiting();
+    const onUpdate = (batch: Batch): void => {
+      const { completed, failed, cancelled } = batch.counts;
+      progress.count(completed, size - failed - cancelled, 'proofs', batch.proofs_per_second ?? 0);
+      this.#noteWaiting(batch);
+    };
     const results: BatchResult[] = [];
     try {
-      for await (const result of client.batchResults(taskId, { signal, timeoutMs: this.#options.timeoutMs })) {
-        timer.refresh();
+      for await (const result of client.batchResults(taskId, {
+        signal,
+        timeoutMs: this.#options.timeoutMs,
+        onUpdate,
+      })) {
         results.push(result);
-        progress.count(results.length, size, 'proofs');
         await onResult(result);
       }
     } finally {
-      clearInterval(timer);
       progress.stop();
     }
     return results;
@@ -259,9 +264,9 @@ export class ProofCollector {
   }
 
   readonly #noteWaiting = ({ waiting_reason: waitingReason }: TaskOrBatch): void => {
-    if (waitingReason === undefined || waitingReason === this.#waitingReason) return;
+    if (waitingReason === this.#waitingReason) return;
     this.#waitingReason = waitingReason;
-    this.#context.terminal.note(`Waiting: ${waitingReason}`);
+    if (waitingReason !== undefined) this.#context.terminal.note(`Waiting: ${waitingReason}`);
   };
 
   #keyOf({ circuit_id: id, circuit_version: version }: TaskOrBatch | BatchResult): Promise<VerificationKey> {

@@ -1,8 +1,8 @@
 /**
  * Command output: results, events, progress bars and tables.
  *
- * Results go to standard output, which contains only JSON under `--json`. Notes and progress go to standard error, and
- * progress bars appear only on a terminal.
+ * Results go to standard output, which contains only JSON under `--json`. Notes and progress go to standard error.
+ * Progress bars appear only on a terminal. Elsewhere, a count is printed as an occasional line.
  */
 import { createRequire } from 'node:module';
 import { fill, wrapText } from '../common/index.ts';
@@ -10,8 +10,11 @@ import { fill, wrapText } from '../common/index.ts';
 export interface Progress {
   /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */
   update(fraction: number, stage: string): void;
-  /** Sets the progress as a count of `unit`, such as `proofs`. The bar adds the rate and the time remaining. */
-  count(done: number, total: number, unit: string): void;
+  /**
+   * Sets the progress as a count of `unit`, such as `proofs`. The bar adds the rate and the time remaining. It measures
+   * the rate itself, unless the caller gives `perSecond`, which is 0 if the work is not advancing.
+   */
+  count(done: number, total: number, unit: string, perSecond?: number): void;
   /** Erases the bar. Idempotent. */
   stop(): void;
 }
@@ -23,6 +26,9 @@ export const ERASE_LINE = '\r\u001b[K';
 const BAR_COLUMNS = 16;
 /** A speed that was measured over a shorter time is too erratic to show. */
 const MEASURE_MS_MIN = 1_000;
+/** Without a terminal, the interval between lines of progress doubles from the first value to the second. */
+const LINE_INTERVAL_MS_MIN = 5_000;
+const LINE_INTERVAL_MS_MAX = 30_000;
 
 export class Terminal {
   readonly json: boolean;
@@ -64,7 +70,7 @@ export class Terminal {
   /** Shows a progress bar until it is stopped, or until the command prints its result or ends. */
   progress(title: string): Progress {
     const stream = this.#streams.stderr;
-    if (this.json || stream.isTTY !== true) return { update: () => {}, count: () => {}, stop: () => {} };
+    if (this.json || stream.isTTY !== true) return this.#progressLines(title);
     const { MultiBar, Presets } = createRequire(import.meta.url)('cli-progress') as typeof import('cli-progress');
     // Unlike a SingleBar, a MultiBar draws on the cursor's current line, so it continues below other output.
     const bars = new MultiBar(
@@ -85,7 +91,8 @@ export class Terminal {
       bar.update(Math.min(100, Math.floor(fraction * 100) || 0), { text });
     const progress: Progress = {
       update: (fraction, stage) => show(fraction, meter.describeStage(fraction, stage, performance.now())),
-      count: (done, total, unit) => show(done / total, meter.describeCount(done, total, unit, performance.now())),
+      count: (done, total, unit, perSecond) =>
+        show(done / total, meter.describeCount(done, total, unit, performance.now(), perSecond)),
       stop: () => {
         if (!this.#bars.has(progress)) return;
         this.#bars.delete(progress);
@@ -94,6 +101,22 @@ export class Terminal {
     };
     this.#bars.add(progress);
     return progress;
+  }
+
+  /** Reports counts as notes, for a log. A short command prints none. */
+  #progressLines(title: string): Progress {
+    const meter = new ProgressMeter();
+    let intervalMs = LINE_INTERVAL_MS_MIN;
+    let printedMs = performance.now();
+    const count: Progress['count'] = (done, total, unit, perSecond) => {
+      const nowMs = performance.now();
+      const text = meter.describeCount(done, total, unit, nowMs, perSecond);
+      if (nowMs - printedMs < intervalMs) return;
+      printedMs = nowMs;
+      intervalMs = Math.min(2 * intervalMs, LINE_INTERVAL_MS_MAX);
+      this.note(`${title}: ${text}`);
+    };
+    return { update: () => {}, count, stop: () => {} };
   }
 
   /**
@@ -164,10 +187,10 @@ export class ProgressMeter {
     return speed === undefined ? stage : `${stage}, ${timeLeft((1 - fraction) / speed)}`;
   }
 
-  describeCount(done: number, total: number, unit: string, nowMs: number): string {
-    const speed = this.#speed(done, nowMs);
+  describeCount(done: number, total: number, unit: string, nowMs: number, perSecond?: number): string {
+    const speed = perSecond ?? this.#speed(done, nowMs);
     const count = `${done}/${total} ${unit}`;
-    if (speed === undefined) return count;
+    if (!speed) return count;
     return `${count}, ${Number(speed.toPrecision(3))}/s, ${timeLeft((total - done) / speed)}`;
   }
 

@@ -165,6 +165,8 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
       .filter(([, count]) => count !== 0)
       .map(([status, count]) => `${count} ${status}`)
       .join(', '),
+    Rate: task.proofs_per_second && `${task.proofs_per_second} proofs/s`,
+    'Estimated end': task.estimated_completion_at,
     'Item of': task.batch_id && `${task.batch_id}, position ${task.position}`,
     Circuit: task.circuit_id,
     'Circuit version': task.circuit_version,

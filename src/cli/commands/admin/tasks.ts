@@ -62,8 +62,18 @@ const show = defineCommand(
       return requireTask((await store.control.taskHistory(id)) ?? (await store.batches.findBatch(undefined, id)), id);
     });
     if ('task' in found) return terminal.result({ success: true, ...historyJson(found) }, historyLines(found));
-    const { id, status, circuitId, owner, counts, failure } = found;
-    const lines = facts({ batch: id, status, circuit: circuitId, owner, ...counts, 'first error': failure?.message });
+    const { id, status, circuitId, owner, counts, failure, estimate, waitingReason } = found;
+    const lines = facts({
+      batch: id,
+      status,
+      circuit: circuitId,
+      owner,
+      ...counts,
+      rate: estimate && `${estimate.proofsPerSecond} proofs/s`,
+      'estimated end': estimate?.completionAt.toISOString(),
+      waiting: waitingReason,
+      'first error': failure?.message,
+    });
     terminal.result({ success: true, batch: batchJson(found) }, lines);
   },
 );
@@ -217,7 +227,16 @@ function statusOf({ status, resubmittedAs, cancelRequestedAt, completedAt }: Tas
   return cancelRequestedAt !== undefined && completedAt === undefined ? `${status}, cancelling` : status;
 }
 
-const batchJson = ({ id, owner, status, size, counts }: BatchRow) => ({ batch_id: id, owner, status, size, counts });
+const batchJson = ({ id, owner, status, size, counts, estimate, waitingReason }: BatchRow) => ({
+  batch_id: id,
+  owner,
+  status,
+  size,
+  counts,
+  proofs_per_second: estimate?.proofsPerSecond,
+  estimated_completion_at: estimate?.completionAt.toISOString(),
+  waiting_reason: waitingReason,
+});
 
 const taskJson = (task: TaskRow) => ({
   task_id: task.id,
