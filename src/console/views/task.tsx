@@ -28,7 +28,7 @@ import {
   type Tone,
   Value,
 } from '../components.tsx';
-import { formatCount, formatElapsed, labelOf, plural, shortId } from '../format.ts';
+import { formatCount, formatDecimal, formatElapsed, formatMs, labelOf, plural, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Form } from '../forms.tsx';
 import { circuitPath, taskPath, treePath } from '../location.ts';
 import { BulkDialog } from './bulk.tsx';
@@ -249,11 +249,24 @@ function Timeline(task: TaskOrBatch) {
 }
 
 function BatchProgress({ task }: { task: Batch }) {
-  const { size, counts } = task;
+  const { size, counts, proofs_per_second: rate, estimated_completion_at: endAt } = task;
   const { completed, failed, cancelled } = counts;
+  const remaining = size - completed - failed - cancelled;
   return (
     <Card title="Progress" note={`${formatCount(completed)} of ${formatCount(size)} proved`}>
       <Bar label="Finished items" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
+      {rate && endAt && (
+        <Facts
+          facts={{
+            Rate: `${formatDecimal(rate)} proofs/s`,
+            'Estimated end': (
+              <>
+                <Time at={endAt} />, in {formatMs(Math.ceil(remaining / rate) * 1_000)}
+              </>
+            ),
+          }}
+        />
+      )}
       {isFinished(task) && completed > 0 && <BatchProofs {...task} />}
     </Card>
   );
