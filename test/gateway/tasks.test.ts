@@ -429,6 +429,21 @@ describe('batches', () => {
     assert.match(json.error, /position 1: five times/);
   });
 
+  test('the status of a batch has a rate and an estimated end until its last item has finished', async () => {
+    const id = await submitted();
+    const proof = { ...PROOF, startedAtMs: Date.now() - 500 };
+    const finish = (position: number) =>
+      fixture.finishItem(id, position, { ...proof, completedAtMs: proof.startedAtMs + 500 });
+    await finish(2);
+    const { json: advancing } = await get(url, `/api/v1/tasks/${id}`);
+    assert.equal(advancing.proofs_per_second, 2);
+    assert.ok(advancing.estimated_completion_at > advancing.created_at);
+    await finish(0);
+    await finish(1);
+    const { json: finished } = await get(url, `/api/v1/tasks/${id}`);
+    assert.deepEqual([finished.proofs_per_second, finished.estimated_completion_at], [undefined, undefined]);
+  });
+
   test('batch results are returned in request order as items finish, and every page but the last has next_after', async (t) => {
     const id = await submitted();
     const path = `/api/v1/tasks/${id}/results`;
