@@ -10,8 +10,8 @@ import { type ErrorCode, pickSetupStatus, untilAborted, ZkraftError } from '../c
 import type { Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
 import type { JobDirectory, JobPass, JobResult } from './job-files.ts';
 import type { Rows } from './job-rows.ts';
-import { cancelled, pause } from './transport.ts';
-import type { CallOptions, Client, SubmittedTask, WriteOptions } from './types.ts';
+import { cancelled } from './transport.ts';
+import type { CallOptions, Client, ResultsOptions, SubmittedTask, WriteOptions } from './types.ts';
 import { jsonOf } from './values.ts';
 
 /**
@@ -29,8 +29,6 @@ const BATCHES_MIN = 8;
 const RECENT_MS = 60_000;
 /** Maximum number of submissions in progress. The client, the gateway and PostgreSQL can each work on one. */
 const SUBMISSIONS_MAX = 3;
-/** Time between two requests for the status of the oldest batch. */
-const STATUS_INTERVAL_MS = 2_000;
 /** Maximum time that an aborted job spends on cancelling its batches. */
 const CANCEL_MS = 10_000;
 
@@ -80,7 +78,7 @@ export interface Pipeline<Item> {
     shared: SharedFields & { fresh: true },
     call: WriteOptions,
   ) => Promise<SubmittedTask>;
-  readonly report: ((proved: number) => void) | undefined;
+  readonly report: ((proved: number, waitingReason?: string) => void) | undefined;
   readonly warn: (message: string) => void;
 }
 
@@ -345,8 +343,6 @@ class BatchWindow<Item> {
     const written = Math.max(0, this.#pass.done - offset);
     const received = rejections.slice(0, written).filter((rejection) => rejection === undefined).length;
     const results = taskId === undefined ? undefined : this.#resultsOf(taskId, received);
-    const collecting = new AbortController();
-    if (taskId !== undefined) this.#reportStatus(taskId, job.proved - received, collecting.signal).catch(() => {});
     try {
       for (const rejection of rejections.slice(written)) {
         const result = rejection ?? (await results?.next())?.value;
@@ -354,7 +350,6 @@ class BatchWindow<Item> {
         this.#report(job.proved);
       }
     } finally {
-      collecting.abort();
       await results?.return(undefined);
     }
     if (taskId === undefined) return;
@@ -364,32 +359,23 @@ class BatchWindow<Item> {
 
   /** Yields the results of a batch from position `first`. */
   async *#resultsOf(taskId: string, first: number): AsyncGenerator<JobResult, undefined> {
-    const { client, signal } = this.#pipeline;
+    const { client, job, signal, report } = this.#pipeline;
+    const provedBefore = job.proved - first;
+    // The gateway chooses the order of a batch's proofs, so the first row's result can be the last to arrive.
+    const onUpdate: ResultsOptions['onUpdate'] = ({ counts, waiting_reason }) =>
+      this.#report(provedBefore + counts.completed, waiting_reason);
     let next = first;
     const after = first === 0 ? {} : { after: first - 1 };
-    for await (const result of client.batchResults(taskId, { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after })) {
+    const options = { signal, timeoutMs: Number.POSITIVE_INFINITY, ...after, ...(report && { onUpdate }) };
+    for await (const result of client.batchResults(taskId, options)) {
       if (result.position !== next) return;
       next += 1;
       yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
     }
   }
 
-  /**
-   * The gateway chooses the order of a batch's proofs, so the first row's result can be the last to arrive. This method
-   * reports the batch's progress meanwhile. It rejects when `signal` aborts.
-   */
-  async #reportStatus(taskId: string, provedBefore: number, signal: AbortSignal): Promise<void> {
-    const { client, report } = this.#pipeline;
-    if (report === undefined) return;
-    for (;;) {
-      await pause(STATUS_INTERVAL_MS, signal);
-      const status = await client.getTask<TaskOrBatch>(taskId, { signal, retriesMax: Number.POSITIVE_INFINITY });
-      this.#report(provedBefore + (status.counts?.completed ?? 0));
-    }
-  }
-
-  #report(proved: number): void {
+  #report(proved: number, waitingReason?: string): void {
     this.#reported = Math.max(this.#reported, proved);
-    this.#pipeline.report?.(this.#reported);
+    this.#pipeline.report?.(this.#reported, waitingReason);
   }
 }

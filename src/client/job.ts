@@ -65,8 +65,15 @@ export interface JobOptions {
   readonly batchRows?: number;
   /** Maximum number of submitted batches whose results are not yet written, 1 to 100. Default 64. A slow network gets fewer. */
   readonly batchesMax?: number;
-  /** Receives the number of proved rows. It includes proofs that the network has, but that wait for an earlier row. */
-  readonly onProgress?: (progress: { readonly proved: number; readonly total: number }) => void;
+  /**
+   * Receives the number of proved rows, including proofs that cannot be written until an earlier row has its result.
+   * `waitingReason` is the `waiting_reason` of the oldest unfinished batch, if something is holding it up.
+   */
+  readonly onProgress?: (progress: {
+    readonly proved: number;
+    readonly total: number;
+    readonly waitingReason?: string | undefined;
+  }) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
 }
@@ -267,7 +274,8 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
       const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
       if (difference) warn(`${difference}. Then ${RESTART}`);
     }
-    const report = onProgress && ((proved: number) => onProgress({ proved, total }));
+    const report: Pipeline<Item>['report'] =
+      onProgress && ((proved, waitingReason) => onProgress({ proved, total, waitingReason }));
     report?.(job.proved);
     const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, pin, shared, call);
     await job

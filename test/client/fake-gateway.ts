@@ -44,6 +44,8 @@ export async function startFakeGateway(t: TestContext) {
     unreadMax: 0,
     /** Requests for results wait until this many batches exist. */
     holdUntilBatches: 0,
+    /** If set, the first item of each batch waits for this reason, and the others are proved. */
+    waitingReason: undefined as string | undefined,
   };
   let read = 0;
   const server = createServer(async (request, response) => {
@@ -105,9 +107,19 @@ export async function startFakeGateway(t: TestContext) {
     if (action === 'cancel') gateway.cancelled.push(Number(id));
     if (action !== 'results') {
       const task = { task_id: id, status: 'completed', circuit_id: 'merkle-20', attempt: 1, created_at: '' };
-      const counts = { completed: batch.items.length };
-      return send({ ...task, counts, merkle_root: String(batch.version), circuit_version: batch.circuitVersion });
+      const progress = gateway.waitingReason && {
+        counts: { completed: batch.items.length - 1 },
+        waiting_reason: gateway.waitingReason,
+      };
+      return send({
+        ...task,
+        counts: { completed: 0 },
+        ...progress,
+        merkle_root: String(batch.version),
+        circuit_version: batch.circuitVersion,
+      });
     }
+    if (gateway.waitingReason !== undefined) return send({ results: [], next_after: -1 });
     while (batches.length < gateway.holdUntilBatches) await once(server, 'batch');
     const first = Number(searchParams.get('after') ?? -1) + 1;
     const results = batch.items.slice(first, first + 100).map((item, i) => ({

@@ -248,11 +248,14 @@ test('a job that is resumed in a batch with rejected items gives each row its ow
   assert.equal(submitted().length, 19);
 });
 
-test('a job reports the proofs of a batch whose first result has not arrived', { timeout: 60_000 }, async (t) => {
+test('a job reports the proofs and the waiting reason of a batch whose first result has not arrived', {
+  timeout: 60_000,
+}, async (t) => {
   const { gateway, run } = await setUp(t);
-  gateway.holdUntilBatches = 9;
+  gateway.waitingReason = 'no worker';
   const abort = new AbortController();
-  const onProgress = ({ proved = 0 }) => proved === 3 && abort.abort();
+  const onProgress = ({ proved = 0, waitingReason = '' }) =>
+    proved === 2 && waitingReason === 'no worker' && abort.abort();
   await assert.rejects(run({ signal: abort.signal, onProgress }), { code: 'cancelled' });
 });
 

@@ -233,12 +233,16 @@ async function submitJob(
   const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
   const progress = terminal.progress('Proving');
   let proved = 0;
+  let waitingReason: string | undefined;
   const summary = await run({
     signal,
     onWarning: (message) => terminal.warn(message),
     onProgress: (job) => {
       proved = job.proved;
-      progress.count(proved, job.total, 'proofs');
+      const isWaiting = job.waitingReason !== undefined;
+      if (isWaiting && job.waitingReason !== waitingReason) terminal.note(`Waiting: ${job.waitingReason}`);
+      waitingReason = job.waitingReason;
+      progress.count(proved, job.total, 'proofs', isWaiting ? 0 : undefined);
     },
   }).catch((cause: unknown) => {
     if (!signal.aborted) throw cause;
