@@ -3,6 +3,7 @@
  *
  * Results go to standard output, which contains only JSON under `--json`. Notes and progress go to standard error.
  * Progress bars appear only on a terminal. Elsewhere, a count is printed as an occasional line.
+ * A new secret is the whole result, so that a script can capture it.
  */
 import { createRequire } from 'node:module';
 import { fill, wrapText } from '../common/index.ts';

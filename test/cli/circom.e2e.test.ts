@@ -45,8 +45,13 @@ describe('a circuit that is registered from its source', () => {
     assert.deepEqual(readdirSync(join(dir, 'tmp')), []);
   });
 
-  it('circuits add --circom needs no sample input, lists the signals and warns about its keys', async () => {
-    const { stdout, stderr } = await run(ADD);
+  it('circuits add --circom needs no sample input, prints a summary and warns about its keys', async () => {
+    const { stdout: summary, stderr } = await run(ADD);
+    assert.match(
+      summary,
+      /^Circuit +tag \(ready\)\nVersion .*\nConstraints .*\nSetup .*\nUnbound +1 public signal,.*\n$/,
+    );
+    const { stdout } = await run(/run: zkraft (.*)/.exec(stderr)?.[1] ?? '');
     assert.match(stdout, /\nlimit +1 +public\nsalt +1 +private\ngrid\[2\]\[2\] +4 +private\n/);
     assert.match(stdout, /\n0 +tag +unbound\n1 +limit +bound\n/);
     assert.match(stderr, /Warning: these keys are for development only/);

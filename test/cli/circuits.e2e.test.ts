@@ -44,21 +44,15 @@ describe('registered circuits', () => {
     await closeSnarkjs();
   });
 
-  it('circuits add reports progress, then prints the public input bindings, trusted setup and cost of the circuit', async () => {
+  it('circuits add reports progress, then prints the trusted setup and cost of the circuit', async () => {
     const { stdout, stderr } = await run(
       'circuits add product --zkey circuit.zkey --wasm circuit.wasm --r1cs circuit.r1cs --sample-input input.json',
     );
-    assert.match(
-      stdout,
-      /Setup +single-party[\s\S]*\(measured\)[\s\S]*\n0 +\S+ +unbound\n1 +a +bound\n[\s\S]*ready, default/,
-    );
-    assert.match(
-      (await run('circuits show product')).stdout,
-      /^Calculator +runs with zkraft's field routines, except/m,
-    );
-    const id = /Uploading the zkey file\nValidating \(registration (\S+)\)\nwaiting for a validator\n/.exec(
-      stderr,
-    )?.[1];
+    assert.match(stdout, /Setup +single-party[\s\S]*\(measured\)/);
+    const { stdout: shown } = await run('circuits show product');
+    assert.match(shown, /\n0 +\S+ +unbound\n1 +a +bound\n[\s\S]*ready, default/);
+    assert.match(shown, /^Calculator +runs with zkraft's field routines, except/m);
+    const id = /Uploading the files\nValidating \(registration (\S+)\)\nwaiting for a validator\n/.exec(stderr)?.[1];
     firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
     assert.ok(stdout.includes(firstVersion));
   });
@@ -68,7 +62,7 @@ describe('registered circuits', () => {
     writeChunks(zkey, join(dir, 'area.zkey'), '.gz', gzipSync);
     writeFileSync(join(dir, 'wasm.gz'), gzipSync(wasm));
     const { stderr } = await run('circuits add packed --zkey area.zkeyb.gz --wasm wasm.gz');
-    assert.match(stderr, /^Unpacking wasm.gz\nUnpacking area.zkeyb.gz\nHashing the wasm file/);
+    assert.match(stderr, /^Unpacking wasm.gz\nUnpacking area.zkeyb.gz\nUploading the files/);
     const { files: stored } = await client.getCircuit('packed');
     assert.deepEqual([stored.zkey.digest, stored.wasm?.digest], [sha256Hex(zkey), sha256Hex(wasm)]);
     await client.deleteCircuit('packed');

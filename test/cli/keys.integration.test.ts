@@ -65,7 +65,7 @@ describe('zkraft admin keys', () => {
     );
   });
 
-  it('zkraft admin keys create prints the new key on its own line, and zkraft admin keys ls does not reveal the key', async () => {
+  it('zkraft admin keys create prints only the new key on standard output, and zkraft admin keys ls does not reveal the key', async () => {
     const created = await callCli(['admin', 'keys', 'create', '--owner', 'people'], env);
     assert.match(created.stderr, /people is a new owner, and cannot use the circuits/);
     assert.equal(
@@ -73,9 +73,9 @@ describe('zkraft admin keys', () => {
       false,
     );
     assert.equal(created.code, 0, created.stderr);
-    const key = created.stdout.split('\n')[0] as string;
-    assert.match(key, /^zkr_/);
-    assert.match(created.stdout, /submit, read, cancel, trees, leaves, circuits, webhooks; does not expire/);
+    const key = created.stdout.trimEnd();
+    assert.match(key, /^zkr_\S+$/);
+    assert.match(created.stderr, /submit, read, cancel, trees, leaves, circuits, webhooks; does not expire/);
     for (const args of [
       ['admin', 'keys', 'ls'],
       ['admin', 'keys', 'ls', '--json'],

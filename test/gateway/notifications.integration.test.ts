@@ -777,6 +777,9 @@ describe('webhooks', () => {
     assert.deepEqual([authorization, b, c], ['Bearer a:b', '2', '3']);
     const cleared = await cli('webhooks', 'update', String(created.webhook_id), '--clear-headers', '--json');
     assert.deepEqual(cleared.json().header_names, []);
+    const rotated = await cli('webhooks', 'rotate-secret', String(created.webhook_id));
+    assert.match(rotated.stdout, /^whsec_\S+\n$/);
+    assert.ok(rotated.stderr.includes(String(created.webhook_id)));
     const printed = await cli('tasks', 'watch', '--after', '0', '--count', '1');
     assert.match(printed.stdout, new RegExp(`^\\S+  1-\\d+  task.completed +${task}  merkle-8\\n$`));
   });

@@ -9,6 +9,7 @@ import {
   formatDurationMs,
   parseDurationMs,
   pickSetupStatus,
+  plural,
   setupLabel,
   sha256Hex,
   ZkraftError,
@@ -227,7 +228,7 @@ async function addSource(
         throw new ZkraftError('already_set_up', message, { field: 'circom', remedy });
       }
       terminal.warn(`${id} already has this source and a key that is not a development key, so nothing was changed`);
-      return printCircuit(terminal, current);
+      return printSummary(terminal, current);
     }
     if (same) {
       terminal.note(`The constraints are unchanged; keeping the key of version ${same.circuit_version}`);
@@ -495,7 +496,7 @@ const VALIDATION_STAGES: Readonly<Record<string, string>> = {
   setup: 'verifying the key',
 };
 
-/** Runs an upload and its validation, with a note and a progress bar for each step, and prints the new version. */
+/** Runs an upload and its validation, with a progress bar for each step, and prints the new version. */
 async function register(
   { client, terminal, signal }: GatewayContext,
   id: string,
@@ -503,21 +504,20 @@ async function register(
 ): Promise<Circuit> {
   const before = await defaultVersion(client, id, signal);
   let current: { title: string; progress: Omit<Progress, 'count'>; isValidating: boolean } | undefined;
+  terminal.note('Uploading the files');
   const circuit = await start({
     signal,
     onProgress({ phase, step, fraction, registrationId }) {
       const isValidating = phase === 'validating';
-      const title = isValidating
-        ? `Validating (registration ${registrationId})`
-        : `${phase === 'hashing' ? 'Hashing' : 'Uploading'} the ${step} file`;
+      const title = isValidating ? `Validating (registration ${registrationId})` : `${phase} the ${step} file`;
       if (current?.title !== title) {
         current?.progress.stop();
-        terminal.note(title);
+        if (isValidating) terminal.note(title);
         // A validation can take many minutes, so a log also gets its stages. JSON output remains one document.
         const progress = isValidating && !terminal.json ? terminal.stages('') : terminal.progress('');
         current = { title, progress, isValidating };
       }
-      current.progress.update(fraction, isValidating ? (VALIDATION_STAGES[step] ?? step) : phase);
+      current.progress.update(fraction, isValidating ? (VALIDATION_STAGES[step] ?? step) : title);
     },
   }).catch((cause: unknown) => {
     if (!signal.aborted || current?.isValidating) throw cause;
@@ -526,7 +526,7 @@ async function register(
       remedy: 'run the same command to resume it',
     });
   });
-  printCircuit(terminal, circuit);
+  printSummary(terminal, circuit);
   warnOfPtau(terminal, circuit);
   warnOfNewKey(terminal, before, circuit);
   warnOfLostCalculator(terminal, before, circuit);
@@ -579,12 +579,12 @@ const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
   none: 'none, so the circuit takes only witnesses (submit --wtns)',
 };
 
-function printCircuit(terminal: Terminal, circuit: Circuit): void {
-  const { cost, signals, suspended_reason: suspendedReason, timeout_ms: timeoutMs, ceremony_ptau: needed } = circuit;
+function circuitFacts(circuit: Circuit) {
+  const { cost, suspended_reason: suspendedReason, timeout_ms: timeoutMs, ceremony_ptau: needed } = circuit;
   const ms = (value: number): string => `${Math.ceil(value)} ms`;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const basis = cost.measured ? 'measured' : 'estimated';
-  const lines = facts({
+  return {
     Circuit: circuit.circuit_id,
     Version: circuit.circuit_version,
     Status: suspendedReason === undefined ? circuit.status : `${circuit.status}: ${suspendedReason}`,
@@ -602,9 +602,31 @@ function printCircuit(terminal: Terminal, circuit: Circuit): void {
     Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
+  };
+}
+
+/** Prints the outcome of a registration, in a number of lines that does not depend on the circuit's size. */
+function printSummary(terminal: Terminal, circuit: Circuit): void {
+  const all = circuitFacts(circuit);
+  const unbound = circuit.signals.filter(({ bound }) => !bound).length;
+  const lines = facts({
+    Circuit: `${circuit.circuit_id} (${all.Status})`,
+    Version: all.Version,
+    Constraints: all.Constraints,
+    Setup: all.Setup,
+    'Ptau file': all['Ptau file'],
+    Unbound: unbound === 0 ? undefined : `${plural(unbound, 'public signal')}, not checked against the request`,
+    ...(circuit.cost.measured && { Time: all.Time, Memory: all.Memory }),
   });
+  terminal.result({ success: true, ...circuit }, lines);
+  const flag = circuit.is_default ? '' : ` --circuit-version ${circuit.circuit_version.slice(0, 8)}`;
+  terminal.note(`For its inputs and public signals, run: zkraft circuits show ${circuit.circuit_id}${flag}`);
+}
+
+function printCircuit(terminal: Terminal, circuit: Circuit): void {
+  const { signals } = circuit;
   terminal.result({ success: true, ...circuit }, [
-    ...lines,
+    ...facts(circuitFacts(circuit)),
     '',
     ...inputLines(circuit),
     ...table(

@@ -1,6 +1,6 @@
 /** `zkraft dev`: runs all services in one foreground process, with their own database. */
 import { resolve } from 'node:path';
-import { SETTINGS } from '../../config/index.ts';
+import { type Config, SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineCommand } from '../command.ts';
 import { parseDepths, parseThreads } from '../inputs.ts';
@@ -101,7 +101,7 @@ export const dev = defineCommand(
         database_url: network.databaseUrl ?? null,
         database: network.database.kind,
       },
-      banner(network, depths, config.get('zkp.merkle_tree_depth')),
+      banner(network, depths, config),
     );
     try {
       await Promise.race([stopped(signal), network.done]);
@@ -119,15 +119,34 @@ function depthsOf(flag: string | undefined): number[] | undefined {
   return flag === '' || flag === 'none' ? [] : parseDepths(flag, 'depths');
 }
 
-function banner(network: DevNetwork, depths: readonly number[] | undefined, defaultDepth: number): string[] {
+const shellWord = (text: string): string => (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+
+function keyInstructions({ database, dataDir }: DevNetwork): string[] {
+  const isExternal = database.kind === 'external';
+  // The URL may contain a password. Without --dir, the command would use an application's DATABASE_URL.
+  const target = isExternal ? '--database-url URL' : `--dir ${shellWord(dataDir)}`;
+  return [
+    `Requests and the console need an API key. Create one in another terminal${isExternal ? ", with your database's URL" : ''}:`,
+    '',
+    // With a key in its environment, the command would ask the gateway, which requires the scope access.
+    '  unset ZKRAFT_API_KEY',
+    `  export ZKRAFT_API_KEY=$(zkraft admin keys create --owner dev --scopes admin ${target})`,
+    '',
+  ];
+}
+
+function banner(network: DevNetwork, depths: readonly number[] | undefined, config: Config): string[] {
+  const needsKey = config.get('auth.mode') === 'keys';
+  const curl = needsKey ? 'curl -s -H "Authorization: Bearer $ZKRAFT_API_KEY"' : 'curl -s';
+  const defaultDepth = config.get('zkp.merkle_tree_depth');
   const depth = depths === undefined || depths.includes(defaultDepth) ? undefined : Math.max(...depths);
   const example = [
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
-    `  curl -s ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
+    `  ${curl} ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
     `    -d '${JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth })}'`,
     '',
-    `  curl -s '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
+    `  ${curl} '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
     '',
   ];
   return [
@@ -142,9 +161,10 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, defa
     ...(network.databaseUrl ? [`                psql '${network.databaseUrl}'`] : []),
     ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
+    ...(needsKey ? keyInstructions(network) : []),
     ...(depths?.length === 0 ? [] : example),
     ...(depths === undefined ? ['The first task for each tree depth waits while its keys are generated.'] : []),
-    `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${network.dataDir}`}`,
+    `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${shellWord(network.dataDir)}`}`,
     'Generated circuit keys are single-party keys, and are not for production. Press Ctrl-C to stop.',
     '',
   ];

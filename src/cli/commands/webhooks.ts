@@ -197,12 +197,14 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
     State: stateOf(webhook),
     Events: webhook.event_types.join(', '),
     Description: webhook.description,
-    Secret: secret,
     'Old secret': oldSecretExpiry && `also signs until ${oldSecretExpiry}`,
   });
-  terminal.result(webhook, lines);
+  if (secret === undefined) terminal.result(webhook, lines);
+  else {
+    terminal.note([...lines, 'Save this secret now: it is not shown again.'].join('\n'));
+    terminal.result(webhook, [secret]);
+  }
   if (webhook.warning !== undefined) terminal.warn(webhook.warning);
-  if (secret !== undefined) terminal.note('Save the secret now: it is not shown again.');
 }
 
 const deliveryLines = (list: readonly Delivery[]): string[] =>

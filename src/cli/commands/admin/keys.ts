@@ -81,11 +81,9 @@ const create = keysCommand(
     const requested = scopes?.split(',').map((scope) => scope.trim() as Scope);
     const created = await keys.createKey({ name, scopes: requested, expires_in: expires });
     const expiry = created.expires_at === null ? 'does not expire' : `expires ${formatTime(created.expires_at)} UTC`;
-    terminal.result({ success: true, ...created }, [
-      created.key,
-      `Created a key for ${name} (ID ${created.id}; ${created.scopes.join(', ')}; ${expiry}).`,
-      'Save the key now: it cannot be shown again. Send it in the header Authorization: Bearer KEY.',
-    ]);
+    terminal.result({ success: true, ...created }, [created.key]);
+    terminal.note(`Created a key for ${name} (ID ${created.id}; ${created.scopes.join(', ')}; ${expiry}).`);
+    terminal.note('Save the key now: it cannot be shown again. Send it in the header Authorization: Bearer KEY.');
     if (created.new_owner) {
       terminal.note(
         `${name} is a new owner, and cannot use the circuits, trees or tasks of other owners. For a key that can, pass their owner with --owner; zkraft admin keys ls lists the owners.`,
