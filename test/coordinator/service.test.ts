@@ -96,7 +96,12 @@ describe('ArtifactSender', () => {
   });
 
   it("one owner's tasks take at most half of the downloads [mutant:downloads-unshared]", async () => {
-    const blobs = { size: async () => CHUNK, read: () => [new Uint8Array(CHUNK)] };
+    const owners = new Set<string>();
+    const read = (_digest: string, _offset: number, owner: string) => {
+      owners.add(owner);
+      return [new Uint8Array(CHUNK)];
+    };
+    const blobs = { size: async () => CHUNK, read };
     const sender = new ArtifactSender({ blobs } as unknown as ArtifactStore);
     const state = createState();
     const readers: Reader[] = [];
@@ -115,6 +120,7 @@ describe('ArtifactSender', () => {
     await sleep(20);
     for (const reader of readers) reader.hangUp();
     assert.deepEqual((await outcomes).slice(31), ['sent', 'overloaded', 'sent']);
+    assert.deepEqual(owners, new Set(['eve', 'bob']));
   });
 });
 

@@ -669,6 +669,11 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     ],
   },
   {
+    id: 'file-reads-unshared',
+    description: 'An owner with many large files can take every connection that reads files.',
+    edits: [{ file: 'src/store/circuits/blobs/objects.ts', find: '#reads.wait(owner,', replace: '#reads.wait(id,' }],
+  },
+  {
     id: 'downloads-unshared',
     description: "One owner's tasks can take every download.",
     edits: [

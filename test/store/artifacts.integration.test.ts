@@ -47,25 +47,32 @@ test('reading a blob with a modified or missing chunk fails with artifact_corrup
   await client.end();
 });
 
-test('downloads of a large blob use two connections, and none while their readers wait', async () => {
+test("one owner's downloads of large blobs use two connections, and none while their readers wait [mutant:file-reads-unshared]", async () => {
   const { url, artifacts } = await open();
   const content = randomBytes(2 ** 20 + 1);
+  const second = await artifacts.blobs.put(randomBytes(content.length));
   const digest = await artifacts.blobs.put(content);
   const client = new Client({ connectionString: url });
   await client.connect();
   await client.query('BEGIN; LOCK blob_chunks');
-  const readers = Array.from({ length: 8 }, () => artifacts.blobs.read(digest)[Symbol.asyncIterator]());
-  const firstChunks = Promise.all(readers.map((reader) => reader.next()));
+  const firstChunk = (blob: string, owner: string) =>
+    artifacts.blobs.read(blob, 0, owner)[Symbol.asyncIterator]().next();
+  const firstChunks = Array.from({ length: 8 }, (_, i) => firstChunk(i % 2 === 0 ? digest : second, 'alice'));
   const blocked = async () =>
     (await client.query(`SELECT FROM pg_locks WHERE relation = 'blob_chunks'::regclass AND NOT granted`)).rowCount ?? 0;
   await eventually(async () => assert.ok((await blocked()) >= 2));
   // This query enters the pool of six connections behind those of all readers.
   assert.equal(await artifacts.blobs.size(digest), content.length);
-  assert.equal(await blocked(), 2);
-  await client.query('COMMIT');
-  await firstChunks;
+  try {
+    assert.equal(await blocked(), 2);
+    // Another owner does not wait behind them, even for the same file.
+    firstChunks.push(firstChunk(digest, 'bob'));
+    await eventually(async () => assert.equal(await blocked(), 3));
+  } finally {
+    await client.end();
+  }
+  await Promise.all(firstChunks);
   assert.ok(content.equals(await artifacts.blobs.get(digest)));
-  await client.end();
 });
 
 test('a circuit cannot be pinned if a file listed in its manifest is missing', async () => {

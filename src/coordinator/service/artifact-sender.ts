@@ -67,7 +67,7 @@ export class ArtifactSender {
           remedy: 'retry later',
         });
       if (owner !== undefined) grant = this.#perOwner.acquire(owner);
-      await this.#send(call, digest, offset);
+      await this.#send(call, digest, offset, owner);
     } finally {
       grant?.release();
       this.#running -= 1;
@@ -102,7 +102,7 @@ export class ArtifactSender {
     return files.includes(digest);
   }
 
-  async #send(call: ArtifactCall, digest: string, offset: number): Promise<void> {
+  async #send(call: ArtifactCall, digest: string, offset: number, owner: string | undefined): Promise<void> {
     const { blobs } = this.#artifacts;
     const total = await blobs.size(digest);
     if (offset > total) {
@@ -120,7 +120,7 @@ export class ArtifactSender {
     if (call.cancelled) return;
     if (offset === total || url !== '') await writeChunk(call, { totalBytes, chunk: new Uint8Array(0), url }, endMs);
     else {
-      for await (const chunk of withRoomForBuffers(blobs.read(digest, offset))) {
+      for await (const chunk of withRoomForBuffers(blobs.read(digest, offset, owner))) {
         if (call.cancelled) return;
         await writeChunk(call, { totalBytes, chunk, url }, endMs);
       }

@@ -148,7 +148,10 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
         throw new ZkraftError('artifact_not_found', `${id} was registered without its ${name} file`, { field: 'file' });
       }
       // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
-      const chunks = request.method === 'HEAD' ? [] : request.admission.download(artifacts.blobs.read(file.digest));
+      const chunks =
+        request.method === 'HEAD'
+          ? []
+          : request.admission.download(artifacts.blobs.read(file.digest, 0, request.owner));
       const stream = Readable.from(chunks, { objectMode: false });
       // Wait for the first chunk, so that a storage failure becomes an ordinary error response.
       if (request.method !== 'HEAD') await requireArtifacts(once(stream, 'readable'));

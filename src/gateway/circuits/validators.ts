@@ -197,9 +197,12 @@ export class Validators {
     if (base) {
       const { wasm, r1cs } = base.manifest.files;
       invariant(r1cs, 'a key can be replaced only in a version that has an r1cs file');
+      const source = {
+        read: (digest: string, offset?: number) => artifacts.blobs.read(digest, offset, lease.by.actor),
+      };
       for (const [name, file] of Object.entries({ ...(wasm && { wasm }), r1cs })) {
         paths[name] = join(directory, name);
-        await this.#resume(attempt, directory, () => saveBlob(artifacts.blobs, file, join(directory, name), signal));
+        await this.#resume(attempt, directory, () => saveBlob(source, file, join(directory, name), signal));
       }
     }
     invariant(paths.zkey, 'every registration has a zkey file');

@@ -103,8 +103,11 @@ export interface BlobStore {
   has(digest: string): Promise<boolean>;
   /** Returns the size in bytes, or rejects with `artifact_not_found`. */
   size(digest: string): Promise<number>;
-  /** Streams chunks of at most 256 KiB from byte `offset`. The caller must verify the digest. */
-  read(digest: string, offset?: number): AsyncIterable<Uint8Array>;
+  /**
+   * Streams chunks of at most 256 KiB from byte `offset`. The caller must verify the digest. A store that several owners
+   * share counts the read against the share of `owner`.
+   */
+  read(digest: string, offset?: number, owner?: string): AsyncIterable<Uint8Array>;
   /** Reads the entire blob. Rejects with `artifact_corrupt` if it does not match its digest. */
   get(digest: string): Promise<Uint8Array>;
   /** Returns a short-lived URL if the blob is in S3. The URL grants access to the blob and must not be logged. */

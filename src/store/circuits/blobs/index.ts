@@ -62,7 +62,7 @@ export class PgBlobStore implements BlobStore {
     return (await this.#require(digest)).bytes;
   }
 
-  async *read(digest: string, offset = 0): AsyncIterable<Uint8Array> {
+  async *read(digest: string, offset = 0, owner?: string): AsyncIterable<Uint8Array> {
     const object = await this.#require(digest);
     if (!Number.isSafeInteger(offset) || offset < 0 || offset > object.bytes) {
       throw new ZkraftError(
@@ -71,7 +71,7 @@ export class PgBlobStore implements BlobStore {
         { field: 'offset' },
       );
     }
-    yield* this.#objects.read(object, offset);
+    yield* this.#objects.read(object, offset, owner);
   }
 
   async get(digest: string): Promise<Uint8Array> {

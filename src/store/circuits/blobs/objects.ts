@@ -29,9 +29,11 @@ export const objectOf = (row: Row): StoredObject => ({
 const DELETE_CHUNKS_MAX = 64;
 /** Chunks that one statement reads. It bounds a reader's memory, and the time for which a reader has a connection. */
 const STATEMENT_CHUNKS_MAX = 4;
-/** Connections that read large objects at the same time. One object gets at most half of them. */
+/** Connections that read large objects at the same time. One owner gets at most half of them. */
 const READS_MAX = 4;
 const READ_WAIT_MS = 30_000;
+/** The share of the reads that the network makes for itself. No owner has an empty name. */
+const NO_OWNER = '';
 
 function tooBusy(): never {
   throw new ZkraftError('overloaded', 'too many files are being read from the database', { remedy: 'retry later' });
@@ -92,13 +94,16 @@ export class Objects {
     }
   }
 
-  /** Yields chunks of at most `CHUNK_BYTES`. Holds no database connection while the caller processes a chunk. */
-  async *read(object: StoredObject, offset = 0): AsyncGenerator<Uint8Array> {
+  /**
+   * Yields chunks of at most `CHUNK_BYTES`, within the share of `owner`. Holds no database connection while the caller
+   * processes a chunk.
+   */
+  async *read(object: StoredObject, offset = 0, owner = NO_OWNER): AsyncGenerator<Uint8Array> {
     const { id, bytes, s3Key } = object;
     if (s3Key !== null && offset < bytes) return yield* uniformChunks(this.bucket.read(s3Key, offset));
     for (let at = offset; at < bytes; ) {
       const first = Math.floor(at / CHUNK_BYTES);
-      const chunks = await this.#readChunks(object, first);
+      const chunks = await this.#readChunks(owner, object, first);
       for (let seq = first; seq < first + STATEMENT_CHUNKS_MAX && at < bytes; seq++) {
         const chunk = chunks.shift();
         if (chunk?.length !== Math.min(CHUNK_BYTES, bytes - seq * CHUNK_BYTES)) {
@@ -112,10 +117,10 @@ export class Objects {
   }
 
   /** Returns `STATEMENT_CHUNKS_MAX` consecutive chunks. One that does not exist is empty. */
-  async #readChunks({ id, bytes }: StoredObject, first: number): Promise<Buffer[]> {
+  async #readChunks(owner: string, { id, bytes }: StoredObject, first: number): Promise<Buffer[]> {
     // Scheduling and submissions read manifests and verification keys, which must not wait behind downloads.
-    const turn =
-      bytes > STATEMENT_CHUNKS_MAX * CHUNK_BYTES ? await this.#reads.wait(id, READ_WAIT_MS).catch(tooBusy) : undefined;
+    const isLarge = bytes > STATEMENT_CHUNKS_MAX * CHUNK_BYTES;
+    const turn = isLarge ? await this.#reads.wait(owner, READ_WAIT_MS).catch(tooBusy) : undefined;
     try {
       // Unlike a sorted range of rows, one lookup for each chunk has the same plan whatever the table's statistics are.
       return await this.#database.queryBytes(

@@ -169,7 +169,7 @@ export class UploadStore {
     const { id, bytes, s3Key, s3UploadId, etags } = upload;
     try {
       if (s3Key !== null && s3UploadId !== null) await this.#objects.bucket.completeUpload(s3Key, s3UploadId, etags);
-      const source = { read: (_: string, offset?: number) => this.#objects.read(upload, offset) };
+      const source = { read: (_: string, offset?: number) => this.#objects.read(upload, offset, owner) };
       if (directory === undefined) await verifyBlob(source, { digest, bytes });
       // Name the copy after the upload's ID, not its digest. `saveBlob` does not read again what the copy already has. An owner
       // could otherwise replace an upload by other content with the same digest, and the earlier copy would pass the check.
