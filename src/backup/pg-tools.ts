@@ -147,7 +147,10 @@ export function libpqEnvironment(
     ['PGSSLROOTCERT', query.get('sslrootcert') ?? caFileFor(sslMode, base)],
     ['PGSSLCERT', query.get('sslcert')],
     ['PGSSLKEY', query.get('sslkey')],
+    ['PGOPTIONS', query.get('options')],
     ['PGAPPNAME', MAINTENANCE_CONNECTION],
+    // The tools set their own formats and timeouts, but pg_dump would convert text to the role's default encoding.
+    ['PGCLIENTENCODING', 'UTF8'],
   ];
   const env = { ...base };
   for (const [name, value] of variables) if (value) env[name] = value;

@@ -1,8 +1,6 @@
 /**
  * Opens every connection to PostgreSQL: finds the primary among the configured hosts, rejects a pooler that does not
  * keep sessions, and applies the session's settings.
- *
- * Settings are applied by a query instead of startup parameters, which PgBouncer rejects or discards.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,6 +16,7 @@ import {
   type Target,
 } from './connection-options.ts';
 import { ConnectionFailure, mapPgError, noPrimaryError } from './pg-errors.ts';
+import { SERVER_STATE, type Settings, selectWithoutSession, startSession } from './session.ts';
 
 const CONNECT_MS = 5_000;
 /** Time limit for probing a host. It is below `CONNECT_MS`, so that a pool reports the probe's error, not its own. */
@@ -29,30 +28,13 @@ const SEARCH_INTERVAL_MS = 5_000;
 /** Time for which a connection must be idle to show that a pooler delivers no notifications. */
 const NOTIFICATION_MS = 2_000;
 
-/** PostgreSQL settings by name. A setting that the server's version does not have is ignored. */
-export type Settings = Readonly<Record<string, string | number>>;
-
-/** The PostgreSQL schema that holds all of zkraft's tables and functions. Statements find them through the search path. */
-export const SCHEMA = 'zkraft';
-
-const STATE = `pg_backend_pid() AS pid, current_setting('transaction_read_only') = 'on' AS read_only`;
-
-/**
- * Selects the schema and applies the settings $1. Also makes commits wait for the disk and for any synchronous standby,
- * whatever the role's default is, and enables the warning that reports an interrupted wait.
- */
-const START_SESSION = `
-SELECT ${STATE}, set_config('search_path', '${SCHEMA}', false), set_config('client_min_messages', 'warning', false),
-  (SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') IN ('off', 'local')),
-  (SELECT count(set_config(key, value, false)) FROM json_each_text($1) WHERE current_setting(key, true) IS NOT NULL)`;
-
 /** A WAL file's name starts with the timeline, in eight hexadecimal digits. Each promotion increases the timeline. */
-const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline';
+const TIMELINE = 'left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline';
 
 /** The `application_name` of the short connections that look for the primary. */
 export const PROBE_CONNECTION = 'zkraft-probe';
 
-const READ_ONLY = 'the server is a standby or is read-only';
+const READ_ONLY = 'the server is a standby or is read-only (default_transaction_read_only)';
 
 export interface Connection extends Client {
   /** Whether the connection leads through a pooler such as PgBouncer. Set by `connect`. */
@@ -92,7 +74,8 @@ export class Connector {
 
   /**
    * Returns a `pg` client class, for direct use or for a pool, whose instances connect to the primary and apply
-   * `settings`. Their `connect` rejects with `config_invalid` behind a pooler in transaction or statement mode.
+   * `settings`. Their `connect` rejects with `config_invalid` behind a pooler in transaction or statement mode, and
+   * for a setting that `startSession` refuses.
    */
   clientClass(applicationName: string, settings: Settings, queryTimeoutMs = 0): new () => Connection {
     const connector = this;
@@ -107,7 +90,8 @@ export class Connector {
       override connect(): Promise<Client>;
       override connect(callback: (error: Error) => void): void;
       override connect(callback?: (error: Error) => void): Promise<Client> | undefined {
-        const connected = connector.#connect(this, settings);
+        // A leader and a restore find connections by their name, which the URL or a pooler may have replaced.
+        const connected = connector.#connect(this, { ...settings, application_name: applicationName });
         if (callback === undefined) return connected;
         connected.then(() => (callback as () => void)(), callback);
         return undefined;
@@ -143,8 +127,7 @@ export class Connector {
     try {
       await connectTo(client, host);
       // A pooler makes the first query wait until a server connection is free.
-      const query = { text: START_SESSION, values: [JSON.stringify(settings)], query_timeout: this.connectMs };
-      const [state] = (await client.query(query)).rows;
+      const state = await startSession(client, settings, this.connectMs);
       if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
       client.isPooled = isPooled(client, state.pid);
       return client;
@@ -233,7 +216,7 @@ export class Connector {
     });
     try {
       const client = await open();
-      const [state] = (await client.query(`SELECT ${STATE}, pg_is_in_recovery() AS standby`)).rows;
+      const state = await selectWithoutSession(client, `${SERVER_STATE}, pg_is_in_recovery() AS standby`);
       if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
       // A standby supports no notifications, so the check is impossible there.
       if (isPooled(client, state.pid) && !state.standby && !this.#keepsSessions.has(host)) {
@@ -241,7 +224,7 @@ export class Connector {
         this.#keepsSessions.add(host);
       }
       if (this.#target.hosts.length === 1) return 0;
-      return Number.parseInt((await client.query(TIMELINE)).rows[0].timeline, 16);
+      return Number.parseInt((await selectWithoutSession(client, TIMELINE)).timeline, 16);
     } finally {
       await Promise.all(clients.map((client) => client.end()));
     }
@@ -271,7 +254,7 @@ async function assertSessionPooling(listener: Client, sender: Client): Promise<v
   await sender.query(`NOTIFY ${channel}`);
   await sleep(NOTIFICATION_MS, undefined, { signal: received.signal }).catch(() => {});
   // A slow server sends a pending notification before it answers, so slowness cannot cause a rejection.
-  await listener.query('SELECT 1');
+  await selectWithoutSession(listener, '1');
   if (received.signal.aborted) return;
   throw new ZkraftError(
     'config_invalid',
@@ -283,9 +266,6 @@ async function assertSessionPooling(listener: Client, sender: Client): Promise<v
 /** The `application_name` that distinguishes maintenance connections from those of coordinators and gateways. */
 export const MAINTENANCE_CONNECTION = 'zkraft-dump';
 
-/** A timeout set for the role or database could otherwise abort a migration or a dump's long transaction. */
-const NO_TIMEOUTS = { statement_timeout: 0, idle_in_transaction_session_timeout: 0, transaction_timeout: 0 };
-
 /**
  * Runs `work` on a new connection that has no statement or transaction timeout. Errors are converted by `mapPgError`;
  * `operation` completes the phrase "while ..." in the error messages.
@@ -296,7 +276,7 @@ export async function withConnection<T>(
   work: (client: Client) => Promise<T>,
   applicationName = MAINTENANCE_CONNECTION,
 ): Promise<T> {
-  const client = new (new Connector(options).clientClass(applicationName, NO_TIMEOUTS))();
+  const client = new (new Connector(options).clientClass(applicationName, {}))();
   try {
     await client.connect();
     return await work(client);

@@ -164,7 +164,10 @@ export class Database {
       `SELECT current_setting('transaction_read_only') AS read_only`,
     );
     if (row?.read_only !== 'on') return;
-    throw new ZkraftError('database_unavailable', 'PostgreSQL is read-only: it may be a replica or low on disk space');
+    throw new ZkraftError(
+      'database_unavailable',
+      'PostgreSQL is read-only: it may be a replica, low on disk space, or have default_transaction_read_only set',
+    );
   }
 
   /** Closes all connections. Running statements can finish; new ones reject with `shutting_down`. */

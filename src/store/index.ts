@@ -49,7 +49,7 @@ export {
   type VersionSummary,
 } from './circuits/versions.ts';
 export { DatabaseClock } from './clock.ts';
-export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, SCHEMA, withConnection } from './connection.ts';
+export { MAINTENANCE_CONNECTION, PROBE_CONNECTION, withConnection } from './connection.ts';
 export {
   type DatabaseOptions,
   EMBEDDED_ROLE,
@@ -75,6 +75,7 @@ export {
   type WebhookSettings,
   type WebhookStore,
 } from './notifications/webhooks.ts';
+export { SCHEMA } from './session.ts';
 export { AUDIT_BYTES, storageQuotaExceeded, submissionBytes } from './storage.ts';
 export {
   type NetworkArtifacts,

@@ -23,6 +23,7 @@ import { assertSchemaCompatible, migrateIfEmpty } from './migrations/index.ts';
 import { EventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
 import { WebhookStore } from './notifications/webhooks.ts';
+import { assertWritesAllowed } from './session.ts';
 import { BatchStore } from './tasks/batches.ts';
 import { TaskControl } from './tasks/control.ts';
 import { PgSchedulingStore, PROJECTION_CONNECTION, type SchedulingStore } from './tasks/scheduling.ts';
@@ -234,6 +235,7 @@ function initializer(options: StoreOptions, logger: Logger): (client: ClientBase
   let attempt: Promise<void> | undefined;
   const run = async (client: ClientBase): Promise<void> => {
     if (options.initialize === undefined) return;
+    await assertWritesAllowed(client);
     if (await migrateIfEmpty(client, options)) logger.info('created the schema in the empty database');
     await assertSchemaCompatible(client);
     if (options.initialize.firstKeyHash) await storeFirstKey(client, options.initialize.firstKeyHash);

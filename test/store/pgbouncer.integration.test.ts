@@ -8,7 +8,7 @@ import { Database, type PoolLimits } from '../../src/store/database.ts';
 import { migrate, withConnection } from '../../src/store/index.ts';
 import { createTestCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { startPgBouncer, WITHOUT_PGBOUNCER } from '../support/pgbouncer.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { sampleTask } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
@@ -107,6 +107,8 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
         const connectionString = urlOf(await startPgBouncer(t, direct, settings));
         await assert.rejects(openTestStore({ connectionString, startsWithoutDatabase: true }), rejection);
         await assert.rejects(migrate(connectionString, 'status'), rejection);
+        // The pooler's other clients share its server connections, so no setting may remain on them.
+        assert.deepEqual(await execute(connectionString, 'SHOW search_path'), [{ search_path: '"$user", public' }]);
       }),
     );
   });

@@ -27,7 +27,8 @@ const RESET_SESSION =
 const READ_SESSION = `
 SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory') AS has_lock,
   coalesce('SELECT ' || string_agg(format('set_config(%L, %L, false)', name, setting), ', '), '') AS settings
-FROM pg_settings WHERE source = 'session' AND name !~ '^transaction_(isolation|read_only|deferrable)$'`;
+FROM pg_settings
+WHERE source = 'session' AND setting IS DISTINCT FROM reset_val AND name !~ '^transaction_(isolation|read_only|deferrable)$'`;
 const READ_PARAMETERS = `
 SELECT name, current_setting(name) AS value, pg_backend_pid() AS pid
 FROM unnest('{server_version,server_encoding,client_encoding,standard_conforming_strings}'::text[]) AS name`;

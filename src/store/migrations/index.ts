@@ -9,9 +9,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import type { ClientBase } from 'pg';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
-import { SCHEMA, withConnection } from '../connection.ts';
+import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
+import { assertWritesAllowed, SCHEMA } from '../session.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
@@ -144,9 +145,10 @@ async function runMigrations(
 
 /**
  * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
- * may not use it.
+ * may not use it, or if the database's transactions are read-only by default.
  */
 export async function createSchema(client: ClientBase): Promise<void> {
+  await assertWritesAllowed(client);
   // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
   const [{ found, allowed, role }] = (await client.query(SCHEMA_ACCESS)).rows;
   if (!allowed) {

@@ -204,10 +204,13 @@ export const NO_CLUSTER = 'none';
  */
 const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
 
-/** Terminates all other connections with the given application name in the same database and role. */
+/**
+ * Terminates all other connections with the given application name, database and login role. The statement runs as the
+ * login role, because another role that the setting `role` selects would lack the privilege.
+ */
 const TERMINATE_OTHER_CONNECTIONS = `
-SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = current_user`;
+SELECT pg_terminate_backend(pid) FROM set_config('role', 'none', true), pg_stat_activity
+WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = session_user`;
 
 /**
  * Writes one batch of the projection. It is one statement, so that it is atomic and costs one round trip:

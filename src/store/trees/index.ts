@@ -83,7 +83,7 @@ export const TREE_POOL_LIMITS = {
   idleConnections: 0,
   statementTimeoutMs: 120_000,
   // Force index scans, because an import grows the tables faster than PostgreSQL updates their statistics.
-  plannerSettings: { enable_seqscan: 'off', enable_bitmapscan: 'off', jit: 'off' },
+  plannerSettings: { enable_seqscan: 'off', enable_bitmapscan: 'off' },
 } satisfies Partial<PoolLimits>;
 
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */

@@ -24,7 +24,9 @@ export const migrate = defineCommand(
     );
     terminal.result(
       { success: true, migrations },
-      migrations.map((m) => `${m.name}  ${m.appliedAt ? `applied at ${m.appliedAt.toISOString()}` : 'pending'}`),
+      migrations.map(
+        (m) => `${m.name}  ${m.appliedAt === undefined ? 'pending' : `applied at ${m.appliedAt.toISOString()}`}`,
+      ),
     );
   },
 );
