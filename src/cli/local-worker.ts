@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
+  AbortScope,
   type ErrorCode,
   makePrivateDirectory,
   replaceFile,
@@ -55,17 +56,19 @@ export async function readLocalWorker(
   dataDir: string,
   signal: AbortSignal,
 ): Promise<WorkerHealth | (WorkerAdvice & { readonly state: 'stopped' | 'unknown' })> {
-  const timeout = AbortSignal.timeout(RESPONSE_MS_MAX);
+  const timeout = new AbortScope(signal, RESPONSE_MS_MAX);
   try {
     const record = JSON.parse(tryReadFile(join(dataDir, 'worker', RECORD_FILE)) ?? '');
-    const response = await fetch(`${record.url}/health`, { signal: AbortSignal.any([signal, timeout]) });
+    const response = await fetch(`${record.url}/health`, { signal: timeout.signal });
     const health = (await response.json()) as WorkerHealth;
     // Another worker may have taken the port since.
     if (health.worker_id === record.worker_id) return health;
   } catch {
     signal.throwIfAborted();
+  } finally {
+    timeout.release();
   }
-  if (timeout.aborted) {
+  if (timeout.isTimedOut) {
     const reason = `The worker in ${dataDir} did not respond within ${RESPONSE_MS_MAX / 1_000} s.`;
     return {
       state: 'unknown',

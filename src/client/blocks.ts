@@ -6,6 +6,7 @@
  * which equals the leaf in a lean tree of size 1.
  */
 import {
+  AbortScope,
   BLOCK_LEAVES,
   ELEMENT_BYTES,
   type HashRows,
@@ -32,7 +33,7 @@ import {
   parseIndex,
   TierHasher,
 } from './block-format.ts';
-import { eitherSignal, hexOf, readBytes, reasonOf, timeoutSignal } from './transport.ts';
+import { checkTimeout, hexOf, readBytes, reasonOf } from './transport.ts';
 import type { FieldElement } from './values.ts';
 
 /** The number of connections that a browser opens to one HTTP/1.1 host. */
@@ -109,13 +110,13 @@ export interface BlockPathOptions {
 export async function pathFromBlocks(url: string | URL, options: BlockPathOptions): Promise<BlockPath> {
   const leaf = parseElement(options?.leaf, 'leaf', 'invalid_leaf');
   const root = parseElement(options.root, 'root', 'invalid_request');
-  const stop = new AbortController();
-  const host = new Host(url, options, eitherSignal(options.signal, stop.signal));
-  const hashRows: HashRows = (values, arity) => {
-    host.checkCancelled();
-    return hashRowsInBigInt(values, arity);
-  };
+  const stop = new AbortScope(options.signal);
   try {
+    const host = new Host(url, options, stop.signal);
+    const hashRows: HashRows = (values, arity) => {
+      host.checkCancelled();
+      return hashRowsInBigInt(values, arity);
+    };
     const head = await host.head(root);
     const { shape, size } = head;
     const { tree } = options;
@@ -289,9 +290,8 @@ class Host {
   /** Returns undefined if the file is missing, and no bytes if it has more than `bytesMax`. */
   async #download(file: string, bytesMax: number, cache: 'default' | 'no-cache'): Promise<Uint8Array | undefined> {
     const { fetch = globalThis.fetch, timeoutMs = 60_000 } = this.#options;
-    const timeout = timeoutSignal(timeoutMs);
-    const signal = eitherSignal(this.#signal, timeout);
-    const init = { signal, cache, credentials: 'omit', referrerPolicy: 'no-referrer' } as const;
+    const timeout = new AbortScope(this.#signal, checkTimeout(timeoutMs));
+    const init = { signal: timeout.signal, cache, credentials: 'omit', referrerPolicy: 'no-referrer' } as const;
     let reason: string;
     try {
       const response = await fetch(new URL(file, this.name), init);
@@ -306,7 +306,9 @@ class Host {
       reason = `the host answered with status ${response.status}`;
     } catch (error) {
       this.checkCancelled();
-      reason = timeout.aborted ? `a file took more than ${timeoutMs} ms` : `the request failed${reasonOf(error)}`;
+      reason = timeout.isTimedOut ? `a file took more than ${timeoutMs} ms` : `the request failed${reasonOf(error)}`;
+    } finally {
+      timeout.release();
     }
     throw new ZkraftError('download_failed', `the export at ${this.name} cannot be downloaded: ${reason}`, {
       field: 'url',

@@ -26,7 +26,6 @@ import {
   type Request,
   type Shape,
   type Transport,
-  timeoutSignal,
   withQuery,
 } from './transport.ts';
 import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
@@ -126,10 +125,12 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       }
     } catch (error) {
       if (!signal?.aborted) throw error;
-      const isCancelled = await client.cancelRegistration(registrationId, { signal: timeoutSignal(CANCEL_MS) }).then(
-        ({ status }) => status === 'cancelled',
-        () => false,
-      );
+      const isCancelled = await client
+        .cancelRegistration(registrationId, { signal: AbortSignal.timeout(CANCEL_MS) })
+        .then(
+          ({ status }) => status === 'cancelled',
+          () => false,
+        );
       const outcome = isCancelled ? 'was cancelled' : 'could not be cancelled and may take effect; check its status';
       throw new ZkraftError('cancelled', `registration ${registrationId} ${outcome}`, { cause: error });
     }

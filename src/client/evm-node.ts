@@ -3,8 +3,8 @@
  *
  * The node's URL usually contains a key. No error of this module contains the URL, its credentials or a cause that might.
  */
-import { backoffMs, systemCodeOf, ZkraftError } from '../common/core/index.ts';
-import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs, timeoutSignal } from './transport.ts';
+import { AbortScope, backoffMs, systemCodeOf, ZkraftError } from '../common/core/index.ts';
+import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs } from './transport.ts';
 
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 64 * 2 ** 20;
@@ -241,17 +241,13 @@ export class EvmNode {
   }
 
   async #attempt(method: string, params: readonly unknown[]): Promise<unknown> {
-    const limit = timeoutSignal(TIMEOUT_MS);
-    // AbortSignal.any would leak: Node.js 20 keeps a reference in the long-lived signal for each call.
-    const stop = new AbortController();
-    const abort = (): void => stop.abort();
-    for (const signal of [limit, this.#signal]) signal?.addEventListener('abort', abort);
+    const limit = new AbortScope(this.#signal, TIMEOUT_MS);
     let response: Response;
     let text: string | undefined;
     try {
       this.#signal?.throwIfAborted();
       const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
-      const request = { method: 'POST', headers: this.#headers, body, signal: stop.signal };
+      const request = { method: 'POST', headers: this.#headers, body, signal: limit.signal };
       response = await this.#fetch(this.#url, { ...request, redirect: 'manual' });
       text = await readText(response, RESPONSE_BYTES_MAX);
     } catch (thrown) {
@@ -263,10 +259,10 @@ export class EvmNode {
         });
       const proxyProblem = proxyProblemOf(thrown);
       if (proxyProblem !== undefined) throw new RpcError(`is unreachable, because ${proxyProblem}`);
-      if (limit.aborted) throw new RpcError(`did not respond to ${method} within ${TIMEOUT_MS / 1000} s`);
+      if (limit.isTimedOut) throw new RpcError(`did not respond to ${method} within ${TIMEOUT_MS / 1000} s`);
       throw new RpcError(`cannot be reached (${systemCodeOf((thrown as Error).cause) ?? 'connection failed'})`);
     } finally {
-      for (const signal of [limit, this.#signal]) signal?.removeEventListener('abort', abort);
+      limit.release();
     }
     if (text === undefined) throw new RpcError(`responded to ${method} with more than ${RESPONSE_BYTES_MAX} bytes`);
     const { ok, status, headers } = response;

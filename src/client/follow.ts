@@ -194,7 +194,7 @@ class Follower {
   readonly #settings: Settings;
   readonly #range: RangeLimit;
   readonly #events: string;
-  #call: CallOptions = {};
+  readonly #call: CallOptions;
   #tree: Tree;
   #cursor: Cursor | undefined;
   #source: string | undefined;
@@ -224,6 +224,7 @@ class Follower {
     this.#mapping = mapping;
     this.#tree = tree;
     this.#settings = settings;
+    this.#call = { signal: settings.signal };
     this.#range = new RangeLimit(settings.blockRange);
     this.#events = shortHash(mapping.eventsIdentity);
   }
@@ -231,11 +232,6 @@ class Follower {
   async run(): Promise<FollowProgress> {
     const { once, pollMs, signal } = this.#settings;
     for (;;) {
-      // Each request leaks a little memory into its signal (through AbortSignal.any), so a signal serves only one pass.
-      const pass = new AbortController();
-      const abort = (): void => pass.abort(signal?.reason);
-      signal?.addEventListener('abort', abort);
-      this.#call = { signal: signal?.aborted ? signal : pass.signal };
       try {
         if (!(await this.#pass().catch((error) => this.#undoUnverified(error)))) continue;
         this.#failures = 0;
@@ -243,8 +239,6 @@ class Follower {
         if (once) return this.#progress();
       } catch (error) {
         this.#tolerate(error);
-      } finally {
-        signal?.removeEventListener('abort', abort);
       }
       const delayMs = backoffMs(this.#failures, { initialMs: pollMs, capMs: 16 * pollMs }, Math.random());
       await pause(Math.max(pollMs, delayMs), signal);

@@ -1,11 +1,10 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import { certificateFault, ZkraftError } from '../common/core/index.ts';
+import { AbortScope, certificateFault, ZkraftError } from '../common/core/index.ts';
 import type { Health, Problem } from './api-types.ts';
 import {
   callOptions,
   cancelled,
   checkShape,
-  eitherSignal,
   HEALTH_TIMEOUT_MS,
   noResponse,
   pathSegment,
@@ -41,9 +40,9 @@ function gatewayProblem(error: ZkraftError): Problem {
 }
 
 async function health(transport: Transport, options: CallOptions = {}): Promise<GatewayHealth> {
-  const late = new AbortController();
+  const late = new AbortScope(options.signal);
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const signal = eitherSignal(options.signal, late.signal);
+  const { signal } = late;
   const call = { accept: [503], timeoutMs: HEALTH_TIMEOUT_MS, retriesMax: 0, ...callOptions({ ...options, signal }) };
   async function ask(gateway: URL): Promise<GatewayHealth> {
     try {
@@ -58,7 +57,10 @@ async function health(transport: Transport, options: CallOptions = {}): Promise<
       return { healthy: false, status: 'unavailable', checks: {}, can_prove: null, problems: [gatewayProblem(error)] };
     }
   }
-  const answers = await Promise.all(transport.gateways.map(ask)).finally(() => clearTimeout(timer));
+  const answers = await Promise.all(transport.gateways.map(ask)).finally(() => {
+    clearTimeout(timer);
+    late.release();
+  });
   const best = answers.reduce((a, b) => (rankOf(b) > rankOf(a) ? b : a));
   if (best.can_prove === null) return { ...best, problems: answers.flatMap(({ problems }) => problems) };
   const warnings = answers.flatMap((answer, i): Problem[] => {

@@ -7,7 +7,14 @@
  * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
  */
-import { backoffMs, calldataFromJson, formatDurationMs, isErrorCode, ZkraftError } from '../common/core/index.ts';
+import {
+  AbortScope,
+  backoffMs,
+  calldataFromJson,
+  formatDurationMs,
+  isErrorCode,
+  ZkraftError,
+} from '../common/core/index.ts';
 import type {
   Batch,
   BatchResult,
@@ -26,13 +33,12 @@ import {
   callOptions,
   cancelled,
   checkShape,
-  eitherSignal,
+  checkTimeout,
   idempotencyHeader,
   pause,
   type Request,
   type Shape,
   type Transport,
-  timeoutSignal,
   withQuery,
 } from './transport.ts';
 import type {
@@ -147,17 +153,19 @@ export function createTaskClient(transport: Transport): TaskClient {
     }
     const { signal, timeoutMs = WAIT_MS } = options;
     const startMs = performance.now();
-    const deadline = timeoutSignal(timeoutMs);
-    const call = { ...options, hasDeadline: true, signal: eitherSignal(signal, deadline) };
+    const deadline = new AbortScope(signal, checkTimeout(timeoutMs));
+    const call = { ...options, hasDeadline: true, signal: deadline.signal };
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
-    const { task_id } = await submitting.catch((cause: unknown) => {
-      if (signal?.aborted || !deadline.aborted) throw cause;
-      const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}`;
-      const limit = transport.submissionLimit(startMs);
-      if (limit) throw new ZkraftError('request_timeout', `${message}: ${limit.message}`, { cause, quotes: limit });
-      const remedy = 'check the gateway and the network, then retry';
-      throw new ZkraftError('request_timeout', message, { cause, remedy });
-    });
+    const { task_id } = await submitting
+      .finally(() => deadline.release())
+      .catch((cause: unknown) => {
+        if (signal?.aborted || !deadline.isTimedOut) throw cause;
+        const message = `the gateway did not accept the task within ${formatDurationMs(timeoutMs)}`;
+        const limit = transport.submissionLimit(startMs);
+        if (limit) throw new ZkraftError('request_timeout', `${message}: ${limit.message}`, { cause, quotes: limit });
+        const remedy = 'check the gateway and the network, then retry';
+        throw new ZkraftError('request_timeout', message, { cause, remedy });
+      });
     const task = await waitForTask<Task>(task_id, options, startMs + timeoutMs);
     if (task.status === 'completed')
       return checkShape<CompletedTask>(task, { proof: 'object', public_signals: 'array' });
@@ -176,8 +184,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     endMs: number,
   ): Promise<Exclude<T, UnfinishedTask>> {
     const { signal, timeoutMs = WAIT_MS, onUpdate } = options;
-    const deadline = timeoutSignal(endMs - performance.now());
-    const combinedSignal = eitherSignal(signal, deadline);
+    const deadline = new AbortScope(signal, checkTimeout(endMs - performance.now()));
     let last: T | undefined;
     let idlePolls = 0;
     try {
@@ -189,39 +196,43 @@ export function createTaskClient(transport: Transport): TaskClient {
         const firstMs = onUpdate || transport.arePollsBusy ? 0 : leftMs / 2;
         const pollMs = onUpdate && last?.counts ? UPDATE_MS : POLL_MS;
         const waitMs = Math.min(pollMs, last === undefined ? firstMs : leftMs);
-        const task: T = await poll(taskId, waitMs, { signal: combinedSignal, retriesMax: Number.POSITIVE_INFINITY });
+        const task: T = await poll(taskId, waitMs, { signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY });
         const changed = last === undefined || stateOf(last) !== stateOf(task);
         const wasImmediate = last !== undefined && performance.now() - requestedMs < IDLE_BACKOFF.initialMs;
         last = task;
         if (changed) onUpdate?.(task);
         if (IS_FINAL[task.status]) return task as Exclude<T, UnfinishedTask>;
         idlePolls = wasImmediate && !changed ? idlePolls + 1 : 0;
-        if (wasImmediate) await pause(backoffMs(idlePolls, IDLE_BACKOFF), combinedSignal);
+        if (wasImmediate) await pause(backoffMs(idlePolls, IDLE_BACKOFF), deadline.signal);
       }
     } catch (thrown) {
       if (signal?.aborted) {
         const remedy = 'the task continues, so wait for it again or cancel it';
         throw new ZkraftError('cancelled', `the wait for task ${taskId} was aborted`, { cause: signal.reason, remedy });
       }
-      if (!deadline.aborted) throw thrown;
+      if (!deadline.isTimedOut) throw thrown;
       throw new ZkraftError(
         'request_timeout',
         `timed out waiting: task ${taskId} is ${last?.status ?? 'in an unknown state'} after ${formatDurationMs(timeoutMs)}; the timeout does not cancel the task, so you can wait for the task again`,
         { cause: thrown },
       );
+    } finally {
+      deadline.release();
     }
   }
 
   async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
     const { signal, timeoutMs = RESULTS_MS, after, onUpdate } = options;
-    const deadline = timeoutSignal(timeoutMs);
-    const call = { signal: eitherSignal(signal, deadline), retriesMax: Number.POSITIVE_INFINITY };
+    const endMs = performance.now() + timeoutMs;
     const waitMs = onUpdate ? UPDATE_MS : POLL_MS;
     let updatedMs = performance.now();
     let next = after;
     for (;;) {
       const requestedMs = performance.now();
       const path = withQuery(pathOf(taskId, '/results'), { after: next });
+      // No scope spans a `yield`, after which the caller may drop the iterator.
+      const deadline = new AbortScope(signal, checkTimeout(endMs - requestedMs));
+      const call = { signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY };
       let page: ResultsPage;
       try {
         if (onUpdate && requestedMs - updatedMs >= UPDATE_MS) {
@@ -235,12 +246,14 @@ export function createTaskClient(transport: Transport): TaskClient {
         );
       } catch (thrown) {
         if (signal?.aborted) throw cancelled(signal);
-        if (!deadline.aborted) throw thrown;
+        if (!deadline.isTimedOut) throw thrown;
         throw new ZkraftError(
           'request_timeout',
           `not all results of batch ${taskId} arrived within ${formatDurationMs(timeoutMs)}; the timeout does not cancel the batch, so you can resume by passing the last position received as the "after" option`,
           { cause: thrown },
         );
+      } finally {
+        deadline.release();
       }
       yield* page.results;
       if (page.next_after === undefined) return;

@@ -12,6 +12,7 @@
  * the thrown error does not quote the body of such a response.
  */
 import {
+  AbortScope,
   backoffMs,
   certificateFault,
   concatBytes,
@@ -177,13 +178,8 @@ class Failure extends Error {
   }
 }
 
-/**
- * Returns a signal that aborts after `ms`. Accepts fractional, negative and infinite values (see `timerMs`). Throws
- * `invalid_request` for NaN.
- */
-export const timeoutSignal = (ms: number): AbortSignal => AbortSignal.timeout(checkTimeout(ms));
-
-function checkTimeout(ms: number): number {
+/** Returns the delay of a timer for any number, also an infinite one (see `timerMs`). Throws `invalid_request` for NaN. */
+export function checkTimeout(ms: number): number {
   if (Number.isNaN(ms))
     throw new ZkraftError('invalid_request', 'timeoutMs is NaN', {
       field: 'timeoutMs',
@@ -192,18 +188,12 @@ function checkTimeout(ms: number): number {
   return timerMs(ms);
 }
 
-/** Returns a signal that aborts when the caller's signal, if any, or `own` does. */
-export function eitherSignal(given: AbortSignal | undefined, own: AbortSignal): AbortSignal {
-  if (given === undefined) return own;
-  if (typeof AbortSignal.any === 'function') return AbortSignal.any([given, own]);
-  // jsdom has AbortSignal.any only from version 26.
-  const either = new AbortController();
-  for (const signal of [given, own]) {
-    if (signal.aborted) either.abort(signal.reason);
-    signal.addEventListener('abort', () => either.abort(signal.reason), { signal: either.signal });
-  }
-  return either.signal;
-}
+/**
+ * Ends the request of a stream whose iterator was dropped without `return`. Its connection would otherwise stay open, and
+ * attached to the caller's signal. Some edge runtimes lack the class.
+ */
+const droppedStreams =
+  typeof FinalizationRegistry === 'function' ? new FinalizationRegistry((stop: AbortScope) => stop.abort()) : undefined;
 
 export class Transport {
   /** The default timeout of each HTTP attempt. */
@@ -257,7 +247,7 @@ export class Transport {
           const delayMs = Math.max(backoff, afterMs);
           if (delayMs > leftMs()) throw noTurn(queue, startMs);
           // The request keeps its place meanwhile, which slows the queue even if the rejection names no rate.
-          await pauseShared(delayMs, signal);
+          await pause(delayMs, signal);
           rejections += 1;
           continue;
         }
@@ -268,7 +258,7 @@ export class Transport {
       if (mayWaitForKeys && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
         queue.slowDown(failure.error, 0);
         this.#options.onPreparing?.(failure.error.problem);
-        await pauseShared(Math.max(failure.afterMs, this.#retry.initialMs), signal);
+        await pause(Math.max(failure.afterMs, this.#retry.initialMs), signal);
       } else {
         await this.#backOff(failure, retries, retriesMax, signal);
         retries += 1;
@@ -340,15 +330,17 @@ export class Transport {
 
   /** Sends no API key, which spares the gateway a detailed diagnosis and a browser a preflight request. */
   async #probe(gateway: URL, signal: AbortSignal): Promise<boolean> {
-    const limit = timeoutSignal(HEALTH_TIMEOUT_MS);
+    const limit = new AbortScope(signal, HEALTH_TIMEOUT_MS);
     try {
-      const init = { method: 'GET', redirect: 'manual', signal: eitherSignal(signal, limit) } as const;
+      const init = { method: 'GET', redirect: 'manual', signal: limit.signal } as const;
       const response = await this.#fetch(new URL('health', gateway), init);
       await readText(response, MESSAGE_CHARS_MAX);
       // A reverse proxy may forbid this route, which says nothing against the gateway.
       return response.status < 500;
     } catch (thrown) {
-      throw noResponse(gateway, thrown, limit.aborted);
+      throw noResponse(gateway, thrown, limit.isTimedOut);
+    } finally {
+      limit.release();
     }
   }
 
@@ -420,8 +412,8 @@ export class Transport {
     const encoded = body === undefined ? undefined : encodeBody(body);
     const timeoutMs = checkTimeout(request.timeoutMs ?? this.timeoutMs);
     const { apiKey } = this.#options;
-    const stop = new AbortController();
-    const signal = eitherSignal(request.signal, stop.signal);
+    const stop = new AbortScope(request.signal);
+    const { signal } = stop;
     const abort = (): void => stop.abort();
 
     /** Limits one wait for the gateway, and converts its error to a `Failure`. */
@@ -433,7 +425,7 @@ export class Transport {
         return await step();
       } catch (thrown) {
         const failure =
-          thrown instanceof Failure ? thrown : new Failure(noResponse(gateway, thrown, stop.signal.aborted), true);
+          thrown instanceof Failure ? thrown : new Failure(noResponse(gateway, thrown, signal.aborted), true);
         if (failure.isGatewayFault && !request.signal?.aborted) this.#selector.demote(gateway);
         throw failure;
       } finally {
@@ -455,7 +447,7 @@ export class Transport {
       }
     }
 
-    return await waitFor(async () => {
+    const exchange = async (): Promise<GatewayResponse> => {
       const response = await this.#fetch(new URL(path, gateway), {
         method,
         headers: {
@@ -480,7 +472,17 @@ export class Transport {
         return { status: response.status, headers: response.headers, body: parsed, text };
       }
       throw failureOf(response, parsed, gateway);
-    });
+    };
+
+    let result: GatewayResponse | undefined;
+    try {
+      result = await waitFor(exchange);
+      return result;
+    } finally {
+      // A stream follows the caller's signal until `chunksOf` ends.
+      if (result?.stream === undefined) stop.release();
+      else droppedStreams?.register(result.stream, stop);
+    }
   }
 
   async #readBody(response: Response): Promise<string> {
@@ -495,9 +497,8 @@ export class Transport {
 
 /** Waits to enter a queue. Resolves to false if `signal` aborts or `timeoutMs` passes first. */
 async function waitForTurn(queue: RequestQueue, signal: AbortSignal | undefined, timeoutMs: number, isRetry: boolean) {
-  const deadline = new AbortController();
-  const timer = setTimeout(() => deadline.abort(), checkTimeout(timeoutMs));
-  return await queue.enter(eitherSignal(signal, deadline.signal), isRetry).finally(() => clearTimeout(timer));
+  const deadline = new AbortScope(signal, checkTimeout(timeoutMs));
+  return await queue.enter(deadline.signal, isRetry).finally(() => deadline.release());
 }
 
 const rejectionSince = ({ rejection }: RequestQueue, sinceMs: number): ZkraftError | undefined =>
@@ -553,23 +554,12 @@ export const cancelled = (signal: AbortSignal): ZkraftError =>
 
 /** Resolves after `ms`; rejects with `cancelled` when `signal` is aborted first. */
 export function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve, reject) => {
-    if (signal?.aborted) return reject(cancelled(signal));
-    const stop = (): void => {
-      clearTimeout(timer);
-      if (signal !== undefined) reject(cancelled(signal));
-    };
-    const timer = setTimeout(() => {
-      signal?.removeEventListener('abort', stop);
-      resolve();
-    }, ms);
-    signal?.addEventListener('abort', stop, { once: true });
+  let timer: ReturnType<typeof setTimeout>;
+  const elapsed = new Promise<void>((resolve) => {
+    timer = setTimeout(resolve, ms);
   });
+  return untilAborted(elapsed, signal, () => cancelled(signal as AbortSignal)).finally(() => clearTimeout(timer));
 }
-
-/** Like `pause`, but adds no listener to `signal`, about whose number Node.js would warn if many calls share it. */
-const pauseShared = (ms: number, signal: AbortSignal | undefined): Promise<void> =>
-  pause(ms, eitherSignal(signal, new AbortController().signal));
 
 /** Formats the system or TLS code of a connection failure as a message suffix, such as ` (CERT_HAS_EXPIRED)`. */
 export function reasonOf(thrown: unknown): string {

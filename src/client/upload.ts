@@ -2,9 +2,9 @@
  * Resumable uploads. The gateway identifies an upload by the owner and the file's digest, and reports which parts are
  * missing, so the client keeps no state between runs.
  */
-import { ZkraftError } from '../common/core/index.ts';
+import { AbortScope, ZkraftError } from '../common/core/index.ts';
 import type { Upload } from './api-types.ts';
-import { callOptions, eitherSignal, hexOf, type Transport } from './transport.ts';
+import { callOptions, hexOf, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
@@ -86,8 +86,8 @@ export async function upload(
   let missing = missingParts.length;
   const report = (): void => onProgress(1 - missing / Math.ceil(source.bytes / partBytes));
   report();
-  const finished = new AbortController();
-  const signal = eitherSignal(options.signal, finished.signal);
+  const finished = new AbortScope(options.signal);
+  const { signal } = finished;
   const queue = missingParts.values();
   async function sendParts(): Promise<void> {
     for (const part of queue) {

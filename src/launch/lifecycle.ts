@@ -3,7 +3,7 @@
  * logged and the other services are still closed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Logger, withTimeout } from '../common/index.ts';
+import { AbortScope, type Logger, withTimeout } from '../common/index.ts';
 
 export interface RunningService {
   /** Service name for logs, for example `gateway`. */
@@ -76,10 +76,8 @@ const READY_MS_MAX = 60_000;
  * the network must keep running, so that an operator can release a quarantined worker.
  */
 export async function waitForWorkers(ready: Promise<unknown>, logger: Logger, signal?: AbortSignal): Promise<void> {
-  const finished = new AbortController();
-  const timeout = sleep(READY_MS_MAX, undefined, {
-    signal: AbortSignal.any([finished.signal, signal ?? finished.signal]),
-  });
+  const finished = new AbortScope(signal);
+  const timeout = sleep(READY_MS_MAX, undefined, { signal: finished.signal });
   const warn = (): void => logger.warn(`a worker was not ready within ${READY_MS_MAX / 1_000} s; see its log`);
   await Promise.race([ready, timeout.then(warn, () => {})]).finally(() => finished.abort());
 }

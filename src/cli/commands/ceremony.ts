@@ -1,6 +1,7 @@
 /** `zkraft ceremony`: the steps of a phase 2 ceremony, on files that snarkjs can also read and write. */
 import type { Argv } from 'yargs';
 import {
+  AbortScope,
   BEACON_BYTES_MAX,
   formatHashRows,
   fromHex,
@@ -220,10 +221,10 @@ async function withOrigin<T>(
   // Report a missing file before the compilation.
   if (zkey !== undefined) openFile(zkey, 'zkey');
   openFile(ptau, 'ptau');
-  const finished = new AbortController();
+  const finished = new AbortScope(signal);
   let progress: Progress | undefined;
   const recognition = recognizePtau(ptau, {
-    signal: AbortSignal.any([signal, finished.signal]),
+    signal: finished.signal,
     onProgress: (fraction) => progress?.update(fraction, `hashing ${ptau}`),
   });
   // If both fail, the operation has the more useful error.

@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import {
+  AbortScope,
   addsNothing,
   checkOutputs,
   hasJson,
@@ -17,7 +18,6 @@ import {
   type Replaceable,
   setupStatusOf,
   startsLike,
-  timerMs,
   ZkraftError,
 } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
@@ -178,19 +178,17 @@ async function withTimeout(
   body: (context: CommandContext) => Promise<number>,
 ): Promise<number> {
   if (timeout === undefined) return await body(context);
-  // Use an explicit timer. A signal from AbortSignal.timeout can be garbage collected inside AbortSignal.any.
-  const expiry = new AbortController();
-  const timer = setTimeout(() => expiry.abort(), timerMs(parseDurationMs(timeout, 'timeout')));
+  const expiry = new AbortScope(context.signal, parseDurationMs(timeout, 'timeout'));
   try {
-    return await body({ ...context, signal: AbortSignal.any([context.signal, expiry.signal]) });
+    return await body({ ...context, signal: expiry.signal });
   } catch (error) {
-    if (!expiry.signal.aborted || context.signal.aborted) throw error;
+    if (!expiry.isTimedOut || context.signal.aborted) throw error;
     throw new ZkraftError('prover_timeout', `the batch took longer than ${timeout}`, {
       field: 'timeout',
       remedy: 'increase --timeout',
     });
   } finally {
-    clearTimeout(timer);
+    expiry.release();
   }
 }
 

@@ -1,7 +1,7 @@
 /** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, or shows a worker on this host. */
 import { clearScreenDown, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { OUT_OF_SERVICE, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import { AbortScope, OUT_OF_SERVICE, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { connect, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
 import { readLocalWorker } from '../local-worker.ts';
@@ -73,9 +73,9 @@ export const status = defineCommand(
     }
     showFrame(terminal, { success: true, ...last.value }, last.lines);
     // A closed pipe, as with `| head`, also ends the command.
-    const closed = new AbortController();
+    const closed = new AbortScope(context.signal);
     process.stdout.once('error', () => closed.abort());
-    const signal = AbortSignal.any([context.signal, closed.signal]);
+    const { signal } = closed;
     while (!signal.aborted) {
       try {
         await sleep(intervalMs, undefined, { signal });

@@ -8,7 +8,7 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { parseDurationMs, parseElement, timerMs, ZkraftError } from '../../common/index.ts';
+import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
@@ -229,12 +229,12 @@ async function submitJob(
   run: (options: JobOptions) => Promise<JobSummary>,
 ): Promise<number> {
   const { terminal } = context;
-  const deadline = timeoutMs === undefined ? undefined : AbortSignal.timeout(timerMs(timeoutMs));
-  const signal = deadline === undefined ? context.signal : AbortSignal.any([context.signal, deadline]);
+  const deadline = new AbortScope(context.signal, timeoutMs);
+  const { signal } = deadline;
   const progress = terminal.progress('Proving');
   let proved = 0;
   let waitingReason: string | undefined;
-  const summary = await run({
+  const running = run({
     signal,
     onWarning: (message) => terminal.warn(message),
     onProgress: (job) => {
@@ -244,12 +244,13 @@ async function submitJob(
       waitingReason = job.waitingReason;
       progress.count(proved, job.total, 'proofs', isWaiting ? 0 : undefined);
     },
-  }).catch((cause: unknown) => {
+  }).finally(() => deadline.release());
+  const summary = await running.catch((cause: unknown) => {
     if (!signal.aborted) throw cause;
     // Before its first proof, a restart may not yet have replaced the old job.
-    const message = `the job ${deadline?.aborted ? 'reached --timeout' : 'was interrupted'}`;
+    const message = `the job ${deadline.isTimedOut ? 'reached --timeout' : 'was interrupted'}`;
     const remedy = `run the same command ${restart && proved > 0 ? 'without --restart ' : ''}to resume it`;
-    throw new ZkraftError(deadline?.aborted ? 'request_timeout' : 'cancelled', message, { cause, remedy });
+    throw new ZkraftError(deadline.isTimedOut ? 'request_timeout' : 'cancelled', message, { cause, remedy });
   });
   return reportJob(terminal, summary, {}, [
     'After you correct a row, the template, the circuit or a tree, run it with --restart.',

@@ -42,17 +42,3 @@ export async function withTimeout<T>(work: Promise<T>, ms: number, timeoutError:
     clearTimeout(timer);
   }
 }
-
-/** Waits for `work`, but rejects with `reason()` as soon as `signal` is aborted. The abort does not cancel `work`. */
-export function untilAborted<T>(
-  work: Promise<T>,
-  signal: AbortSignal | undefined,
-  reason = (): unknown => signal?.reason,
-): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(reason());
-    if (signal?.aborted) onAbort();
-    else signal?.addEventListener('abort', onAbort, { once: true });
-    work.finally(() => signal?.removeEventListener('abort', onAbort)).then(resolve, reject);
-  });
-}

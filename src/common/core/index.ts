@@ -1,5 +1,6 @@
 /** Errors, field elements, bytes and Poseidon. These modules use no Node.js API and no package. */
 
+export * from './abort.ts';
 export * from './backoff.ts';
 export * from './byte-views.ts';
 export * from './calldata.ts';

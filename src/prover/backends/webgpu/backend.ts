@@ -4,7 +4,7 @@
  * The backend does not start without a GPU. If the GPU fails later, the backend warns, and the threads finish the work.
  * They prove as the `wasm` backend, which also validates the proving keys.
  */
-import { invariant, messageOf, ZkraftError } from '../../../common/core/index.ts';
+import { AbortScope, invariant, messageOf, ZkraftError } from '../../../common/core/index.ts';
 import { timeoutError } from '../../threads/errors.ts';
 import { unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, ProveStage, WarmOptions } from '../../types.ts';
@@ -104,10 +104,9 @@ export class WebGpuBackend implements Backend {
     if (!this.loadedCircuits.includes(circuit.digest))
       await this.#cpu.withKey(circuit, options, (loading) => loading.then(() => {}));
     if (this.#isForced) await unlessAborted(this.#queue.warm(circuit), signal);
-    const timeout = new AbortController();
+    const timeout = new AbortScope(signal);
     const timer = new ProofTimer(timeoutMs, () => timeout.abort());
     timer.enter('waiting');
-    const either = signal === undefined ? timeout.signal : AbortSignal.any([timeout.signal, signal]);
     // Once the threads have begun, they apply the limit themselves.
     const onThreadStage = (stage: ProveStage): void => {
       timer.stop();
@@ -116,7 +115,12 @@ export class WebGpuBackend implements Backend {
     const onItemStart = () => onStage?.('prove');
     const single = { timer, ...options, onStage: onThreadStage };
     try {
-      for await (const item of this.#queue.prove(circuit, [input], { signal: either, owner, onItemStart }, single)) {
+      for await (const item of this.#queue.prove(
+        circuit,
+        [input],
+        { signal: timeout.signal, owner, onItemStart },
+        single,
+      )) {
         if ('error' in item) throw item.error;
         return item.result;
       }
@@ -124,6 +128,7 @@ export class WebGpuBackend implements Backend {
       throw timeout.signal.aborted && !signal?.aborted ? timeoutError(timeoutMs) : error;
     } finally {
       timer.stop();
+      timeout.release();
     }
     invariant(false, 'a request with one input must produce an outcome');
   }
