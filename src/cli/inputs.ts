@@ -57,9 +57,9 @@ export async function readJson(path: string, flag: string): Promise<unknown> {
 
 type InputContext = Pick<CommandContext, 'terminal' | 'signal'>;
 
-/** Returns the leaf that `--leaf` gives or, without that flag, the leaf on standard input. */
+/** Returns the leaf that `--leaf` gives or, if that flag is `-` or absent, the leaf on standard input. */
 export const readLeaf = async (flag: string | undefined, context: InputContext): Promise<bigint> =>
-  flag === undefined
+  flag === undefined || flag === '-'
     ? parseElement(await readStdin('leaf', context), 'the leaf on standard input', 'invalid_leaf')
     : parseElement(flag, '--leaf', 'invalid_leaf');
 
@@ -128,24 +128,22 @@ export interface Range {
 
 /** Parses a list such as `0,3,5..9` into ranges, preserving order and overlaps. */
 export function parseRanges(text: string, flag: string): Range[] {
-  return text.split(',').map((piece) => {
+  return text.split(',').map((piece, position) => {
     const part = piece.trim();
     const match = /^(\d{1,10})(?:\.\.(\d{1,10}))?$/.exec(part);
     const range = { from: Number(match?.[1]), to: Number(match?.[2] ?? match?.[1]) };
     if (match && range.from <= range.to) return range;
-    const message = `--${flag}: "${part}" must be an index or an ascending range such as 0..255`;
+    const message = `--${flag}: entry ${position + 1} must be an index or an ascending range such as 0..255`;
     throw new ZkraftError('invalid_leaf_index', message, { field: flag });
   });
 }
 
-/** Parses a leaf index. The caller must check it against the tree size. */
+/** Parses a leaf index, which the caller must check against the tree size. The error omits `text`, which may be a leaf. */
 export function parseIndex(text: string, flag: string): number {
   if (/^\d{1,10}$/.test(text)) return Number(text);
-  throw new ZkraftError(
-    'invalid_leaf_index',
-    `--${flag} must be a non-negative integer of at most 10 digits, got ${text}`,
-    { field: flag },
-  );
+  throw new ZkraftError('invalid_leaf_index', `--${flag} must be a non-negative integer of at most 10 digits`, {
+    field: flag,
+  });
 }
 
 /** The flags that name input files. `--state` is absent, because `trees verify` can update that file in place. */

@@ -131,6 +131,25 @@ export async function provableTree(...args: Parameters<typeof buildTree>): Promi
   throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
 }
 
+/**
+ * Searches `tree` once for all `values`. Returns a function that gives the first index of one of them, or throws
+ * `leaf_not_found` for `field`.
+ */
+export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: bigint, field: string) => number {
+  const wanted = new Set(values);
+  const found = new Map<bigint, number>();
+  for (let index = 0; index < tree.leafCount && found.size < wanted.size; index++) {
+    const leaf = tree.leaf(index);
+    if (wanted.has(leaf) && !found.has(leaf)) found.set(leaf, index);
+  }
+  return (leaf, field) => {
+    const index = found.get(leaf);
+    if (index !== undefined) return index;
+    const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row';
+    throw new ZkraftError('leaf_not_found', `${field} is not in --leaves`, { field, remedy });
+  };
+}
+
 /** Implements `zkraft trees root` for a file. Only the root goes to standard output, so that a script can capture it. */
 export async function printLocalRoot(argv: OutputArgs, context: CommandContext): Promise<undefined> {
   const startedMs = performance.now();

@@ -20,6 +20,9 @@ const EXAMPLE_MARGIN = 4;
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
 const LIST_FLAGS = ['ids', 'l', 'include', 'metadata', 'header'];
 
+/** A word that is a number or contains a long one. It matches no name of a flag, such as `r1cs`. */
+const NUMERIC_WORD = /(?<=[\s,])(?:\W?\d|[^\s,]*\d{4})[^\s,]*/g;
+
 /** The flag with which the completion script calls the CLI. */
 const COMPLETION_REQUEST = '--get-yargs-completions';
 
@@ -159,9 +162,10 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
     );
   }
   if (path.length === 0) return usageError(`unknown command ${name}; see zkraft --help`);
-  // A misplaced URL can contain a key.
+  // A misplaced URL can contain a key, and a misplaced number can be a leaf.
   const text = message
     .replace(/:\/\/\S+/g, '://***')
+    .replace(/^Unknown (?:argument|command)s?: .*/s, (list) => list.replace(NUMERIC_WORD, '***'))
     .replace(/^Not enough arguments following: (.*)/, '--$1 needs a value');
   return usageError(`${text} (see zkraft ${path.join(' ')} --help)`);
 }

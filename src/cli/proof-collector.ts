@@ -30,9 +30,10 @@ export interface CollectOptions {
   readonly out: string | undefined;
 }
 
-/** The leaf index and the expected public signals of one requested proof, if the caller knows them. */
+/** The leaf index, the root and the expected public signals of one requested proof, if the caller knows them. */
 export interface RequestedProof {
   readonly leafIndex?: number | undefined;
+  readonly root?: bigint | undefined;
   readonly expected?: ExpectedSignals | undefined;
 }
 
@@ -277,7 +278,11 @@ export class ProofCollector {
   }
 
   /** Throws `proof_invalid` unless the proof verifies and has the expected public signals. */
-  async #verify(key: VerificationKey, result: Task | BatchResult, { expected }: RequestedProof = {}): Promise<void> {
+  async #verify(
+    key: VerificationKey,
+    result: Task | BatchResult,
+    { root, expected }: RequestedProof = {},
+  ): Promise<void> {
     const { task_id: taskId, proof, public_signals: publicSignals = [] } = result;
     const invalid = (reason: string) =>
       new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}`, {
@@ -287,6 +292,7 @@ export class ProofCollector {
     if (proof === undefined || !(await (await this.#verifier).verify(key, proof, publicSignals))) {
       throw invalid("does not verify with the key of the task's circuit version");
     }
+    if (root !== undefined && String(root) !== publicSignals[0]) throw invalid('is not for the requested root');
     // Only the gateway knows the value of a reference, and how many positions a reference to an array takes.
     if (expected?.length !== publicSignals.length) return;
     for (const [position, value] of expected.entries()) {
@@ -308,7 +314,7 @@ export class ProofCollector {
   }
 }
 
-type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault'>;
+type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault' | 'leaf_index'>;
 
 function reuseLines(submitted: readonly SubmittedTask[]): string[] {
   const reused = submitted.filter(({ created }) => !created).length;
@@ -317,7 +323,7 @@ function reuseLines(submitted: readonly SubmittedTask[]): string[] {
 }
 
 function statusLine(outcome: Outcome, requested: readonly RequestedProof[], position: number): string {
-  const leafIndex = requested[position]?.leafIndex;
+  const leafIndex = requested[position]?.leafIndex ?? outcome.leaf_index;
   return outcomeLine(leafIndex === undefined ? `input ${position}` : `leaf ${leafIndex}`, outcome);
 }
 

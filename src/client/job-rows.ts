@@ -9,18 +9,22 @@ import { createHash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { describeJsonError, parseElement, plural, ZkraftError } from '../common/core/index.ts';
 import {
+  bindLeafItems,
   columnLabel,
+  columnOf,
   isRecord,
   type OnWarning,
   openRowFile,
+  parseIntegerCell,
   type Row,
   type RowFile,
   type RowTable,
   readRows,
+  rowError,
   withAddressCheck,
 } from '../common/inputs/index.ts';
 import { diskFailure } from '../common/node/index.ts';
-import type { BatchItem, PathSelector, Tree } from './api-types.ts';
+import type { PathSelector, Tree } from './api-types.ts';
 import { cancelled } from './transport.ts';
 import { fingerprintOf } from './tree-diff.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
@@ -69,15 +73,15 @@ type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'> & Partial<
 export class TreeUse {
   /** Whether some path names no version or root, so that the job chooses the version. */
   isChosen = false;
-  /** The version that the paths name, `chosen` if none does, and `mixed` if they differ or name a root. */
-  version: number | 'chosen' | 'mixed' | undefined;
+  /** The version (a number) or root (a bigint) that the paths name, `chosen` if none does, and `mixed` if they differ. */
+  version: number | bigint | 'chosen' | 'mixed' | undefined;
   readonly #selected = new Set<number>();
   #indexMax = -1;
 
   /** Records a path. Repeating it changes nothing. */
   add({ version, root, leaf_index: index, leaf, key }: Selector): void {
     this.isChosen ||= (version ?? root) === undefined;
-    const named = root === undefined ? (version ?? 'chosen') : 'mixed';
+    const named = root === undefined ? (version ?? 'chosen') : BigInt(root);
     this.version = (this.version ?? named) === named ? named : 'mixed';
     this.#indexMax = Math.max(this.#indexMax, index ?? -1);
     if (this.#selected.size === SELECTED_MAX) this.version = 'mixed';
@@ -136,8 +140,7 @@ export async function checkRows<Item>(
         if (hasDollar(row.value)) throw dollarError(table, row);
         convert(row);
       } catch (thrown) {
-        const { code, message, ...quotes } = ZkraftError.from(thrown);
-        throw new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field, quotes });
+        throw rowError(thrown, table, row, field);
       }
     }
     hash.update(batch.map(({ value }) => `${JSON.stringify(value)}\n`).join(''));
@@ -174,11 +177,6 @@ function fileOf(rows: Iterable<object>, field: string): RowFile {
 /** Checks a value for one place in a request, and returns it in the form that the gateway expects there. */
 type Check = (value: unknown, name: string) => unknown;
 
-function integer(value: unknown, name: string): number {
-  if (typeof value === 'string' && /^\d{1,15}$/.test(value)) return Number(value);
-  throw invalid(name, 'must be a non-negative decimal integer of at most 15 digits');
-}
-
 function signalValue(value: unknown, name: string): unknown {
   if (typeof value === 'object' && value !== null) for (const item of Object.values(value)) signalValue(item, name);
   else if (typeof value !== 'boolean') parseElement(String(value).replace(/^-?0*(?=\d{1,78}$)/, ''), name);
@@ -192,34 +190,9 @@ function expectedValue(value: unknown, name: string): unknown {
   return value === null ? null : element(value, name);
 }
 
-/** Returns a function that reads and checks a column. `place` is the field that the column's values go into. */
-function columnOf<T>(table: RowTable, column: string, place: string, check: (value: unknown, name: string) => T) {
-  const read = column === '#' ? (row: Row) => String(row.number) : table.column(column, place);
-  const name = `column ${column}`;
-  return (row: Row): T => {
-    const value = read(row);
-    if (value === undefined || value === '') throw invalid(name, `is missing or empty, but ${place} needs it`);
-    return check(value, name);
-  };
-}
-
-/** Returns the converter for the rows of a Merkle job. They select keys if there is a column `key` but no `leaf_index`. */
-export function bindItems(table: RowTable): (row: Row) => BatchItem {
-  if (!table.columns.includes('key') || table.columns.includes('leaf_index')) return bindLeafItems(table);
-  const key = columnOf(table, 'key', 'a Merkle job', parseElement);
-  const externalHash = columnOf(table, 'external_hash', 'a Merkle job', parseElement);
-  return (row) => ({ key: key(row), external_hash: externalHash(row) });
-}
-
-function bindLeafItems(table: RowTable) {
-  const leafIndex = columnOf(table, 'leaf_index', 'a Merkle job', integer);
-  const externalHash = columnOf(table, 'external_hash', 'a Merkle job', parseElement);
-  return (row: Row) => ({ leaf_index: leafIndex(row), external_hash: externalHash(row) });
-}
-
 /**
- * Reads a CSV, JSON Lines or JSON file with the columns `leaf_index` and `external_hash` into memory, and returns `{
- * items, digest }`. Rejects with `file_not_found`, `file_invalid` or `invalid_input`.
+ * Reads a CSV, JSON Lines or JSON file with the columns `external_hash` and either `leaf_index` or `leaf` into memory,
+ * and returns `{ items, digest }`. Rejects with `file_not_found`, `file_invalid` or `invalid_input`.
  */
 export async function readItems(path: string) {
   const { count, digest, read } = await checkRows(path, 'items', bindLeafItems);
@@ -242,7 +215,12 @@ export function bindTemplate(
     if (typeof value === 'string') return value;
     throw invalid(name, 'must be a string');
   };
-  const pathChecks: Record<string, Check> = { leaf_index: integer, version: integer, pad_to: integer, tree_id: text };
+  const pathChecks: Record<string, Check> = {
+    leaf_index: parseIntegerCell,
+    version: parseIntegerCell,
+    pad_to: parseIntegerCell,
+    tree_id: text,
+  };
   function compile(value: unknown, keys: readonly string[]): Fill {
     const place = keys.join('.');
     const [section, , field = ''] = keys;

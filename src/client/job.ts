@@ -6,14 +6,13 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { type ErrorCode, setupLabel, ZkraftError } from '../common/core/index.ts';
-import { checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
+import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../common/core/index.ts';
+import { bindItems, checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, PathSelector, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, RESTART } from './job-files.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './job-pass.ts';
 import {
-  bindItems,
   bindTemplate,
   checkRows,
   type RowRequest,
@@ -31,6 +30,8 @@ import { checkInteger, jsonOf, leafLines, Reference } from './values.ts';
 const BATCH_ROWS = 500;
 /** Default limit of the window: the batches that are submitted ahead of the results. It is 32,000 rows of the usual size. */
 const BATCHES_MAX = 64;
+/** Number of versions, one page, in which a job looks for a root. It needs the version only to warn about its size. */
+const SEARCHED_VERSIONS = 100;
 
 interface JobRequest extends SharedFields {
   /** The output directory. If the directory holds an earlier run of the same job, that job is resumed. */
@@ -51,7 +52,10 @@ export interface RowsJobRequest extends JobRequest {
 
 export type ItemsJobRequest = JobRequest &
   TreeSource & {
-    /** The items, or the path of a row file with the columns `external_hash` and either `leaf_index` or `key`. */
+    /**
+     * The items in any order, or the path of a row file. Each has `external_hash`, and all select in the same way: by
+     * `leaf_index` if the first one has that column, otherwise by `key`, otherwise by `leaf`.
+     */
     readonly items: string | Iterable<BatchItem>;
   };
 
@@ -171,31 +175,36 @@ export async function proveRows(
   return await runJob(client, kind, request, options);
 }
 
-/** Like `proveRows`, but proves leaves or keys of one tree with its built-in circuit. Only keys need the `leaves` scope. */
+/**
+ * Like `proveRows`, but proves leaves or keys of one tree with its built-in circuit. In a stored tree, selecting by `leaf`
+ * or `key` needs the `leaves` scope. With `root`, every batch names that root, so the tree may change meanwhile.
+ */
 export async function proveItems(
   client: Client,
   request: ItemsJobRequest,
   options: JobOptions = {},
 ): Promise<JobSummary> {
   const { tree_id, version, leaves, depth } = request;
+  const root = request.root === undefined ? undefined : parseElement(request.root, 'root', 'invalid_request');
   const use = new TreeUse();
   function bind(table: RowTable): (row: Row) => BatchItem {
     const convert = bindItems(table);
     return (row) => {
       const item = convert(row);
-      use.add({ version, ...item });
+      use.add({ version, root, ...item });
       return item;
     };
   }
   const kind: JobKind<BatchItem> = {
     rows: await checkRows(request.items, 'items', bind, options),
-    identity: [tree_id, version, depth, leafLines(leaves ?? [], 0)],
+    identity: [tree_id, root ?? version, depth, leafLines(leaves ?? [], 0)],
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
     rowsNameVersions: false,
     submit(items, pin, shared, call) {
-      const source: TreeSource = tree_id === undefined ? { leaves, depth } : pin({ tree_id, version });
+      // The gateway rejects a root with `leaves` or with a version, which is safer than ignoring it.
+      const source = (tree_id === undefined ? { leaves, depth, root } : pin({ tree_id, version, root })) as TreeSource;
       return client.submitMerkleBatch({ ...source, ...shared, items }, call);
     },
   };
@@ -265,12 +274,9 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     for (const [name, use] of kind.trees) {
       const tree = current.get(name) as Tree;
       const version = use.version === 'chosen' ? trees.get(tree.tree_id)?.version : use.version;
-      if (typeof version !== 'number') continue;
+      if (version === undefined || version === 'mixed') continue;
       // If the version is gone, the submissions report it.
-      const used =
-        version === tree.version
-          ? tree
-          : await client.treeVersion(tree.tree_id, version, { signal }).catch(() => undefined);
+      const used = await findVersion(client, tree, version, { signal }).catch(() => undefined);
       const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
       if (difference) warn(`${difference}. Then ${RESTART}`);
     }
@@ -286,7 +292,8 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
         const { code, message, field = 'version' } = ZkraftError.from(thrown);
         if (code === 'circuit_retired') await checkVersions();
         if (!hasTasks || code !== 'tree_version_not_found') throw thrown;
-        const remedy = `A job cannot change its tree version, so ${RESTART}. Raise trees.version_retention if jobs take longer than that`;
+        const choice = field.endsWith('root') ? 'name a retained root and ' : '';
+        const remedy = `A job cannot change its tree version, so ${choice}${RESTART}. Raise trees.version_retention if jobs take longer than that`;
         throw stopped(job, code, `${message}. ${remedy}`, field);
       });
     await checkVersions();
@@ -303,6 +310,13 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   } finally {
     job.close();
   }
+}
+
+/** Returns the version of `tree` with a number or, among the newest `SEARCHED_VERSIONS`, with a root (a bigint). */
+async function findVersion(client: Client, tree: Tree, at: number | bigint, call: CallOptions) {
+  if (typeof at === 'number') return at === tree.version ? tree : await client.treeVersion(tree.tree_id, at, call);
+  const { versions } = await client.treeVersions(tree.tree_id, { limit: SEARCHED_VERSIONS, ...call });
+  return versions.find(({ root }) => root === String(at));
 }
 
 const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>

@@ -87,31 +87,35 @@ type Choice<
 > = Required<Pick<Body, Needed>> &
   Pick<Body, Allowed> & { [Field in Exclude<Alternatives, Needed | Allowed>]?: undefined };
 
-type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'path';
-type SelectionField = 'leaf_index' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
+type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'root' | 'path';
+type SelectionField = 'leaf_index' | 'leaf' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
 type MerkleOptions = Omit<MerkleBody, SourceField | SelectionField>;
 
-/** A tree that is sent with the request, or a stored tree. */
+/** A tree that is sent with the request, or a stored tree. `root` selects the newest retained version with that root. */
 export type TreeSource =
   | Choice<MerkleBody, SourceField, 'leaves', 'depth'>
-  | Choice<MerkleBody, SourceField, 'tree_id', 'version'>;
+  | Choice<MerkleBody, SourceField, 'tree_id', 'version'>
+  | Choice<MerkleBody, SourceField, 'tree_id', 'root'>;
 
 /**
- * One proof of membership. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's `pathToJson`
- * unchanged. With `key`, the proof shows that the key is present in a sparse tree or absent from it. That proof
- * publishes the key and its value, and needs the `leaves` scope.
+ * One proof of membership. `leaf` selects the first leaf with that value, or the call rejects with `leaf_not_found`; in a
+ * stored tree, it needs the `leaves` scope. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's
+ * `pathToJson` unchanged. With `key`, the proof shows that the key is present in a sparse tree or absent from it. That
+ * proof publishes the key and its value, and needs the `leaves` scope.
  */
 export type MerkleTaskRequest = MerkleOptions &
   (
     | (TreeSource & Choice<MerkleBody, SelectionField, 'leaf_index', 'external_hash'>)
+    | (TreeSource & Choice<MerkleBody, SelectionField, 'leaf', 'external_hash'>)
     | Choice<MerkleBody, SourceField | SelectionField, 'path', 'external_hash'>
     | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'version' | 'external_hash'>
+    | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'root' | 'external_hash'>
   );
 
 /**
  * A batch of proofs, whose results are returned in request order. With `leaf_indices`, all proofs have the same public
- * signals and are interchangeable. With `items`, each proof is bound to its own external hash. The items of a sparse
- * tree have a `key` instead of a `leaf_index`.
+ * signals and are interchangeable. With `items`, each proof is bound to its own external hash. An item has a
+ * `leaf_index`, a `leaf` or, in a sparse tree, a `key`. The order does not affect the proving time.
  */
 export type MerkleBatchRequest = MerkleOptions &
   TreeSource &

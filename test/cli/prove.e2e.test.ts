@@ -294,6 +294,19 @@ describe('zkraft prove --items', () => {
     assert.match(restarted.stderr, /still holds proof\.json from an earlier command/);
   });
 
+  it('zkraft prove selects leaves by value, and does not quote one that is absent', async () => {
+    const args = jobArgs('values', []);
+    files.file('values.csv', 'leaf,external_hash\n33,1\n987654,2\n');
+    const { stdout } = await callCli(args);
+    assert.match(stdout, /items\[1\]\.leaf is not in --leaves/);
+    assert.doesNotMatch(stdout, /987654/);
+    files.file('values.csv', 'leaf,external_hash\n33,1\n22,2\n');
+    assert.equal((await callCli(args)).json().proved, 2);
+    const proveLeaf = (leaf: string) => callCli(args.toSpliced(args.indexOf('--items'), 2, '--leaf', leaf));
+    assert.match((await proveLeaf('12')).stdout, /leaf_not_found/);
+    assert.equal((await proveLeaf('0x21')).code, 0);
+  });
+
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {
     for (const last of [1, 3]) {
       const run = await callCli(jobArgs('invalid', [0, 2, last], files.file('removed.txt', '11\n0\n33\n')));

@@ -117,7 +117,7 @@ describe('zkraft trees with a file of leaves', () => {
       ['path', '--leaves', EXAMPLE, '--index', 'x'],
       'invalid_leaf_index',
       'index',
-      /--index must be .* got x/,
+      /--index must be .* digits$/,
     );
     await assertRejected(
       ['root', '--leaves', EXAMPLE, '--out', join(directory, 'no', 'x')],

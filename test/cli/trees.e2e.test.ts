@@ -1,7 +1,10 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -10,7 +13,7 @@ import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient, followTree, pathFromBlocks, proveItems, type Tree } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { type DevProcess, MAIN } from '../support/cli.ts';
+import { callCli, type DevProcess, MAIN } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
 import { startHost } from '../support/static-host.ts';
 import { devNetwork } from './dev-network.ts';
@@ -481,6 +484,51 @@ describe('stored trees', () => {
       await cli(`tasks rm ${task.task_id}`);
       await assert.rejects(client.getTask(task.task_id), { code: 'task_not_found' });
     }
+  });
+
+  it('submit and a job select members by value, for a root that has since changed', async () => {
+    const member = 2n ** 200n + 1n;
+    const leaves = ['11', String(member), '33', '44', '55'];
+    const root = await referenceRoot(leaves);
+    await client.createTree({ name: 'named', depth: 4 });
+    await client.appendLeaves('named', leaves);
+    await client.removeLeaves('named', [1]);
+    const current = await client.appendLeaves('named', ['987654321']);
+    const stored = `--tree named --root ${root}`;
+    const inline = `--depth 4 --leaves ${file('named.txt', leaves.join('\n'))}`;
+    for (const flags of [`${stored} --leaf -`, `${stored} --index 1,1`, `${inline} --leaf 0x${member.toString(16)}`]) {
+      const [task] = (await cli(`submit ${flags}`, flags.endsWith('-') ? { stdin: `${member}\n` } : undefined)).tasks;
+      assert.deepEqual(task.public_signals, [root, '0']);
+    }
+    assert.equal((await cli(`submit --tree named --leaf ${member}`)).error.code, 'leaf_not_found');
+
+    const items = file('named.csv', `leaf,external_hash\n44,1\n987654321,2\n${member},3\n`);
+    const job = (at: unknown) => cli(`submit --tree named --root ${at} --items ${items} --out named`);
+    const { failures, warnings } = await job(root);
+    assert.deepEqual([failures[0].code, warnings.length], ['leaf_not_found', 1]);
+    assert.match(warnings[0], /has 5 leaves, but the job's rows select only 3/);
+    const results = readFileSync(join(dir, 'named/results.jsonl'), 'utf8');
+    assert.doesNotMatch(results, /\b987654321\b/);
+    const signals = results
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line).public_signals);
+    assert.deepEqual(signals, [[root, '1'], undefined, [root, '3']]);
+    assert.equal((await job(`0x${BigInt(root).toString(16)}`)).kept, 2);
+    assert.equal((await job(current.root)).error.code, 'file_exists');
+  });
+
+  it('submit rejects a valid proof for another root than --root', async (t) => {
+    const { task_id: taskId } = await client.prove({ leaves: [1n], depth: 4, leaf_index: 0 });
+    const liar = createServer(async ({ method, url }, response) => {
+      const path = method === 'POST' ? `/api/v1/tasks/${taskId}` : url;
+      response.end(await (await fetch(network.gatewayUrl + path)).text());
+    });
+    await once(liar.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => liar.close().closeAllConnections());
+    const url = `http://127.0.0.1:${(liar.address() as AddressInfo).port}`;
+    const { stderr } = await callCli(`submit --url ${url} --tree any --leaf 1 --root 5`.split(' '));
+    assert.match(stderr, /is not for the requested root/);
   });
 
   it('a killed job resumes at its pinned version, proves no item twice and reports a removed leaf', async () => {

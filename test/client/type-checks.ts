@@ -56,6 +56,13 @@ export const changeNarrowsByType = ({ change }: TreeVersion): number =>
 export async function requestsHaveOneSourceAndOneSelection(client: Client): Promise<string> {
   await client.prove({ leaves: [1n, '2'] as const, leaf_index: 0, external_hash: 7n });
   await client.prove({ path: await client.treePath('members', 0) });
+  await client.prove({ tree_id: 'members', root: 5n, leaf: 1n });
+  await client.prove({ tree_id: 'denied', root: 5n, key: 1n });
+  await client.submitMerkleBatch({ tree_id: 'members', root: '5', items: [{ leaf: 1n, external_hash: 7n }] });
+  // @ts-expect-error A root replaces the version.
+  await client.prove({ tree_id: 'members', root: 5n, version: 1, leaf: 1n });
+  // @ts-expect-error A value replaces the index.
+  await client.prove({ leaves: [1n], leaf: 1n, leaf_index: 0 });
   // @ts-expect-error A request has only one source.
   await client.prove({ leaves: [1n], tree_id: 'members', leaf_index: 0 });
   // @ts-expect-error A batch has several proofs.

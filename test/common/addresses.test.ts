@@ -4,8 +4,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { addr } from 'micro-eth-signer';
-import { bindItems, checkRows } from '../../src/client/job-rows.ts';
+import { checkRows } from '../../src/client/job-rows.ts';
 import { hashRowsInBigInt, openEntries, openLeaves, openRowFile, sha256Hex } from '../../src/common/index.ts';
+import { bindItems } from '../../src/common/inputs/items.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const path = join(temporaryDirectory('addresses'), 'list.csv');

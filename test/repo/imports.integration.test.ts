@@ -72,6 +72,7 @@ const ENTRY_POINTS = new Set([
   'src/common/metrics/index.ts',
   'src/common/x509/index.ts',
   'src/common/core/index.ts',
+  'src/common/inputs/items.ts',
   'src/common/inputs/leaf-text.ts',
   'src/common/inputs/core.ts',
   'src/common/inputs/index.ts',

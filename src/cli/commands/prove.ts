@@ -36,12 +36,22 @@ import type {
   SparsePath,
 } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
-import { inputFlagOf, parseIndex, parseRanges, type Range, readJson, readKey, writeJson, writeOut } from '../inputs.ts';
+import {
+  inputFlagOf,
+  parseIndex,
+  parseRanges,
+  type Range,
+  readJson,
+  readKey,
+  readLeaf,
+  writeJson,
+  writeOut,
+} from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { plainPath } from '../key-files.ts';
 import { entryFlags, leafFlags } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
-import { buildSparseTree, provableTree } from '../local-trees.ts';
+import { buildSparseTree, leafFinder, provableTree } from '../local-trees.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
@@ -65,9 +75,10 @@ const proveFlags = (yargs: Argv<object>) =>
       describe: 'Prover backend; auto means wasm, and webgpu is experimental [default: the setting zkp.backend]',
     })
     .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
+    .option('leaf', stringOption('Value of the leaf to prove; - reads standard input'))
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
-    .option('items', stringOption('JSON or CSV file of leaf_index and external_hash pairs. Run again to resume'))
+    .option('items', stringOption('File of external_hash with leaf or leaf_index. Run again to resume'))
     .option('restart', { ...RESTART_OPTION, implies: 'items' })
     .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
     .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key'))
@@ -114,6 +125,8 @@ const proveFlags = (yargs: Argv<object>) =>
     .conflicts('items', ['index', 'indices', 'external-hash'])
     .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
     .implies({ entries: 'key', key: 'entries' })
+    .conflicts('leaf', ['index', 'indices', 'items'])
+    .implies('leaf', 'leaves')
     .implies('items', 'leaves')
     .implies('indices', 'leaves');
 
@@ -226,9 +239,14 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath |
     const key = await readKey(argv.key, context);
     return await (await buildSparseTree(argv, context, proverConfig(argv, context.terminal).kernel)).lookup(key);
   }
+  if (argv.leaf !== undefined) {
+    const leaf = await readLeaf(argv.leaf, context);
+    const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
+    return tree.path(leafFinder(tree, [leaf])(leaf, '--leaf'));
+  }
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =
-      'specify --leaves with --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
+      'specify --leaves with --leaf, --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
     throw usageError(message, argv.leaves === undefined ? 'leaves' : 'index');
   }
   const leafIndex = parseIndex(argv.index, 'index');
@@ -364,15 +382,19 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { readItems } = await import('../../client/node.ts');
   const { items, digest } = await readItems(file);
   const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
-  items.forEach(({ leaf_index: leafIndex }, position) => {
-    const field = `items[${position}].leaf_index`;
+  const values = items.flatMap((item) => ('leaf' in item ? item.leaf : []));
+  const indexOf = leafFinder(tree, values);
+  const leafIndices = items.map((item, position) => {
+    const field = `items[${position}].${'leaf' in item ? 'leaf' : 'leaf_index'}`;
+    const leafIndex = 'leaf' in item ? indexOf(item.leaf, field) : item.leaf_index;
     checkLeafIndex(leafIndex, tree.leafCount, field);
     checkProvableLeaf(tree.leaf(leafIndex), field);
+    return leafIndex;
   });
   function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
     for (const position of positions) {
       const item = items[position] as (typeof items)[number];
-      yield { leafIndex: item.leaf_index, externalHash: item.external_hash };
+      yield { leafIndex: leafIndices[position] as number, externalHash: item.external_hash };
     }
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);

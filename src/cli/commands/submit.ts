@@ -11,7 +11,7 @@ import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
+import { parseDepth, parseIndices, readBytes, readJson, readKey, readLeaf } from '../inputs.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
@@ -25,11 +25,13 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
     .option('tree', stringOption('ID or name of a stored tree'))
     .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
+    .option('root', stringOption('Use the newest retained version of --tree that has this root'))
     .option('path', stringOption('File with the path of one leaf or key, from zkraft trees path'))
+    .option('leaf', stringOption('Value of the leaf to prove; - reads standard input'))
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
-    .option('items', stringOption('File of leaf_index (or key) and external_hash: a resumable job'))
+    .option('items', stringOption('File of external_hash with leaf, leaf_index or key: a job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs, --wtns or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
@@ -61,6 +63,8 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('priority')
     .hide('wtns')
     .hide('circuit-version')
+    .hide('expected-public-signals')
+    .hide('restart')
     .hide('fresh')
     .hide('timeout')
     .hide('wait')
@@ -103,22 +107,23 @@ export const submit = gatewayCommand(
   },
 );
 
-/** Submits the Merkle tasks of `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
+/** Submits the Merkle tasks of `--leaf`, `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
 async function submitMerkle(argv: Args, context: GatewayContext, collector: ProofCollector): Promise<number> {
   const { client, signal } = context;
   const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
+  const root = rootOf(argv);
   if (argv.indices !== undefined) {
     const request = {
       ...common,
       ...(await sourceOf(argv, context)),
       leaf_indices: parseIndices(argv.indices, 'indices'),
     };
-    const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex }));
+    const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex, root }));
     return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
   }
   if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
   const requests = await singleRequests(argv, context);
-  const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex }));
+  const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex, root }));
   const submitted = [];
   for (const request of requests)
     submitted.push(collector.track(await client.submitMerkleTask({ ...common, ...request }, { signal })));
@@ -133,7 +138,7 @@ const sharedFields = (argv: Args) => ({
 
 function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;
-  const selections = given('index', 'indices', 'key', 'items');
+  const selections = given('leaf', 'index', 'indices', 'key', 'items');
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
     [
       given('circuit', 'tree', 'leaves', 'path') !== 1,
@@ -145,7 +150,7 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     ],
     [
       given('circuit') && selections + given('external-hash'),
-      '--index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
+      '--leaf, --index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
     ],
     [
       !given('circuit') && given('input', 'inputs', 'wtns', 'template', 'expected-public-signals'),
@@ -156,10 +161,18 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
       given('template', 'expected-public-signals') === 2,
       'put expected_public_signals in the template, and omit --expected-public-signals',
     ],
-    [given('path') && selections > 0, '--path selects its own leaf, so omit --index, --indices, --key and --items'],
-    [!given('path', 'circuit') && selections !== 1, 'specify exactly one of --index, --indices, --key and --items'],
+    [
+      given('path') && selections > 0,
+      '--path selects its own leaf, so omit --leaf, --index, --indices, --key and --items',
+    ],
+    [
+      !given('path', 'circuit') && selections !== 1,
+      'specify exactly one of --leaf, --index, --indices, --key and --items',
+    ],
     [given('key') && !given('tree'), '--key requires --tree, the ID or name of a stored sparse tree'],
     [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
+    [given('root') && !given('tree'), '--root requires --tree; to check the root of --leaves, use --resulting-root'],
+    [given('root', 'tree-version') === 2, '--root selects a version, so omit --tree-version'],
     [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
     [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
     [given('items', 'external-hash') === 2, 'each item of --items has its own external hash, so omit --external-hash'],
@@ -172,8 +185,15 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   return true;
 }
 
+const rootOf = ({ root }: Args): bigint | undefined =>
+  root === undefined ? undefined : parseElement(root, '--root', 'usage');
+
+/** Returns the field that selects the version of `--tree`. */
+const versionOf = (argv: Args) =>
+  argv.root === undefined ? { version: integerFlag(argv, 'tree-version') } : { root: rootOf(argv) };
+
 async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource> {
-  if (argv.tree !== undefined) return { tree_id: argv.tree, version: integerFlag(argv, 'tree-version') };
+  if (argv.tree !== undefined) return { tree_id: argv.tree, ...versionOf(argv) };
   const depth = argv.depth === undefined ? undefined : parseDepth(argv.depth, 'depth');
   const leaves: bigint[] = [];
   const file = await leafFileOf(argv, context.terminal).open();
@@ -207,14 +227,16 @@ async function submitPath(file: string, argv: Args, { client, signal }: GatewayC
   return await collector.collectTasks([await client.submitMerkleTask(request, { signal })], [{ leafIndex }]);
 }
 
-/** Returns the requests for `--key` or `--index`. Requests for a stored tree all use the same version. */
+/** Returns the requests for `--key`, `--leaf` or `--index`. Requests for a stored tree all use the same version. */
 async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
   const { client, signal } = context;
   if (argv.tree !== undefined && argv.key !== undefined)
-    return [{ tree_id: argv.tree, version: integerFlag(argv, 'tree-version'), key: await readKey(argv.key, context) }];
+    return [{ tree_id: argv.tree, ...versionOf(argv), key: await readKey(argv.key, context) }];
+  if (argv.leaf !== undefined)
+    return [{ leaf: await readLeaf(argv.leaf, context), ...(await sourceOf(argv, context)) }];
   const indices = parseIndices(argv.index ?? '', 'index');
   let source = await sourceOf(argv, context);
-  if (source.tree_id !== undefined && source.version === undefined && indices.length > 1) {
+  if (source.tree_id !== undefined && (source.version ?? source.root) === undefined && indices.length > 1) {
     const { tree_id: treeId, version } = await client.getTree(source.tree_id, { signal });
     source = { tree_id: treeId, version };
   }

@@ -2,6 +2,7 @@
 
 export * from './addresses.ts';
 export * from './core.ts';
+export * from './items.ts';
 export * from './leaf-text.ts';
 export * from './packed-files.ts';
 export * from './row-file.ts';
