@@ -495,6 +495,58 @@ const proveKeys: Step = async (tab, { client }) => {
   assert.doesNotMatch(`${urls} ${stored}`, new RegExp(`${key}|${BigInt(key).toString(16)}`));
 };
 
+const proveByValue: Step = async (tab, { client, depth }) => {
+  const { page } = tab;
+  const member = '987654321987654321';
+  const { tree_id: treeId } = await client.createTree({ name: 'changed', depth });
+  const root = String((await client.appendLeaves(treeId, ['11', member])).root);
+  await client.removeLeaves(treeId, [1]);
+  const urls: string[] = [];
+  page.on('request', (request) => urls.push(request.url(), page.url()));
+  const shownTaskId = () => page.url().split('/').at(-1) as string;
+
+  await tab.visit(`/trees/${treeId}`);
+  await tab.choose('Find by', 'Value');
+  await page.getByLabel('Leaf value').fill(member);
+  await tab.click('Look up');
+  await tab.see('is not in version 2');
+  assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
+  await page.getByLabel('Root', { exact: true }).fill(root);
+  await tab.click('Look up');
+  await tab.inspect('leaf-by-value');
+  await tab.click('Prove leaf 1');
+  await seeStatus(tab, 'Completed');
+  assert.deepEqual((await client.getTask(shownTaskId())).public_signals, [root, '0']);
+
+  for (const [by, externalHash] of [
+    ['Value', '0'],
+    ['File of items', '7'],
+  ] as const) {
+    await tab.visit(`/trees/${treeId}`);
+    await tab.click('Prove a batch');
+    await tab.choose('Select by', by);
+    if (by === 'Value') await page.getByLabel('Leaf values').fill(member);
+    else await tab.drop('Drop or choose a file of items', 'items.csv', `leaf,external_hash\n${member},7\n`);
+    await page.getByRole('dialog').getByLabel('Root').fill(root);
+    if (by !== 'Value') await tab.inspect('prove-items');
+    await tab.click('Submit batch');
+    await tab.see('1 of 1 proved');
+    assert.deepEqual((await client.batchResults(shownTaskId()).next()).value?.public_signals, [root, externalHash]);
+  }
+  assert.ok(!urls.join().includes(member));
+
+  const identity = { ...(await client.identity()), scopes: ['read', 'submit'] };
+  await page.route(/\/identity$/, (route) => route.fulfill({ json: identity }));
+  await tab.visit(`/trees/${treeId}`);
+  await page.reload();
+  await tab.see('The leaves are hidden');
+  await tab.click('Prove a batch');
+  await tab.see('Selecting by value requires');
+  assert.deepEqual(await page.getByLabel('Select by').locator('option').allTextContents(), ['Index', 'File of items']);
+  await page.unrouteAll();
+  await page.reload();
+};
+
 const resumeImport: Step = async (tab, { client, depth }) => {
   const leaves = Array.from({ length: 3_000 }, (_, i) => BigInt(i + 1));
   await tab.follow('Trees');
@@ -674,6 +726,7 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
   'Tab follows the order of the page, and Escape closes a dialog and restores the focus': useKeyboard,
   'an exception in a view is reported, and the other views still work': surviveException,
   'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
+  'members are proved by value for an earlier root, without entering a URL': proveByValue,
   'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
   'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
   'markup in names and error messages is shown as text': showMarkup,
@@ -681,7 +734,15 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
 });
 
 /** No other step depends on these. */
-export const SLOW_STEPS = [verifyWithSnarkjs, killLeader, changeInBulk, proveKeys, resumeImport, verifyChain];
+export const SLOW_STEPS = [
+  verifyWithSnarkjs,
+  killLeader,
+  changeInBulk,
+  proveKeys,
+  proveByValue,
+  resumeImport,
+  verifyChain,
+];
 
 export function testConsole(tour: Tour): void {
   const { depth, leafCount, circuits, omitted } = tour;

@@ -1,11 +1,12 @@
-/** The lookup of a leaf by its index or of a key in a sparse tree, with a drawing of its Merkle path. */
+/** The lookup of a leaf by its index or value, or of a key in a sparse tree, with a drawing of its Merkle path. */
 import { type FormEvent, useState } from 'react';
 import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
+import { TREE_LEAVES_MAX } from '../../common/core/index.ts';
 import { type Access, type Action, useAccess, useReading } from '../api.ts';
 import { Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, contentsOf, plural } from '../format.ts';
-import { ActionButton, Field, takeFields } from '../forms.tsx';
+import { ActionButton, Field, Select, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 
 export const PUBLIC_KEY_NOTE = 'The key and its value are public in the proof.';
@@ -18,11 +19,10 @@ export function PathCard({ tree }: { tree: Tree }) {
   const canRead = useAccess().can('leaves');
   const contents = contentsOf(tree.kind);
   const title = tree.kind === 'sparse' ? 'Key lookup' : 'Leaf path';
-  const Lookup = tree.kind === 'sparse' ? KeyLookup : LeafLookup;
   return (
     <Card title={title}>
       {canRead ? (
-        <Lookup tree={tree} />
+        <Lookup key={tree.tree_id} tree={tree} />
       ) : (
         <Empty icon="trees" title={`The ${contents} are hidden`}>
           Reading {contents} and paths requires an API key with the <code>leaves</code> scope.
@@ -32,34 +32,60 @@ export function PathCard({ tree }: { tree: Tree }) {
   );
 }
 
-function LeafLookup({ tree }: { tree: Tree }) {
-  const [leafIndex, setLeafIndex] = useState(0);
-  if (tree.size === 0) return <Empty icon="trees" title="The tree has no leaves" />;
-  return (
-    <>
-      <form className="filters" onSubmit={(event) => setLeafIndex(Number(takeFields(event)('index')))}>
-        <Field label="Leaf index" name="index" type="number" min={0} max={tree.size - 1} required defaultValue={0} />
-        <button type="submit" className="button">
-          Show path
-        </button>
-      </form>
-      <Path tree={tree} target={leafIndex} />
-    </>
-  );
+export const RootField = () => (
+  <Field
+    label="Root"
+    name="root"
+    placeholder="Current"
+    hint="Optional. Selects the newest retained version that has this root."
+  />
+);
+
+/** A leaf index, or a string with the value of a leaf or a key, and the version in which to find it. */
+interface Query {
+  readonly target: number | string;
+  readonly version?: number | undefined;
+  readonly root?: string | undefined;
 }
 
-function KeyLookup({ tree }: { tree: Tree }) {
-  const [query, setQuery] = useState<{ target: string; version: number | undefined }>();
+const ELEMENT_FORMAT = 'Decimal, or hexadecimal with 0x';
+
+function Lookup({ tree }: { tree: Tree }) {
+  const isSparse = tree.kind === 'sparse';
+  const [by, setBy] = useState(isSparse ? 'value' : 'index');
+  const [query, setQuery] = useState<Query | undefined>(isSparse ? undefined : { target: 0 });
+  if (!isSparse && tree.size === 0) return <Empty icon="trees" title="The tree has no leaves" />;
   function choose(event: FormEvent<HTMLFormElement>): void {
     const field = takeFields(event);
+    const target = by === 'index' ? Number(field('index')) : (field('value') ?? '');
     const version = field('version');
-    setQuery({ target: field('key') ?? '', version: version === undefined ? undefined : Number(version) });
+    setQuery({ target, version: version === undefined ? undefined : Number(version), root: field('root') });
   }
   return (
     <>
-      {/* An edit removes the answer, so that it cannot be mistaken for the answer about another key. */}
+      {/* An edit removes the answer, so that it cannot be mistaken for the answer about another leaf or key. */}
       <form className="form" onSubmit={choose} onChange={() => setQuery(undefined)}>
-        <Field label="Key" name="key" required placeholder="Decimal, or hexadecimal with 0x" />
+        {!isSparse && (
+          <div className="filters">
+            <Select label="Find by" value={by} options={{ index: 'Index', value: 'Value' }} onChange={setBy} />
+            {/* The maximum keeps a leaf that is pasted here out of the request's URL. */}
+            {by === 'index' && (
+              <Field
+                label="Leaf index"
+                name="index"
+                type="number"
+                min={0}
+                max={TREE_LEAVES_MAX - 1}
+                required
+                defaultValue={0}
+              />
+            )}
+          </div>
+        )}
+        {by === 'value' && (
+          <Field label={isSparse ? 'Key' : 'Leaf value'} name="value" required placeholder={ELEMENT_FORMAT} />
+        )}
+        <RootField />
         <div className="filters">
           <Field label="Version" name="version" type="number" min={0} max={tree.version} placeholder="Current" />
           <button type="submit" className="button">
@@ -72,16 +98,18 @@ function KeyLookup({ tree }: { tree: Tree }) {
   );
 }
 
-/** Shows the path of `target`, which is a leaf index or a key. */
-function Path({ tree, target, version }: { tree: Tree; target: number | string; version?: number | undefined }) {
+function Path({ tree, target, version, root }: Query & { tree: Tree }) {
   const isProvable = canProve(tree, useAccess().can);
   const { tree_id: treeId } = tree;
   const reading = useReading<TreePath | SparsePath>(
-    ['path', treeId, version ?? tree.version, target],
-    (client, call) =>
-      typeof target === 'number'
-        ? client.treePath(treeId, target, call)
-        : client.lookupKey(treeId, target, { version, ...call }),
+    ['path', treeId, version ?? tree.version, root, target],
+    (client, call) => {
+      const options = { version, root, ...call };
+      if (typeof target === 'number') return client.treePath(treeId, target, options);
+      return tree.kind === 'sparse'
+        ? client.lookupKey(treeId, target, options)
+        : client.lookupLeaf(treeId, target, options);
+    },
     false,
   );
   return (
@@ -90,7 +118,7 @@ function Path({ tree, target, version }: { tree: Tree; target: number | string; 
         const subject = path.kind === 'sparse' ? { key: path.key } : { leaf_index: path.leaf_index };
         const keyClaim = (exists: boolean) => (exists ? 'presence' : 'absence');
         const claim = path.kind === 'sparse' ? keyClaim(path.exists) : `leaf ${path.leaf_index}`;
-        const request = { tree_id: treeId, version: path.version, ...subject };
+        const request = { tree_id: treeId, root: path.root, ...subject };
         const prove: Action = async ({ client, signal }) =>
           taskPath((await client.submitMerkleTask(request, { signal })).task_id);
         return (

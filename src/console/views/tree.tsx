@@ -1,12 +1,15 @@
 /** The page of one stored tree: its root history, the path of a leaf or a key, and their proofs. */
+import { useState } from 'react';
 import { Link } from 'wouter';
 import { type Tree, type TreeVersion, ZkraftError } from '../../client/index.ts';
+import { readBatchItems } from '../../common/inputs/items.ts';
 import { type ActionContext, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../components.tsx';
+import { rowFileOf } from '../files.ts';
 import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId } from '../format.ts';
-import { DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
+import { DialogButton, Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
-import { canProve, PathCard, PUBLIC_KEY_NOTE } from './path.tsx';
+import { canProve, PathCard, PUBLIC_KEY_NOTE, RootField } from './path.tsx';
 import { AddForm } from './tree-import.tsx';
 
 const BATCH_ITEMS_MAX = 1_000;
@@ -113,27 +116,37 @@ function TreeActions({ tree }: { tree: Tree }) {
 }
 
 function BatchForm({ tree_id: treeId, kind, size }: Tree) {
-  async function prove({ client, signal }: ActionContext, field: FieldValue) {
+  const canRead = useAccess().can('leaves');
+  const isSparse = kind === 'sparse';
+  const [by, setBy] = useState(isSparse ? 'key' : 'index');
+  const [file, setFile] = useState<File>();
+  async function selectionOf(field: FieldValue) {
     const bound = { external_hash: field('external_hash') ?? '0' };
     const selected = field('selected') ?? '';
-    const items =
-      kind === 'sparse'
-        ? { items: selected.split(/[\s,]+/).map((key) => ({ key, ...bound })) }
-        : { leaf_indices: parseIndices(selected), ...bound };
-    return taskPath((await client.submitMerkleBatch({ tree_id: treeId, ...items }, { signal })).task_id);
+    if (by === 'index') return { leaf_indices: parseIndices(selected), ...bound };
+    if (by !== 'file') return { items: (selected.match(/[^\s,]+/g) ?? []).map((value) => ({ [by]: value, ...bound })) };
+    if (file === undefined) throw new ZkraftError('invalid_request', 'choose a file of items');
+    return { items: await readBatchItems(rowFileOf(file), BATCH_ITEMS_MAX) };
+  }
+  async function prove({ client, signal }: ActionContext, field: FieldValue) {
+    const request = { tree_id: treeId, root: field('root'), ...(await selectionOf(field)) };
+    return taskPath((await client.submitMerkleBatch(request, { signal })).task_id);
   }
   const limit = `Up to ${formatCount(BATCH_ITEMS_MAX)}`;
+  const ways: Record<string, string> = isSparse
+    ? { key: 'Key' }
+    : { index: 'Index', ...(canRead && { leaf: 'Value' }) };
+  const leafColumns = canRead ? 'either leaf or leaf_index' : 'leaf_index';
   return (
     <Form submitLabel="Submit batch" onSubmit={prove}>
-      {kind === 'sparse' ? (
-        <TextArea
-          label="Keys"
-          name="selected"
-          rows={5}
-          required
-          hint={`${limit} keys, one per line. ${PUBLIC_KEY_NOTE}`}
-        />
-      ) : (
+      <Select
+        label="Select by"
+        value={by}
+        options={{ ...ways, file: 'File of items' }}
+        onChange={setBy}
+        hint={!canRead && 'Selecting by value requires an API key with the leaves scope.'}
+      />
+      {by === 'index' && (
         <Field
           label="Leaf indices"
           name="selected"
@@ -142,7 +155,29 @@ function BatchForm({ tree_id: treeId, kind, size }: Tree) {
           hint={`${limit} leaves, as indices and ranges such as 0-99, 250.`}
         />
       )}
-      <ExternalHashField />
+      {by === 'leaf' && (
+        <TextArea label="Leaf values" name="selected" rows={5} required hint={`${limit} leaves, one per line.`} />
+      )}
+      {by === 'key' && (
+        <TextArea
+          label="Keys"
+          name="selected"
+          rows={5}
+          required
+          hint={`${limit} keys, one per line. ${PUBLIC_KEY_NOTE}`}
+        />
+      )}
+      {by === 'file' ? (
+        <FileDrop
+          prompt="Drop or choose a file of items"
+          hint={`${limit} rows of CSV or JSON, with the columns external_hash and ${isSparse ? `key. ${PUBLIC_KEY_NOTE}` : `${leafColumns}.`}`}
+          file={file}
+          onFile={setFile}
+        />
+      ) : (
+        <ExternalHashField />
+      )}
+      <RootField />
     </Form>
   );
 }
