@@ -136,14 +136,15 @@ export async function provableTree(...args: Parameters<typeof buildTree>): Promi
  * `leaf_not_found` for `field`.
  */
 export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: bigint, field: string) => number {
-  const wanted = new Set(values);
-  const found = new Map<bigint, number>();
+  // V8 hashes only the low 64 bits of a bigint, which leaves may have in common.
+  const wanted = new Set(values.map((leaf) => leaf.toString(16)));
+  const found = new Map<string, number>();
   for (let index = 0; index < tree.leafCount && found.size < wanted.size; index++) {
-    const leaf = tree.leaf(index);
+    const leaf = tree.leaf(index).toString(16);
     if (wanted.has(leaf) && !found.has(leaf)) found.set(leaf, index);
   }
   return (leaf, field) => {
-    const index = found.get(leaf);
+    const index = found.get(leaf.toString(16));
     if (index !== undefined) return index;
     const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row';
     throw new ZkraftError('leaf_not_found', `${field} is not in --leaves`, { field, remedy });

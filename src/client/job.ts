@@ -12,14 +12,7 @@ import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, PathSelector, Tree, UsedTree } from './api-types.ts';
 import { JobDirectory, type JobFailure, RESTART } from './job-files.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './job-pass.ts';
-import {
-  bindTemplate,
-  checkRows,
-  type RowRequest,
-  type RowSource,
-  type Template,
-  TreeUse,
-} from './job-rows.ts';
+import { bindTemplate, checkRows, type RowRequest, type RowSource, type Template, TreeUse } from './job-rows.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
 import { checkInteger, jsonOf, leafLines, Reference } from './values.ts';
 

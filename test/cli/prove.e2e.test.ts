@@ -174,7 +174,7 @@ describe('zkraft prove --indices', () => {
   it('zkraft prove reports invalid indices, conflicting flags and an expired batch timeout', async () => {
     for (const [flags, code, message] of [
       [['--indices', '0..3'], 'invalid_leaf_index', /3 leaves/],
-      [['--indices', '2..1'], 'invalid_leaf_index', /--indices: "2\.\.1"/],
+      [['--indices', '2..1'], 'invalid_leaf_index', /--indices: entry 1 must/],
       [['--indices', '0', '--index', '0'], 'usage', /indices/],
       [['--index', '0', '--data-dir'], 'usage', /--data-dir needs a value/],
       [['--index', '0', '--bundle'], 'usage', /--bundle requires --indices/],
