@@ -5,7 +5,6 @@
  * A batch's idempotency key consists of the job's ID, the pass, and the batch's offset and size. A resumed job
  * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
  */
-import { setMaxListeners } from 'node:events';
 import { type ErrorCode, pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
 import type { Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
 import type { JobDirectory, JobPass, JobResult } from './job-files.ts';
@@ -147,7 +146,6 @@ class BatchSubmitter<Item> {
     this.#pipeline = pipeline;
     this.#passName = passName;
     this.isRepeating = circuitOf(pipeline.job) !== undefined;
-    setMaxListeners(0, this.#stop.signal);
   }
 
   /**

@@ -8,7 +8,7 @@ function ordersOf(leafIndices: readonly number[]): string[] {
   return [...new Set(Array.from({ length: 300 }, () => provingOrder(items).join('')))].sort();
 }
 
-test('the order of a batch keeps neighbours together, and does not show which leaf is the left one [mutant:paths-order-reveals-indices]', () => {
+test('the order of a batch keeps neighbours together, and does not show which leaf is the left one', () => {
   for (const mirror of [0, 1, 2, 3]) {
     const mirrored = (leafIndices: number[]) => leafIndices.map((leafIndex) => leafIndex ^ mirror);
     assert.deepEqual(ordersOf(mirrored([0, 2, 1, 3])), [

@@ -481,6 +481,10 @@ describe('paths in the input of a circuit', () => {
     assert.equal((await proveMerkle(body, { key, headers })).status, 403);
     assert.equal((await proveMerkle({ tree_id: 't', items }, { key })).status, 403);
     assert.equal(mock.callCount(), 0);
+    await createTree('lean', LEAN, 1);
+    for (const root of [leafAt(0), leafAt(1)]) {
+      assert.equal((await proveMerkle({ tree_id: 'lean', root, leaf_index: 0 }, { key })).json.field, 'tree_id');
+    }
     // Neither request tells its sender anything about the leaves. The first one would, if it were a duplicate.
     assert.equal((await proveMerkle({ leaves: range(4).map(leafAt), leaf: leafAt(1) }, { key })).status, 202);
     assert.equal((await proveMerkle({ tree_id: 't', root: reference.root, leaf_index: 0 }, { key })).status, 202);

@@ -27,6 +27,7 @@ import {
   type SparsePath,
   sparseInput,
   type TreeHasher,
+  type TreeShape,
 } from '../../prover/internal.ts';
 import type { MerklePath } from '../../prover/types.ts';
 import type { KeyRequest, NewBatchItem, PathRequest, TreeReference, TreeStore } from '../../store/index.ts';
@@ -59,7 +60,7 @@ export const MERKLE_ERRORS: readonly ErrorCode[] = [
 
 export interface MerkleDependencies extends Pick<Settings, 'zkp.merkle_tree_depth'> {
   readonly circuits: Circuits;
-  readonly trees: Pick<TreeStore, 'paths'>;
+  readonly trees: Pick<TreeStore, 'get' | 'paths'>;
   readonly hasher: TreeHasher;
   readonly resources: Pick<Resources, 'inline_trees'>;
 }
@@ -187,10 +188,12 @@ export class MerkleRequests {
       identity: ['tree', idOrName, at.version, at.root?.toString(), body.depth],
       read: async () => {
         const { owner, admission, itemChecks } = submitter;
+        // The root of a lean tree can be a leaf, so the error for such a tree must not depend on `root`.
+        if (at.root !== undefined) checkShape((await trees.get(owner, idOrName)).shape);
         const targets = selection.filter((item) => item !== undefined).map(({ target }) => target);
         const found = await trees.paths(owner, idOrName, at, targets, hasher, admission.reservePeak);
         const { treeId, shape, version } = found;
-        if (shape.kind !== 'sparse') checkProvableShape(shape, 'tree_id');
+        checkShape(shape);
         const outcomes = new Map(targets.map((target, i) => [target, found.paths[i]]));
         const checked = await itemChecks.map(selection, ({ target }) => {
           const outcome = outcomes.get(target) as MerklePath | SparsePath | ZkraftError;
@@ -302,6 +305,10 @@ function firstIndices(leaves: readonly bigint[]): Map<string, number> {
     if (leaf !== 0n && !indices.has(text)) indices.set(text, index);
   }
   return indices;
+}
+
+function checkShape(shape: TreeShape): asserts shape is TreeShape & { kind: 'fixed' | 'sparse' } {
+  if (shape.kind !== 'sparse') checkProvableShape(shape, 'tree_id');
 }
 
 function checkLeaf(leaf: bigint, field: string): void {

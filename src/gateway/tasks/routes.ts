@@ -17,7 +17,6 @@ import {
   type TaskRow,
   type TaskStore,
   type TaskSummary,
-  type TreeStore,
 } from '../../store/index.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
@@ -52,7 +51,6 @@ export interface TaskRouteDependencies
     SubmissionDependencies,
     MerkleDependencies,
     Pick<Settings, 'server.body_limit_bytes'> {
-  readonly trees: Pick<TreeStore, 'get' | 'paths'>;
   readonly transitions: Transitions;
   readonly checks: Pick<HealthChecks, 'recordSubmission'>;
   readonly leavesMax: number;
