@@ -1,10 +1,11 @@
 /** Asks the real Git which files it would commit. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
+import { skipWithout } from './programs.ts';
 
 /** Excludes the user's configuration, and the variables that Git sets for a hook. */
 const env = { PATH: process.env.PATH, GIT_CONFIG_NOSYSTEM: '1' };
 
-export const skipWithoutGit = spawnSync('git', ['--version']).status !== 0 && 'needs git';
+export const skipWithoutGit = skipWithout('git');
 
 /** Makes `dir` a repository, and returns a function that lists the paths that `git add -A` would select. */
 export function initRepository(dir: string): () => string[] {

@@ -296,6 +296,9 @@ const textAdvice = (value: unknown): string =>
 function diagnose(value: unknown): string | undefined {
   if (value === undefined || value === null || value === '') return ' is empty';
   if (typeof value !== 'string') return undefined;
+  if (/^(\[.*\]|\{.*\})$/s.test(value)) {
+    return ' is JSON inside a string; if it is the export of a tree, save that text as a file of its own';
+  }
   if (/^\d+([.,]\d+)?e[+-]?\d{1,3}$/i.test(value)) {
     return ' is in scientific notation, so a spreadsheet or another program has probably rounded it; export the column again as text';
   }

@@ -224,6 +224,7 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
     head += text;
     if (head.length > ROW_CHARS_MAX) break;
   }
+  if (startsJsonInString(head)) throw treeInString(file, []);
   const lines = head.split(/[\r\n]/).filter((line) => line.trim() !== '');
   const unquoted = (lines.find((line) => !/^\s*#(?![,;\t])/.test(line)) ?? '').replaceAll(/"[^"]*"/g, '');
   const delimiter = ['\t', ';', ','].find((candidate) => unquoted.includes(candidate));
@@ -271,14 +272,59 @@ function isMap(value: unknown): boolean {
 export const isOpenZeppelinDump = ({ format, values }: Readonly<Record<string, unknown>>): boolean =>
   (format === 'standard-v1' || format === 'simple-v1') && Array.isArray(values);
 
+/** Whether the start of a file is one JSON string, perhaps cut off, that holds an array or an object. */
+const startsJsonInString = (head: string): boolean =>
+  /^\s*"[\\"]*[[{]/.test(head) && /^"[^"]*"?$/.test(head.trim().replaceAll(/\\./g, ''));
+
+/** Whether a value is JSON text with the levels of a tree, or with the root of a sparse export. */
+const isTreeInString = (value: unknown): boolean =>
+  typeof value === 'string' && /^[\\"]*[[{]/.test(value) && /\[\s*\[[\s\\"]*[\d\]]|"root\\*":\s*\[/.test(value);
+
+/**
+ * Whether a value is the export of zk-kit's sparse tree, as `@openpassport/zk-kit-smt` writes it. Besides `root`, it maps
+ * the hash of each node to two children, or to a key, a value and 1.
+ */
+function isSparseExport(value: unknown): value is { root: [unknown] } {
+  if (!isRecord(value) || !Array.isArray(value.root) || value.root.length !== 1) return false;
+  return Object.keys(value).every((key) => key === 'root' || (/^[0-9a-f]+$/i.test(key) && Array.isArray(value[key])));
+}
+
+/** Throws if the member at `path` of a JSON file is a tree that must be converted before its rows can be read. */
+function checkNeedsNoConversion(value: unknown, path: readonly string[], file: RowFile): void {
+  if (isTreeInString(value)) throw treeInString(file, path);
+  if (!isSparseExport(value)) return;
+  // Without its option bigNumbers, the library writes hexadecimal numbers without 0x.
+  const prefix = DIGITS.test(String(value.root[0])) ? '' : '0x';
+  const filter = `"key,value", (${jqPath(path)}[] | select(length == 3) | "${prefix}\\(.[0]),${prefix}\\(.[1])")`;
+  const remedy = `extract its entries, and use the new file for a sparse tree: ${jqCommand(filter, file, 'entries.csv')}`;
+  throw invalid(file, "looks like the export of zk-kit's sparse Merkle tree (SMT), which lists nodes", remedy);
+}
+
+function treeInString(file: RowFile, path: readonly string[]): ZkraftError {
+  const place = path.length > 0 ? ` (at ${jqPath(path)})` : '';
+  const remedy = `extract it, and use the new file: ${jqCommand(jqPath(path), file, 'tree.json')}`;
+  return invalid(file, `holds a tree inside a JSON string${place}, as JSON.stringify(tree.export()) writes it`, remedy);
+}
+
+const jqPath = (path: readonly string[]): string =>
+  `.${path.map((name) => `"${isPrintable(name) ? name : 'NAME'}"`).join('.')}`;
+
+/** Returns a shell command that converts a file. The output's name extends the input's, so that the two always differ. */
+function jqCommand(filter: string, { path }: RowFile, suffix: string): string {
+  const quote = (word: string) => (/^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  return `jq -r ${quote(filter)} ${quote(path)} > ${quote(`${path.replace(/\.json$/, '')}.${suffix}`)}`;
+}
+
 /** Finds the array or the map of rows in a JSON object, such as the response of an API. Any other object is one row. */
 function unwrap(document: Record<string, unknown>, { hasColumns }: RowOptions, file: RowFile): Unwrapped {
+  checkNeedsNoConversion(document, [], file);
   if (isMap(document)) return unwrapMap(document, '', file);
   if (isOpenZeppelinDump(document)) {
     const description = 'the dump of an OpenZeppelin tree (a Keccak tree, whose root no Poseidon tree can match)';
     return { description, values: (document.values as ({ value?: unknown } | null)[]).map((entry) => entry?.value) };
   }
   const members = membersOf(document, (object) => !isMap(object));
+  for (const { path, value } of members) checkNeedsNoConversion(value, path, file);
   if (members.length === 0) return { description: 'an empty JSON object', values: [] };
   const named = members.map(({ path, value }) => ({ name: path.join('.'), value }));
   const arrays = named.filter((member): member is { name: string; value: unknown[] } => Array.isArray(member.value));

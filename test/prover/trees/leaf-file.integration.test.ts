@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { IMT } from '@zk-kit/imt';
@@ -7,10 +8,11 @@ import { LeanIMT } from '@zk-kit/lean-imt';
 import { MerkleTree as FixedMerkleTree } from 'fixed-merkle-tree';
 import * as lite from 'poseidon-lite';
 import { hashLeaf as clientHashLeaf } from '../../../src/client/index.ts';
-import { R, RootBuilder } from '../../../src/common/index.ts';
-import { hashLeaf, LeafFile, type LeafFileOptions } from '../../../src/prover/index.ts';
+import { PACKAGE_ROOT, R, RootBuilder } from '../../../src/common/index.ts';
+import { EntryFile, hashLeaf, LeafFile, type LeafFileOptions, SparseMerkleTree } from '../../../src/prover/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { oraclePoseidon } from '../../support/merkle-circuits.ts';
+import { skipWithout } from '../../support/programs.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -116,6 +118,7 @@ describe('the columns of a LeafFile', () => {
       ['address,amount\n987,987', { column: 'address,amount' }, /use --hash-columns address,amount; f looks like/],
       ['a,b\n1,9.87E+18', { hashColumns: ['a', 'b'] }, /column b of leaves\[0\] \(f, line 2\) is in scientific/],
       ['email,amount\nann987@example.org,1', { hashColumns: ['email', 'amount'] }, /trees\.md#use-text-in-a-leaf/],
+      ['[{"tree":"[[987]]"}]', {}, /element 0\) is JSON inside a string/],
       ['[1, 987e+21]', {}, /element 1\) is in scientific/],
       ['a;b\n1;987,5', { column: 'b' }, /has a decimal point/],
       ['{"a":1}\n{"b":987}', { column: 'a' }, /line 2\) is empty/],
@@ -143,6 +146,58 @@ describe('the columns of a LeafFile', () => {
     ] as [string, LeafFileOptions, RegExp][]) {
       await assert.rejects(read(content, options), message);
       await assert.rejects(read(content, options), (error: Error) => !error.message.includes('987'));
+    }
+  });
+});
+
+describe('exports that must be converted', { skip: skipWithout('jq') }, () => {
+  /** Expects each error in turn, and runs the command in its remedy. Returns the path of the last output. */
+  async function convert(content: string, ...messages: RegExp[]): Promise<string> {
+    let file = `${path} Ann's.json`;
+    writeFileSync(file, content);
+    for (const message of messages) {
+      await assert.rejects(new EntryFile(file).open(), message);
+      const error = await new LeafFile(file, { name: 'f' }).open().catch((thrown) => thrown);
+      assert.match(error.message, message);
+      assert.doesNotMatch(error.message.replaceAll(path, ''), /987/);
+      const [command, output] = /jq .* > (.*)$/.exec(error.remedy) ?? assert.fail(error.remedy);
+      file = execSync(`${command} && printf %s ${output}`, { encoding: 'utf8' });
+    }
+    return file;
+  }
+  const inString = /a tree inside a JSON string/;
+
+  it('the printed command extracts a tree from a string', async () => {
+    const exportOf = (size: number) => new LeanIMT((a: bigint) => a, Array(size).fill(987n)).export();
+    const imt = json(new IMT(poseidon2, 2, 0n, 2, [987n]));
+    for (const [text, content, ...messages] of [
+      [exportOf(3), json(exportOf(3)), inString],
+      [exportOf(100_000), json(exportOf(100_000)), inString],
+      [exportOf(3), json(json(exportOf(3))), inString, inString],
+      [exportOf(3), json({ roots: ['5'], data: { 'the tree': exportOf(3) } }), inString],
+      [imt, json({ tree: imt }), inString],
+    ] as const) {
+      assert.equal(readFileSync(await convert(content, ...messages), 'utf8'), `${text}\n`);
+    }
+    assert.deepEqual(await read('"[id]","leaf"\n1,7', { column: 'leaf' }), [7n]);
+    assert.deepEqual(await read(json({ leaves: ['7'], query: '{"ids":[1]}' })), [7n]);
+  });
+
+  // The files are `export()` of @openpassport/zk-kit-smt 0.0.1, after four insertions, an update and a deletion.
+  it("the printed command turns zk-kit's sparse export into entries with the same root", async () => {
+    const sparse = /zk-kit's sparse Merkle tree/;
+    for (const [notation, prefix] of Object.entries({ decimal: '', hexadecimal: '0x' })) {
+      const text = readFileSync(join(PACKAGE_ROOT, `test/prover/trees/smt-${notation}.json`), 'utf8');
+      for (const [content, ...messages] of [
+        [text, sparse],
+        [`{"data":${text}}`, sparse],
+        [json(text), inString, sparse],
+        [json({ data: text }), inString, sparse],
+      ] as const) {
+        const entries = new EntryFile(await convert(content, ...messages));
+        const { root } = await SparseMerkleTree.build({ depth: 64, entries, threads: 0 });
+        assert.equal(root, BigInt(prefix + JSON.parse(text).root[0]));
+      }
     }
   });
 });
