@@ -1,5 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 
+import { POSEIDON_INPUTS_MAX } from '../common/index.ts';
 import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
 import {
   closed,
@@ -21,6 +22,23 @@ import { Type } from './typebox.ts';
  * JSON parser's limit on the number of values.
  */
 const JSON_LEAVES_MAX = 2 ** 15;
+/** The JSON parser's limit on the number of values, less an allowance for the options of a change. A row counts as a value too. */
+const ROW_VALUES_MAX = 49_990;
+const ROWS_LIMIT = `${ROW_VALUES_MAX} / (n + 1) rows of n values (${Math.floor(ROW_VALUES_MAX / 3)} rows of 2)`;
+
+export const APPEND_LIMIT = {
+  rule: `a JSON append may have ${JSON_LEAVES_MAX} leaves, or ${ROWS_LIMIT}`,
+  remedy: `split the list into several requests, or send up to ${APPEND_LEAVES_MAX} leaves (not rows) as text/plain, one per line`,
+};
+export const UPDATE_LIMIT = {
+  rule: `a request may have at most ${UPDATES_MAX} updates`,
+  remedy: 'split the updates into several requests',
+};
+export const ENTRIES_LIMIT = {
+  rule: `set and delete together may have at most ${UPDATES_MAX} keys`,
+  remedy: 'split the keys into several requests',
+};
+
 const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
 const SYNCING =
@@ -170,11 +188,28 @@ export const createBody = Type.Object(
 
 export const appendJson = Type.Object(
   {
-    leaves: Type.Array(leaf, {
-      maxItems: JSON_LEAVES_MAX,
-      'x-error-code': 'invalid_leaves',
-      description: `an array of 1 to ${JSON_LEAVES_MAX} leaves, or none to change only the cursor; a text/plain body may have ${APPEND_LEAVES_MAX}`,
-    }),
+    leaves: Type.Optional(
+      Type.Array(leaf, {
+        maxItems: JSON_LEAVES_MAX,
+        'x-error-code': 'invalid_leaves',
+        description: `an array of 1 to ${JSON_LEAVES_MAX} leaves, or none to change only the cursor; a text/plain body may have ${APPEND_LEAVES_MAX}`,
+      }),
+    ),
+    rows: Type.Optional(
+      Type.Array(
+        Type.Array(element('a value of a row', 'invalid_leaf'), {
+          minItems: 1,
+          maxItems: POSEIDON_INPUTS_MAX,
+          'x-error-code': 'invalid_leaf',
+          description: `a row is an array of 1 to ${POSEIDON_INPUTS_MAX} values, such as an address and an amount`,
+        }),
+        {
+          minItems: 1,
+          'x-error-code': 'invalid_leaves',
+          description: `instead of leaves, 1 to ${ROWS_LIMIT}, as arrays of equal length n, from 1 to ${POSEIDON_INPUTS_MAX}; each leaf is the Poseidon hash of a row, and the rows are not stored`,
+        },
+      ),
+    ),
     ...changeOptions,
   },
   { ...closed, examples: [{ leaves: ['11', '22', '33'] }] },
@@ -326,6 +361,12 @@ const version = {
 };
 
 export const treeResponse = (description: string) => successResponse(description, tree, { title: 'TreeResponse' });
+export const appendResponse = successResponse('The tree at the version that the request created.', {
+  ...tree,
+  leaves: Type.Optional(
+    Type.Array(decimal, { description: 'only for a request with rows: the leaf of each row, in request order' }),
+  ),
+});
 export const treesResponse = successResponse(
   'A page of trees.',
   {

@@ -358,13 +358,13 @@ export async function* bodyOf({ raw }: FastifyRequest): AsyncGenerator<Buffer> {
 
 async function readJson(request: FastifyRequest): Promise<unknown> {
   const { admission, headers } = request;
-  const { bodyLimit } = request.routeOptions;
-  if (Number(headers['content-length']) > bodyLimit) throw bodyTooLarge(bodyLimit);
+  const { bodyLimit, config } = request.routeOptions;
+  if (Number(headers['content-length']) > bodyLimit) throw bodyTooLarge(bodyLimit, config.listLimit);
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of bodyOf(request)) {
     bytes += chunk.length;
-    if (bytes > bodyLimit) throw bodyTooLarge(bodyLimit);
+    if (bytes > bodyLimit) throw bodyTooLarge(bodyLimit, config.listLimit);
     admission.reserve(JSON_COPIES * chunk.length + CHUNK_OVERHEAD_BYTES);
     chunks.push(chunk);
   }

@@ -9,6 +9,7 @@ import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
+import { TreeHasher } from '../../src/prover/internal.ts';
 import type { Run } from '../../src/store/database.ts';
 import type { StoreOptions } from '../../src/store/index.ts';
 import { lockQuota } from '../../src/store/storage.ts';
@@ -328,6 +329,27 @@ test('an owner changes at most four trees at once, and can delete another meanwh
   assertRejected(await Promise.race(responses), /tree changes, which is now 4 of 8/);
   changes.resume();
   assert.deepEqual((await Promise.all(responses.map(statusOf))).sort(), [200, 200, 200, 200, 429]);
+});
+
+test("rows are hashed by a thread in their owner's slots for changes [mutant:gateway-row-hashing]", async (t) => {
+  const { eve, bob, cleanups, untilUsed } = await setUp(t);
+  const stalled: (() => void)[] = [];
+  const resume = () => {
+    for (const resolve of stalled) resolve();
+  };
+  cleanups.push(resume);
+  const { run } = TreeHasher.prototype;
+  t.mock.method(TreeHasher.prototype, 'run', async function (this: TreeHasher, call: Parameters<typeof run>[0]) {
+    if (call.kind === 'words' && call.arity === 3) await new Promise<void>((resolve) => stalled.push(resolve));
+    return await run.call(this, call);
+  });
+  const responses = Array.from({ length: 5 }, () => eve.call('POST', '/trees/t/leaves', { rows: [['1', '2', '3']] }));
+  await untilUsed('tree_writes', 4);
+  assert.equal(await statusOf(bob.call('POST', '/trees/t/leaves', { rows: [['1', '2']] })), 200);
+  assertRejected(await Promise.race(responses), /tree changes/);
+  assert.equal(stalled.length, 4);
+  resume();
+  await Promise.all(responses);
 });
 
 test('a write to a tree that another process has locked gives up its slot, and fails with tree_busy [mutant:gateway-tree-lock]', async (t) => {

@@ -6,6 +6,7 @@ import { connect } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { after, before, beforeEach, describe, type TestContext, test } from 'node:test';
 import { Client } from 'pg';
+import * as poseidon from 'poseidon-lite';
 import { R } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions } from '../../src/gateway/index.ts';
 import { TreeHasher, type TreeShape, zeroValueOf } from '../../src/prover/internal.ts';
@@ -698,6 +699,20 @@ describe('stored trees', () => {
       ['POST', { leaves: [] }, 400, 'invalid_leaves', /^leaves /],
       ['POST', { leaves: ['1', 7777] }, 400, 'invalid_leaf', /^leaves\[1\] /],
       ['POST', { leaves: [...range(3_000), R].map(String) }, 400, 'invalid_leaf', /^leaves\[3000\] /],
+      ['POST', {}, 400, 'invalid_request', /one of leaves and rows/],
+      ['POST', { leaves: ['1'], rows: [['7777']] }, 400, 'invalid_request', /one of leaves and rows/],
+      ['POST', { rows: [] }, 400, 'invalid_leaves', /^rows /],
+      ['POST', { rows: [[]] }, 400, 'invalid_leaf', /^rows\[0\] /],
+      ['POST', { rows: [Array(17).fill('7777')] }, 400, 'invalid_leaf', /^rows\[0\] .* 1 to 16 values/],
+      ['POST', { rows: [['1', '2'], ['7777']] }, 400, 'invalid_leaf', /^rows\[1\] has length 1/],
+      ['POST', { rows: [['1', 7777]] }, 400, 'invalid_leaf', /^rows\[0\]\[1\] /],
+      [
+        'POST',
+        { rows: [...range(999), R].map((v) => ['7777', `${v}`, '1']) },
+        400,
+        'invalid_leaf',
+        /^rows\[999\]\[1\] /,
+      ],
       ['POST', { leaves: ['1'], expected_version: 0 }, 409, 'tree_version_conflict', /at version 1/],
       ['PATCH', { ...update(0, 5), expected_version: 2 }, 409, 'tree_version_conflict', /at version 1/],
       ['PATCH', update(0, R), 400, 'invalid_leaf', /^updates\[0\]\.leaf /],
@@ -721,6 +736,49 @@ describe('stored trees', () => {
     endless.destroy();
     await ok('POST', '/t/leaves?expected_version=1', '4');
     assert.equal(await read('/t/leaves'), lines(range(4)));
+  });
+
+  test('rows are appended as their Poseidon hashes, which the response and its replay return', async () => {
+    // The last list needs two calls to a thread.
+    for (const [columns, count] of [
+      [1, 1],
+      [2, 3],
+      [16, 2],
+      [3, 2_740],
+    ] as const) {
+      const path = `/${await createTree(0, {})}/leaves`;
+      const distinct = range(7).map((i) => range(columns).map((j) => `0x${(R - BigInt(i * j)).toString(16)}`));
+      const hashes = distinct.map((row) => Reflect.get(poseidon, `poseidon${columns}`)(row));
+      const rows = range(count, 0).map((i) => distinct[i % 7]);
+      const leaves = range(count, 0).map((i) => hashes[i % 7] as bigint);
+      const appended = await ok('POST', path, { rows }, { idempotencyKey: 'k' });
+      assert.deepEqual(appended.leaves, leaves.map(String));
+      assert.equal(await read(path), lines(leaves));
+      await ok('PATCH', path, update(0, 5));
+      const replayed = await ok('POST', path, { rows }, { idempotencyKey: 'k', via: second });
+      assert.deepEqual([replayed.version, replayed.leaves], [1, appended.leaves]);
+      assertError(await call('POST', path, { rows: [['1']] }, { idempotencyKey: 'k' }), 409, 'idempotency_conflict');
+    }
+  });
+
+  test('a list that is too long gets the limit and the remedy of its route, whichever check it fails', async (t) => {
+    const via = await extraGateway(t, { 'server.body_limit_bytes': 1_000 });
+    for (const [method, path, field, item, limit] of [
+      ['POST', 'leaves', 'leaves', '1', 32_768],
+      ['POST', 'leaves', 'rows', ['1', '2'], 16_663],
+      ['PATCH', 'leaves', 'updates', { leaf_index: 0, leaf: '1' }, 4_096],
+      ['PATCH', 'entries', 'set', entry(1), 4_096],
+      ['PATCH', 'entries', 'delete', '1', 4_096],
+    ] as const) {
+      const options = { expected_version: 0, expected_root: '1', resulting_root: '1', cursor: '', syncing: false };
+      const send = (count: number, to?: CallOptions) =>
+        call(method, `/absent/${path}`, { [field]: Array(count).fill(item), ...options }, to);
+      assertError(await send(limit), 404, 'tree_not_found');
+      for (const { json } of [await send(limit + 2), await send(50_000), await send(300, { via })]) {
+        assert.match(json.error, new RegExp(`\\b${limit} `));
+        assert.match(json.remedy, /^split the \w+ into several requests/);
+      }
+    }
   });
 
   test('a change with expected_root applies only to a tree that has this root [mutant:expected-root-ignored]', async () => {

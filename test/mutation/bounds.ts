@@ -169,6 +169,17 @@ const GATEWAY: readonly Mutant[] = [
     ],
   },
   {
+    id: 'gateway-row-hashing',
+    description: 'One owner can hash any number of lists of rows at once.',
+    edits: [
+      {
+        file: 'src/gateway/trees/uploads.ts',
+        find: "admission.inSlot('tree_writes', () => hasher.hashRows(values, columns))",
+        replace: 'hasher.hashRows(values, columns)',
+      },
+    ],
+  },
+  {
     id: 'gateway-tree-lock',
     description: 'A write keeps its slot while it waits for the lock of a tree.',
     edits: [{ file: 'src/store/trees/lock.ts', find: 'const LOCK_WAIT_MS = 250;', replace: 'const LOCK_WAIT_MS = 0;' }],

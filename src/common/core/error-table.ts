@@ -64,8 +64,8 @@ export const ERROR_TABLE = {
     'correct the named field',
   ),
   invalid_leaves: badInput(
-    'The leaves must be a list of 1 to 1000 strings (up to 2^24 for a tree built locally).',
-    'correct the list, or import a longer one into a stored tree',
+    'The list of leaves or rows is empty, malformed or too long. A task takes up to 1000 leaves, and a tree up to 2^24.',
+    'correct the list as the message describes',
   ),
   invalid_leaf: badInput(
     'Each leaf must be a decimal or 0x string whose value is less than the order of the BN254 scalar field. A leaf whose value is zero cannot be proved.',

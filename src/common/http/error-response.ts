@@ -15,6 +15,7 @@ import type { FastifySchemaValidationError } from 'fastify';
 import { type ErrorCode, isErrorCode } from '../core/error-table.ts';
 import { type ErrorDetails, ZkraftError } from '../core/errors.ts';
 import type { Logger } from '../logging/index.ts';
+import type { ListLimit } from './json-body.ts';
 
 export interface ErrorResponse {
   readonly success: false;
@@ -44,9 +45,9 @@ interface FrameworkError {
  * Maps an exception to the error that the client receives. An `internal` error has the original exception as its cause,
  * for logging.
  */
-export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError {
+export function codedError(thrown: unknown, bodyLimitBytes: number, listLimit?: ListLimit): ZkraftError {
   const framework: FrameworkError = typeof thrown === 'object' && thrown !== null ? thrown : {};
-  if (Array.isArray(framework.validation)) return validationError(framework.validation);
+  if (Array.isArray(framework.validation)) return validationError(framework.validation, '', listLimit);
   switch (framework.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
       return bodyTooLarge(bodyLimitBytes);
@@ -75,8 +76,11 @@ export function codedError(thrown: unknown, bodyLimitBytes: number): ZkraftError
   return internalError(thrown);
 }
 
-export const bodyTooLarge = (limitBytes: number): ZkraftError =>
-  new ZkraftError('body_too_large', `the request body is larger than the limit of ${limitBytes} bytes`);
+export function bodyTooLarge(limitBytes: number, listLimit?: ListLimit): ZkraftError {
+  const rule = listLimit ? `; within that size, ${listLimit.rule}` : '';
+  const message = `the request body is larger than the limit of ${limitBytes} bytes${rule}`;
+  return new ZkraftError('body_too_large', message, { remedy: listLimit?.remedy });
+}
 
 const internalError = (cause: unknown): ZkraftError =>
   new ZkraftError('internal', 'internal error', { cause, remedy: 'search the server log for the request ID' });
@@ -94,6 +98,7 @@ interface AnnotatedSchema {
 export function validationError(
   violations: readonly (FastifySchemaValidationError & { parentSchema?: unknown })[],
   pointer = '',
+  listLimit?: ListLimit,
 ): ZkraftError {
   const violation = violations[0];
   if (violation === undefined) return new ZkraftError('invalid_request', 'the request is malformed');
@@ -112,11 +117,16 @@ export function validationError(
     const name = childPath(path, missing);
     return new ZkraftError('invalid_request', `${name} is missing${remedy(propertySchema)}`, { field: name });
   }
-  const code = schema['x-error-code'];
+  const named = schema['x-error-code'];
+  const code = typeof named === 'string' && isErrorCode(named) ? named : 'invalid_request';
+  const isListTooLong = violation.keyword === 'maxItems' && !path.includes('[');
+  if (listLimit && isListTooLong) {
+    return new ZkraftError(code, `${path} is too long: ${listLimit.rule}`, { field: path, remedy: listLimit.remedy });
+  }
   const problem =
     violation.keyword === 'pattern' || violation.keyword === 'format' ? 'is malformed' : violation.message;
   return new ZkraftError(
-    typeof code === 'string' && isErrorCode(code) ? code : 'invalid_request',
+    code,
     `${path || 'the body'} ${problem ?? 'is malformed'}${remedy(schema)}`,
     path ? { field: path } : {},
   );

@@ -18,6 +18,15 @@ export interface JsonLimits {
   readonly valuesMax: number;
 }
 
+/**
+ * A route's limit on the length of the list in its body. A list that is too long can exceed the limit on bytes or on
+ * values before the schema sees it, so those errors state this limit too.
+ */
+export interface ListLimit {
+  readonly rule: string;
+  readonly remedy: string;
+}
+
 const DEFAULT_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
 
 /**
@@ -27,7 +36,7 @@ const DEFAULT_LIMITS: JsonLimits = { keysMax: 256, valuesMax: 50_000 };
 export function parseJsonBody(
   bytes: Uint8Array,
   depthMax: number,
-  limits = DEFAULT_LIMITS,
+  { jsonLimits = DEFAULT_LIMITS, listLimit }: { readonly jsonLimits?: JsonLimits; readonly listLimit?: ListLimit },
   onCounted?: (values: number) => void,
 ): unknown {
   if (bytes.length === 0)
@@ -38,7 +47,7 @@ export function parseJsonBody(
   } catch {
     throw new ZkraftError('invalid_json', 'the request body is not valid UTF-8');
   }
-  const values = scan(text, depthMax, limits);
+  const values = scan(text, depthMax, jsonLimits, listLimit);
   onCounted?.(values);
   try {
     return JSON.parse(text);
@@ -48,7 +57,7 @@ export function parseJsonBody(
 }
 
 /** Returns the approximate number of values. */
-function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits): number {
+function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits, listLimit?: ListLimit): number {
   // One entry per open bracket: the keys seen so far for an object, undefined for an array.
   const open: (Set<string> | undefined)[] = [];
   let keyNext = false;
@@ -56,9 +65,8 @@ function scan(text: string, depthMax: number, { keysMax, valuesMax }: JsonLimits
   const count = (): void => {
     values += 1;
     if (values > valuesMax) {
-      throw new ZkraftError('invalid_request', `the request body has more than ${valuesMax} values`, {
-        remedy: 'split the request',
-      });
+      const { rule, remedy } = listLimit ?? { rule: `the limit is ${valuesMax} values`, remedy: 'split the request' };
+      throw new ZkraftError('invalid_request', `the request body has too many values: ${rule}`, { remedy });
     }
   };
   for (let at = 0; at < text.length; at += 1) {

@@ -36,7 +36,7 @@ import { isLoopback } from '../network.ts';
 import { VERSION } from '../node/package.ts';
 import { createWriteTimeout, limitConnections, limitPipelining, type WriteTimeout } from './connections.ts';
 import { codedError, errorResponse, handleSocketError } from './error-response.ts';
-import { type JsonLimits, parseJsonBody } from './json-body.ts';
+import { type JsonLimits, type ListLimit, parseJsonBody } from './json-body.ts';
 
 export type HttpServer = FastifyInstance<
   RawServerDefault,
@@ -54,6 +54,7 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** Limits on the route's JSON body, if they differ from the defaults. */
     jsonLimits?: JsonLimits;
+    listLimit?: ListLimit;
   }
   interface FastifyRequest {
     /** Code of the error response, if any, for metrics and logs. */
@@ -147,7 +148,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.server.on('checkExpectation', (request, response) => app.server.emit('request', request, response));
 
   const sendError = (thrown: unknown, request: FastifyRequest, reply: FastifyReply): void => {
-    const error = codedError(thrown, request.routeOptions.bodyLimit ?? limits.bodyBytes);
+    const { bodyLimit, config } = request.routeOptions;
+    const error = codedError(thrown, bodyLimit ?? limits.bodyBytes, config?.listLimit);
     const { http } = error.row;
     request.errorCode = error.code;
     if (error.code === 'internal') request.log.error({ err: forLog(error.cause) }, 'request failed');
@@ -315,7 +317,7 @@ export function parseJsonRequest(
       remedy: 'send the body as uncompressed application/json in UTF-8',
     });
   }
-  return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config.jsonLimits, onCounted);
+  return parseJsonBody(body, JSON_DEPTH_MAX, routeOptions.config, onCounted);
 }
 
 function setHeaders(reply: { header(name: string, value: string): unknown }, requestId: string): void {

@@ -42,7 +42,7 @@ import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
-import { readLeafArray, readLeafLines } from './uploads.ts';
+import { hashRowArray, readLeafArray, readLeafLines } from './uploads.ts';
 
 export interface TreeRouteDependencies {
   readonly trees: TreeStore;
@@ -286,23 +286,24 @@ function addWriteRoutes(
     (scope as HttpServer).post(
       '/trees/:id/leaves',
       {
-        config: { scope: 'trees' },
+        config: { scope: 'trees', listLimit: schemas.APPEND_LIMIT },
         schema: {
           operationId: 'appendLeaves',
           summary: 'Append leaves to a tree',
           description:
-            `Accepts JSON, or a text/plain body with one leaf on each of up to ${APPEND_LEAVES_MAX} lines. ` +
+            `Accepts JSON with leaves or with rows to hash, or a text/plain body with one leaf on each of up to ${APPEND_LEAVES_MAX} lines. ` +
             'A request creates one version. An invalid or incomplete request changes nothing. Requires the trees scope.',
           tags,
           params: schemas.params,
           querystring: schemas.appendQuery,
           headers: schemas.writeHeaders,
           body: schemas.appendBody,
-          response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full') },
+          response: { 200: schemas.appendResponse, ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full') },
         },
       },
-      (request, reply) =>
-        applyChange(request, reply, request.params.id, async () => {
+      async (request, reply) => {
+        let leavesOfRows: string[] | undefined;
+        const tree = await applyChange(request, reply, request.params.id, async () => {
           const body = request.body as Static<typeof schemas.appendJson> | '' | undefined;
           const { query } = request;
           const json = body || undefined;
@@ -311,17 +312,29 @@ function addWriteRoutes(
             expected_version: numberOf(query.expected_version),
             syncing: query.syncing && query.syncing === 'true',
           });
-          if (json) return { type: 'append', ...options, leaves: await readLeafArray(request, json.leaves) };
-          extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
-          return { type: 'append', ...options, leaves: await readLeafLines(request) };
-        }),
+          const append = (leaves: Uint8Array) => ({ type: 'append' as const, ...options, leaves });
+          if (json === undefined) {
+            extendReadTimeout(request.raw, treeLimits.uploadTimeoutMs, uploadIdleMs);
+            return append(await readLeafLines(request));
+          }
+          const { leaves, rows } = json;
+          if (leaves && !rows) return append(await readLeafArray(request, leaves));
+          if (leaves || !rows) {
+            throw new ZkraftError('invalid_request', 'send exactly one of leaves and rows', { field: 'leaves' });
+          }
+          const { packed, decimal } = await hashRowArray(request, rows, hasher);
+          leavesOfRows = decimal;
+          return append(packed);
+        });
+        return { ...tree, ...(leavesOfRows && { leaves: leavesOfRows }) };
+      },
     );
   });
 
   api.patch(
     '/trees/:id/leaves',
     {
-      config: { scope: 'trees' },
+      config: { scope: 'trees', listLimit: schemas.UPDATE_LIMIT },
       schema: {
         operationId: 'updateLeaves',
         summary: 'Update or remove leaves of a tree',
@@ -349,7 +362,7 @@ function addWriteRoutes(
   api.patch(
     '/trees/:id/entries',
     {
-      config: { scope: 'trees' },
+      config: { scope: 'trees', listLimit: schemas.ENTRIES_LIMIT },
       schema: {
         operationId: 'changeEntries',
         summary: 'Insert, replace or delete entries of a sparse tree',
@@ -367,8 +380,8 @@ function addWriteRoutes(
       applyChange(request, reply, request.params.id, async () => {
         const { set = [], delete: keys = [] } = request.body;
         if (set.length + keys.length > UPDATES_MAX) {
-          const message = `set and delete together may have at most ${UPDATES_MAX} keys`;
-          throw new ZkraftError('invalid_request', message, { field: 'set', remedy: 'split the change' });
+          const { rule, remedy } = schemas.ENTRIES_LIMIT;
+          throw new ZkraftError('invalid_request', rule, { field: 'set', remedy });
         }
         const parse = (text: string, field: string) => parseElement(text, field, 'invalid_entry');
         return {

@@ -1,6 +1,7 @@
-/** Reads the leaves of an append. */
+/** Reads the leaves or the rows of an append. */
 import type { FastifyRequest } from 'fastify';
-import { ELEMENT_BYTES, packElements, parseElement, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, packElements, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import type { TreeHasher } from '../../prover/internal.ts';
 import { APPEND_LEAVES_MAX } from '../../store/index.ts';
 import { bodyOf, CHUNK_OVERHEAD_BYTES } from '../admission.ts';
 
@@ -10,6 +11,8 @@ const LINE_LENGTH_MAX = 128;
 const SLICE_LEAVES = 2_048;
 /** Memory for a leaf until its change runs: the packed leaf in its slice and in the complete append. */
 const LEAF_BYTES = 2 * ELEMENT_BYTES;
+/** Memory for the leaf of a row: packed, and in decimal as a string, in the response's text and in the socket's buffer. */
+const HASHED_LEAF_BYTES = ELEMENT_BYTES + 3 * 96;
 
 /** Validates and packs leaves, one slice in each of the client's turns. */
 async function packLeaves(
@@ -30,6 +33,31 @@ async function packLeaves(
 /** Validates and packs the `leaves` array of a JSON body. */
 export async function readLeafArray(request: FastifyRequest, leaves: readonly string[]): Promise<Uint8Array> {
   return Buffer.concat(await packLeaves(request, leaves, (i) => `leaves[${i}]`));
+}
+
+/**
+ * Validates the `rows` array of a JSON body, and hashes it in one of the client's slots for tree changes. Returns the
+ * leaves, packed and in decimal. The caller thus needs no further resource to respond once the change has committed.
+ */
+export async function hashRowArray(
+  request: FastifyRequest,
+  rows: readonly (readonly string[])[],
+  hasher: TreeHasher,
+): Promise<{ packed: Uint8Array; decimal: string[] }> {
+  const { admission } = request;
+  const columns = rows[0]?.length ?? 1;
+  const uneven = rows.findIndex((row) => row.length !== columns);
+  if (uneven >= 0) {
+    const field = `rows[${uneven}]`;
+    const message = `${field} has length ${rows[uneven]?.length}, but rows[0] has length ${columns}`;
+    throw new ZkraftError('invalid_leaf', message, { field, remedy: 'give every row the same number of values' });
+  }
+  admission.reserve(rows.length * HASHED_LEAF_BYTES);
+  const fieldOf = (i: number) => `rows[${Math.floor(i / columns)}][${i % columns}]`;
+  const values = Buffer.concat(await packLeaves(request, rows.flat(), fieldOf));
+  const packed = await admission.inSlot('tree_writes', () => hasher.hashRows(values, columns));
+  const decimal = await admission.parse(() => unpackElements(packed, 'leaves').map(String));
+  return { packed, decimal };
 }
 
 /** Validates and packs a body with one leaf per line. Resolves only if the complete body was received. */

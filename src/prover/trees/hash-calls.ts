@@ -17,7 +17,7 @@ import {
 import { MERKLE_DEPTH_MAX, type TreeShape } from './shape.ts';
 
 /** A function that hashes each consecutive tuple of `arity` 32-byte little-endian elements, by default each pair. */
-export type HashWords = (words: Uint8Array, arity?: 2 | 3) => Promise<Uint8Array>;
+export type HashWords = (words: Uint8Array, arity?: number) => Promise<Uint8Array>;
 
 /** New big-endian values for consecutive nodes of one level. */
 export interface NodeRun {
@@ -37,7 +37,7 @@ type Rehash = {
 };
 
 export const hashCalls = (hash: HashWords) => ({
-  words: ({ words, arity }: { readonly words: Uint8Array; readonly arity: 2 | 3 }) => hash(words, arity),
+  words: ({ words, arity }: { readonly words: Uint8Array; readonly arity: number }) => hash(words, arity),
 
   /** Hashes 4,096 big-endian leaves into an encoded block. */
   async block({ leaves }: { readonly leaves: Uint8Array }): Promise<Uint8Array> {

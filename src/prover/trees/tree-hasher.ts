@@ -7,6 +7,7 @@ import { type Call, type CallResult, handleCall, ThreadPool } from '../threads/i
 import { allowedThreads, checkThreads } from '../threads/thread-count.ts';
 import type { MerklePath } from '../types.ts';
 import { type HashCalls, hashCalls } from './hash-calls.ts';
+import { BLOCK_LEAVES, swapByteOrder } from './pages.ts';
 import type { TreeShape } from './shape.ts';
 import type { TreeThreadData } from './tree-thread.ts';
 
@@ -19,6 +20,8 @@ const ZERO_VALUES_MAX = 256;
 const SLICE_BYTES = 128 * ELEMENT_BYTES;
 /** `hashWords` computes at most `min` hashes on the calling thread, for which a call would cost more, and `max` per call. */
 const CALL_HASHES = { min: 16, max: 1_024 };
+/** Number of values that `hashRows` hashes per call. A `block` call hashes as many. */
+const CALL_VALUES = 2 * BLOCK_LEAVES;
 
 /**
  * One `LaneHasher` per kernel module for the calling thread. All `TreeHasher` instances share this cache, because each
@@ -95,6 +98,21 @@ export class TreeHasher implements AsyncDisposable {
   }
 
   /**
+   * Returns the leaf of each consecutive row of `columns` (1 to 16) values. Values and leaves are 32-byte big-endian
+   * elements. Uses one thread at a time, even for one row, because the first row of a width computes its Poseidon parameters.
+   */
+  async hashRows(values: Uint8Array, columns: number): Promise<Uint8Array> {
+    const stepBytes = Math.floor(CALL_VALUES / columns) * columns * ELEMENT_BYTES;
+    const leaves = new Uint8Array(values.length / columns);
+    for (let at = 0; at < values.length; at += stepBytes) {
+      const words = swapByteOrder(values.subarray(at, at + stepBytes));
+      const hashes = await this.run({ kind: 'words', words, arity: columns });
+      leaves.set(swapByteOrder(hashes), at / columns);
+    }
+    return leaves;
+  }
+
+  /**
    * Runs a hashing call. In the queue, all other calls take priority over `block` and `words` calls. Rejects with `overloaded`,
    * `prover_crashed`, `prover_timeout` or `shutting_down`.
    */
@@ -113,7 +131,7 @@ export class TreeHasher implements AsyncDisposable {
     return await this.#pool.run(call, options);
   }
 
-  async #hashInline(words: Uint8Array, arity: 2 | 3): Promise<Uint8Array> {
+  async #hashInline(words: Uint8Array, arity: number): Promise<Uint8Array> {
     const creating = laneHashers.get(this.#kernel) ?? LaneHasher.create(this.#kernel);
     laneHashers.set(this.#kernel, creating);
     const hasher = await creating;
