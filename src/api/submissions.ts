@@ -63,6 +63,11 @@ const leafValueSchema = Type.String({
     'leaf_index; in a stored tree, this requires the leaves scope',
 });
 
+export const merkleLimit = (leavesMax: number) => ({
+  rule: `a request may have 1 to ${leavesMax} leaves, and select 1 to ${BATCH_SIZE_MAX} of them`,
+  remedy: 'split a larger batch; for a larger tree, create a stored tree (POST /api/v1/trees) and send its tree_id',
+});
+
 export const merkleBody = (leavesMax: number, defaultDepth: number) =>
   Type.Object(
     {

@@ -1629,6 +1629,12 @@ export interface TaskPage {
   request_id: string;
 }
 
+/**
+ * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
+ * matches @iden3/js-merkletree and circomlibjs.
+ */
+export type TreeKind = 'fixed' | 'lean' | 'sparse';
+
 export interface NewTree {
   /**
    * A name that is unique among your trees: 1 to 64 letters, digits, dots, underscores or hyphens, starting
@@ -1663,12 +1669,6 @@ export interface NewTree {
    */
   circuit_versions?: readonly string[] | null;
 }
-
-/**
- * fixed (default) matches @zk-kit/imt and fixed-merkle-tree, lean matches @zk-kit/lean-imt, and sparse
- * matches @iden3/js-merkletree and circomlibjs.
- */
-export type TreeKind = 'fixed' | 'lean' | 'sparse';
 
 export interface ChangeEntriesBody {
   /**

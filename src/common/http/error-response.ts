@@ -119,7 +119,7 @@ export function validationError(
   }
   const named = schema['x-error-code'];
   const code = typeof named === 'string' && isErrorCode(named) ? named : 'invalid_request';
-  const isListTooLong = violation.keyword === 'maxItems' && !path.includes('[');
+  const isListTooLong = violation.keyword === 'maxItems' && /^\w+$/.test(path);
   if (listLimit && isListTooLong) {
     return new ZkraftError(code, `${path} is too long: ${listLimit.rule}`, { field: path, remedy: listLimit.remedy });
   }

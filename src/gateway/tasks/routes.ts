@@ -2,7 +2,7 @@
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, successBody } from '../../api/common.ts';
-import { merkleBody, proveBody, transitionBody } from '../../api/submissions.ts';
+import { merkleBody, merkleLimit, proveBody, transitionBody } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
 import { ELEMENT_BYTES, type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
@@ -104,7 +104,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   api.post(
     '/tasks/merkle',
     {
-      config: { scope: 'submit' },
+      config: { scope: 'submit', listLimit: merkleLimit(deps.leavesMax) },
       schema: {
         operationId: 'submitMerkleTask',
         summary: 'Submit a task to prove Merkle membership of leaves, or the presence or absence of keys',
