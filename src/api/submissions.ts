@@ -60,7 +60,7 @@ const leafValueSchema = Type.String({
   'x-error-code': 'invalid_leaf',
   description:
     'a leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value, instead of ' +
-    'leaf_index; in a stored tree, this requires the leaves scope',
+    'leaf_index',
 });
 
 export const merkleLimit = (leavesMax: number) => ({

@@ -1188,7 +1188,7 @@ export interface PathSelector {
   leaf_index?: number;
   /**
    * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
-   * instead of leaf_index; in a stored tree, this requires the leaves scope.
+   * instead of leaf_index.
    */
   leaf?: FieldElement;
   /**
@@ -2441,7 +2441,7 @@ export interface MerkleBody {
   leaf_index?: number;
   /**
    * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
-   * instead of leaf_index; in a stored tree, this requires the leaves scope.
+   * instead of leaf_index.
    */
   leaf?: FieldElement;
   /**
@@ -2510,7 +2510,7 @@ export interface BatchItem {
   leaf_index?: number;
   /**
    * A leaf as a decimal or 0x-prefixed hexadecimal string, which selects the first leaf with that value,
-   * instead of leaf_index; in a stored tree, this requires the leaves scope.
+   * instead of leaf_index.
    */
   leaf?: FieldElement;
   /**

@@ -223,7 +223,7 @@ function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined,
   throw new ZkraftError(
     'forbidden',
     byKey
-      ? `this API key lacks the scope ${needed}; use a key with that scope, which an administrator creates with zkraft admin keys create --owner OWNER --scopes ${needed}`
+      ? `this API key lacks the scope ${needed}; use a key with that scope, which an administrator creates with zkraft admin keys create --owner OWNER --scopes ${[...scopes, needed].join()}`
       : `without authentication, the scope ${needed} is not granted through a proxy or to another web page; connect to the gateway directly, or set auth.mode to keys`,
   );
 }

@@ -17,8 +17,11 @@ interface InputIndex {
   readonly listed: readonly InputSignal[];
 }
 
-/** Maximum number of names that are compared with an unknown name. A comparison takes quadratic time. */
-const CANDIDATES_MAX = 128;
+/**
+ * Maximum number of pairs of characters that the search for a similar name compares. The search runs on the gateway's
+ * event loop, and every input of a batch can have an unknown name.
+ */
+const COMPARISONS_MAX = 10_000;
 
 const indexes = new WeakMap<CircuitManifest, InputIndex>();
 
@@ -116,13 +119,21 @@ export function locateInputs<Signal extends GivenSignal>(manifest: CircuitManife
   );
 }
 
-/** Returns the name among `inputs` with the smallest edit distance to `name`, ignoring case. */
+/** Returns the name among the first `inputs` with the smallest edit distance to `name`, ignoring case. */
 function nearestName(name: string, inputs: readonly InputSignal[]): string | undefined {
-  const ranked = inputs
-    .flatMap((input) => input.name ?? [])
-    .slice(0, CANDIDATES_MAX)
-    .map((candidate) => ({ candidate, distance: editDistance(name.toLowerCase(), candidate.toLowerCase()) }));
-  return ranked.sort((a, b) => a.distance - b.distance)[0]?.candidate;
+  let nearest: string | undefined;
+  let nearestDistance = Number.POSITIVE_INFINITY;
+  let comparisons = 0;
+  for (const { name: candidate } of inputs) {
+    if (candidate === undefined) continue;
+    comparisons += (name.length + 1) * (candidate.length + 1);
+    if (comparisons > COMPARISONS_MAX) break;
+    const distance = editDistance(name.toLowerCase(), candidate.toLowerCase());
+    if (distance >= nearestDistance) continue;
+    nearest = candidate;
+    nearestDistance = distance;
+  }
+  return nearest;
 }
 
 /** Computes the Levenshtein distance. */

@@ -48,7 +48,14 @@ function circuit(circuitId: string, lengths?: Record<string, number>): CircuitVe
 }
 const ANY = circuit('any');
 const SIZED = circuit('sized', { siblings: 10, 'bus[0].bits': 10 });
-const CIRCUITS = [merkle, ANY, SIZED, circuit('short', { siblings: 2 }), circuit('vast', { siblings: 2 ** 31 })];
+const CIRCUITS = [
+  merkle,
+  ANY,
+  SIZED,
+  circuit('short', { siblings: 2 }),
+  circuit('long', { ['x'.repeat(100)]: 1 }),
+  circuit('vast', { siblings: 2 ** 31 }),
+];
 artifacts.circuits.findVersion = async (_owner, id) => CIRCUITS.find(({ circuitId }) => circuitId === id);
 
 describe('paths in the input of a circuit', () => {
@@ -438,6 +445,14 @@ describe('paths in the input of a circuit', () => {
     const valid = cases.filter(([, , code]) => code === undefined);
     assert.equal((await prove(batchOf(valid), { headers })).status, 202);
     assert.equal((await prove(batchOf([...valid, [good, null]]), { headers })).json.code, 'idempotency_conflict');
+  });
+
+  test('a similar name is not searched where that is expensive, because every item could ask for it', async () => {
+    const { json } = await prove({ circuit_id: 'long', inputs: [{ y: 1 }, { ['y'.repeat(200)]: 1 }] });
+    assert.deepEqual(
+      json.details.item_errors.map((text: string) => text.includes('did you mean')),
+      [true, false],
+    );
   });
 
   test('the error of a Merkle batch lists every rejected item, whichever check rejects it', async () => {

@@ -14,7 +14,7 @@ const ORDER_BITS = 24;
 
 /**
  * Takes the paths of each item, and returns the positions of the items in an order in which consecutive items have the
- * most similar paths. Readers of the database see that order, so it never depends on which of two leaves is the left one.
+ * most similar paths. Readers of the database see that order, so it follows the leaf indices only if the request does.
  */
 export function provingOrder(items: readonly (readonly PathEnd[])[]): number[] {
   const length = 2 * ORDER_BITS * Math.max(0, ...items.map((paths) => paths.length));

@@ -37,7 +37,7 @@ import type { Circuits } from '../circuits/cache.ts';
 import type { ItemChecks } from './item-checks.ts';
 import { provingOrder } from './item-order.ts';
 import { ENCODED_COPIES } from './prove-request.ts';
-import { readTarget, readVersion, targetIdentity } from './references.ts';
+import { fieldError, readTarget, readVersion, targetIdentity } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -316,6 +316,3 @@ function checkLeaf(leaf: bigint, field: string): void {
   const problem = 'selects a leaf that is zero, which marks a removed or empty position and cannot be proved';
   throw fieldError('invalid_leaf', field, problem, 'select another leaf');
 }
-
-const fieldError = (code: ErrorCode, field: string, problem: string, remedy?: string): ZkraftError =>
-  new ZkraftError(code, `${field} ${problem}`, { field, remedy });

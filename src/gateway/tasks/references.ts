@@ -167,7 +167,7 @@ export class RequestPaths {
     this.#deps = deps;
     if (new Set(this.#items.flat().map(({ tree, at }) => sourceKey(tree, at))).size > SOURCES_MAX) {
       const problem = `names more than ${SOURCES_MAX} different trees, versions and roots; split the batch`;
-      throw fieldError('paths', problem);
+      throw fieldError('invalid_request', 'paths', problem);
     }
   }
 
@@ -254,7 +254,7 @@ export class RequestPaths {
         }
         if (siblings.length > (selector.padTo ?? Infinity)) {
           const field = `${selector.field}.pad_to`;
-          const error = fieldError(field, 'is less than the length of the path', 'invalid_input', 'raise it');
+          const error = fieldError('invalid_input', field, 'is less than the length of the path', 'raise it');
           itemChecks.reject(selector.position, error);
         }
         this.#found.set(selector, { tree, shape, ...path, siblings });
@@ -373,7 +373,11 @@ export function readTarget(
   parent: string,
 ): PathRequest | KeyRequest {
   if ([leafIndex, leaf, key].filter((value) => value !== undefined).length !== 1) {
-    throw fieldError(parent, 'must have exactly one of leaf_index, leaf and, for a sparse tree, key');
+    throw fieldError(
+      'invalid_request',
+      parent,
+      'must have exactly one of leaf_index, leaf and, for a sparse tree, key',
+    );
   }
   if (leafIndex !== undefined) return { leafIndex, field: childField(parent, 'leaf_index') };
   const field = childField(parent, key === undefined ? 'leaf' : 'key');
@@ -392,7 +396,8 @@ export function readVersion(
 ): VersionSelector {
   if (root === undefined) return { version };
   const field = childField(parent, 'root');
-  if (version !== undefined) throw fieldError(field, 'and version were sent together; send at most one of them');
+  if (version !== undefined)
+    throw fieldError('invalid_request', field, 'and version were sent together; send at most one of them');
   return { root: parseElement(root, field, 'invalid_request') };
 }
 
@@ -441,11 +446,8 @@ const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
 
 /** Creates an error about a reference. Its place contains names that have not been validated, so it is truncated. */
 const inputError = (place: string, problem: string): ZkraftError =>
-  fieldError(place.slice(0, 300), problem, 'invalid_input');
+  fieldError('invalid_input', place.slice(0, 300), problem);
 
-const fieldError = (
-  field: string,
-  problem: string,
-  code: ErrorCode = 'invalid_request',
-  remedy?: string,
-): ZkraftError => new ZkraftError(code, `${field} ${problem}`, { field, remedy });
+/** Creates an error whose message begins with the name of its field. */
+export const fieldError = (code: ErrorCode, field: string, problem: string, remedy?: string): ZkraftError =>
+  new ZkraftError(code, `${field} ${problem}`, { field, remedy });

@@ -518,7 +518,7 @@ export class TreeStore {
     if (past?.root === root) return { tree: past, key };
     throw new ZkraftError(
       'tree_version_not_found',
-      `root is not the root of any retained version (${tree.oldestVersion} to ${tree.version}); its version has been pruned, or the tree has not reached it`,
+      `root is not the root of any retained version (${tree.oldestVersion} to ${tree.version}); it belongs to another tree, its version has been pruned, or the tree has not reached it`,
       { field: 'root' },
     );
   }
