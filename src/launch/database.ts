@@ -33,7 +33,8 @@ export async function withDatabaseAddress<T>(config: Config, work: Promise<T>): 
     return await work;
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
-    if (error.code !== 'database_unavailable') throw thrown;
+    const mayBeWrongAddress = error.code === 'database_unavailable' && error.field !== 'default_transaction_read_only';
+    if (!mayBeWrongAddress) throw thrown;
     const address = describeAddress(config);
     throw new ZkraftError(
       error.code,

@@ -118,17 +118,19 @@ export async function startSession(
 }
 
 /**
- * Rejects with `config_invalid` if `default_transaction_read_only` is on. Operators and managed services use that
- * setting to stop writes, for example when the disk is nearly full, so zkraft does not override it.
+ * Rejects with `database_unavailable` if `default_transaction_read_only` is on. Operators and managed services use that
+ * setting to stop writes, for example when the disk is nearly full, so zkraft does not override it. That state
+ * can end by itself, and systemd would not start a service again after `config_invalid`.
  */
 export async function assertWritesAllowed(client: ClientBase): Promise<void> {
   const { rows } = await client.query(`SELECT ${NAMES}, current_setting('default_transaction_read_only') AS setting`);
   const [state] = rows;
   if (state.setting === 'off') return;
-  throw refusal(
-    'default_transaction_read_only is on, but zkraft must write to the database',
-    `check that the server is the primary and has free disk space, and run: BEGIN READ WRITE; ${alterRole(state, 'default_transaction_read_only = off')}; COMMIT`,
-  );
+  const field = 'default_transaction_read_only';
+  throw new ZkraftError('database_unavailable', `PostgreSQL's setting ${field} is on, but zkraft must write`, {
+    field,
+    remedy: `check that the server is the primary and has free disk space. If the setting is not meant for zkraft, run: BEGIN READ WRITE; ${alterRole(state, `${field} = off`)}; COMMIT`,
+  });
 }
 
 /** A default for a role in one database takes precedence over those of the role, the database and the server. */

@@ -86,7 +86,8 @@ describe('default settings', NEEDS_SERVER, () => {
 
   /** Checks that a service and a migration are refused with the setting's name, and runs the remedy's SQL. */
   async function followRemedy(url: string, setting: string): Promise<void> {
-    const refusal = { code: 'config_invalid', message: new RegExp(`setting ${setting} is`) };
+    const code = setting === 'default_transaction_read_only' ? 'database_unavailable' : 'config_invalid';
+    const refusal = { code, message: new RegExp(`setting ${setting} is`) };
     await assert.rejects(completeTask(url), refusal);
     const migration = migrate(url, 'up');
     await assert.rejects(migration, refusal);

@@ -145,7 +145,7 @@ async function runMigrations(
 
 /**
  * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
- * may not use it, or if the database's transactions are read-only by default.
+ * may not use it, and with `database_unavailable` if the database's transactions are read-only by default.
  */
 export async function createSchema(client: ClientBase): Promise<void> {
   await assertWritesAllowed(client);

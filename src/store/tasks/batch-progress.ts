@@ -24,7 +24,7 @@ export interface ProofTimes {
 export interface BatchActivity {
   /** The completed items, in any order. */
   readonly proofs: readonly ProofTimes[];
-  /** Number of items that have not finished. */
+  /** Expected number of further proofs. */
   readonly remaining: number;
   /** Whether a worker is proving an item. */
   readonly isProving: boolean;

@@ -487,9 +487,12 @@ function proofTimesOf(bytes: Buffer): ProofTimes[] {
 
 function progressOf(row: Row, counts: BatchRow['counts']): BatchProgress {
   const hasEstimate = row.proof_times !== null && row.cancel_requested_at === null;
+  const unfinished = counts.pending + counts.assigned + counts.in_progress;
+  // An item with a bad input fails at once, so expect proofs only for the share that has succeeded so far.
+  const provedShare = counts.completed / Math.max(1, counts.completed + counts.failed);
   return batchProgress({
     proofs: hasEstimate ? proofTimesOf(row.proof_times) : [],
-    remaining: counts.pending + counts.assigned + counts.in_progress,
+    remaining: unfinished * provedShare,
     // A worker does not report the start of a quick proof, so the item stays assigned.
     isProving: counts.in_progress > 0 || (counts.assigned > 0 && !row.preparation),
     wait: waitOf(row),
