@@ -153,7 +153,9 @@ function progressReporter(terminal: Terminal, once: boolean): (progress: FollowP
     const isReading = state === 'reading';
     if (isReading) {
       bar ??= { display: terminal.progress('Following'), firstBlock: block, sinceMs: performance.now() };
-      if (lag > 0) bar.display.count(Math.max(0, block - bar.firstBlock), block + lag - bar.firstBlock, 'blocks');
+      // Without a terminal, the lines below already show the progress.
+      if (lag > 0 && terminal.hasBars)
+        bar.display.count(Math.max(0, block - bar.firstBlock), block + lag - bar.firstBlock, 'blocks');
       // Each new block causes a brief lag, which is not worth a line.
       if (printed.version >= 0 && performance.now() - bar.sinceMs < REPORT_MS) return;
     } else {

@@ -233,7 +233,10 @@ export class ProofCollector {
     const { client, terminal, signal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
+    let hasFinished = false;
     const onUpdate = (batch: Batch): void => {
+      hasFinished = batch.completed_at !== undefined;
+      if (hasFinished) return;
       const { completed, failed, cancelled } = batch.counts;
       progress.count(completed, size - failed - cancelled, 'proofs', batch.proofs_per_second ?? 0);
       this.#noteWaiting(batch);
@@ -247,6 +250,8 @@ export class ProofCollector {
       })) {
         results.push(result);
         await onResult(result);
+        // Most results of an unsorted batch arrive at its end, and verifying them takes a while.
+        if (hasFinished) progress.count(results.length, size, 'results checked');
       }
     } finally {
       progress.stop();

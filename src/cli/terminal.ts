@@ -68,10 +68,15 @@ export class Terminal {
     this.#write('stderr', `Warning: ${message}`);
   }
 
+  /** Whether progress is drawn as a bar, and not printed as lines. */
+  get hasBars(): boolean {
+    return !this.json && this.#streams.stderr.isTTY === true;
+  }
+
   /** Shows a progress bar until it is stopped, or until the command prints its result or ends. */
   progress(title: string): Progress {
     const stream = this.#streams.stderr;
-    if (this.json || stream.isTTY !== true) return this.#progressLines(title);
+    if (!this.hasBars) return this.#progressLines(title);
     const { MultiBar, Presets } = createRequire(import.meta.url)('cli-progress') as typeof import('cli-progress');
     // Unlike a SingleBar, a MultiBar draws on the cursor's current line, so it continues below other output.
     const bars = new MultiBar(

@@ -128,7 +128,7 @@ export class JobDirectory {
    * Creates or resumes the job of `count` rows in `dir`. `pins` holds the values that must stay the same between runs,
    * such as the digest of the rows and the circuit version. Rejects with `file_exists` if `dir` holds another job or key, and
    * with `already_running` if a process is using `dir`. With `restart`, creates a job in any case, but changes no file
-   * of the earlier job until `replacePrevious` is called.
+   * of the earlier job until `saveKey` is called.
    */
   static async open(
     dir: string,
@@ -187,11 +187,8 @@ export class JobDirectory {
     if (!this.#holdsPrevious) await this.#writeJson('job.json', this.pins);
   }
 
-  /**
-   * Moves aside the files of the job that a restart replaces, if any. The caller must call this method once it knows
-   * that the new job is valid, and before it writes a file or appends a result. Idempotent.
-   */
-  async replacePrevious(): Promise<void> {
+  /** Moves aside the files of the job that a restart replaces, if any. Idempotent. */
+  async #replacePrevious(): Promise<void> {
     if (!this.#holdsPrevious) return;
     this.#replacing ??= this.#moveAside().then(() => this.#writeJson('job.json', this.pins));
     await this.#replacing;
@@ -216,9 +213,12 @@ export class JobDirectory {
     }
   }
 
-  /** Writes the key of the proofs, after `replacePrevious`. Rejects with `file_exists` if another key has taken its place. */
+  /**
+   * Writes the key of the proofs. A restart first moves the earlier job's files aside, so call this method once the new job
+   * is known to be valid, and before appending a result. Rejects with `file_exists` if another key has taken its place.
+   */
   async saveKey(key: object): Promise<void> {
-    await this.replacePrevious();
+    await this.#replacePrevious();
     await checkOutputs(this.#dir, { [KEY_FILE]: hasJson((saved) => addsNothing(saved, key)) });
     await this.#writeJson(KEY_FILE, key);
   }

@@ -5,7 +5,7 @@
  * A batch's idempotency key consists of the job's ID, the pass, and the batch's offset and size. A resumed job
  * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
  */
-import { type ErrorCode, pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
+import { pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
 import type { Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
 import type { JobDirectory, JobPass, JobResult } from './job-files.ts';
 import type { Rows } from './job-rows.ts';
@@ -68,8 +68,8 @@ export interface Pipeline<Item> {
   readonly request: SharedFields;
   readonly rows: Rows<Item>;
   readonly pathsPerRow: number;
-  /** Whether a column gives the version or the root of a path. */
-  readonly rowsNameVersions: boolean;
+  /** The fields, such as `paths.member.root`, in which a column selects a tree version. */
+  readonly rowVersionFields: readonly string[];
   readonly batchesMax: number;
   readonly signal: AbortSignal | undefined;
   readonly submit: (
@@ -77,7 +77,7 @@ export interface Pipeline<Item> {
     shared: SharedFields & { fresh: true },
     call: WriteOptions,
   ) => Promise<SubmittedTask>;
-  readonly report: ((proved: number, waitingReason?: string) => void) | undefined;
+  readonly report: ((proved: number, failed: number, waitingReason?: string) => void) | undefined;
   readonly warn: (message: string) => void;
 }
 
@@ -132,6 +132,20 @@ async function* slicesOf<Item>(
 const inTemplateTerms = (text: string): string =>
   text.replaceAll(ITEM_FIELD, (_, list) => TEMPLATE_FIELDS[list] ?? list);
 
+/** Returns the failure of each item that an error lists, by position. */
+function failuresOf({ details }: ZkraftError): Map<number, JobResult> {
+  const failures = new Map<number, JobResult>();
+  // The failures of a million rows can be in memory together, so rows with one reason share one object.
+  const byMessage = new Map<string, JobResult>();
+  for (const [i, { position, code }] of (details.rejected_items ?? []).entries()) {
+    const error = inTemplateTerms(details.item_errors?.[i] ?? code);
+    const failure = byMessage.get(error) ?? { code, error };
+    byMessage.set(error, failure);
+    failures.set(position, failure);
+  }
+  return failures;
+}
+
 /** Sends the batches of a pass to the gateway, without the rows that it rejects. */
 class BatchSubmitter<Item> {
   /** Whether an earlier run may have submitted the next batch. That is ruled out once the gateway has created one. */
@@ -150,7 +164,7 @@ class BatchSubmitter<Item> {
 
   /**
    * One row that cannot be proved, such as an absent leaf, makes the gateway reject the whole batch. Its error lists all
-   * such rows, so the second request succeeds. The tree versions are pinned, so a resumed job repeats the same steps.
+   * such rows, so the second request succeeds. A resumed job repeats the same steps, unless a tree version has expired.
    */
   async submit({ offset, items }: RowSlice<Item>): Promise<Batch> {
     const rejections = new Array<JobResult | undefined>(items.length).fill(undefined);
@@ -163,13 +177,15 @@ class BatchSubmitter<Item> {
         return { offset, taskId: await this.#sendPinned(remaining, idempotencyKey), rejections, error };
       } catch (thrown) {
         const rejection = ZkraftError.from(thrown);
-        const failures = this.#failuresOf(rejection);
+        const failures = failuresOf(rejection);
         const accepted = places.filter((_, position) => !failures.has(position));
         if (accepted.length === places.length) throw thrown;
         for (const [position, place] of places.entries()) rejections[place] = failures.get(position);
         places = accepted;
         const { code, message, field } = rejection;
-        error ??= new ZkraftError(code, inTemplateTerms(message), { field: field && inTemplateTerms(field) });
+        const first = new ZkraftError(code, inTemplateTerms(message), { field: field && inTemplateTerms(field) });
+        if (this.#hasLostTree(first)) throw first;
+        error ??= first;
       }
     }
     return { offset, taskId: undefined, rejections, error };
@@ -184,26 +200,10 @@ class BatchSubmitter<Item> {
     this.#stop.abort();
   }
 
-  /** Returns the failure of each rejected item, by position. Throws if the fault is the job's and not a row's. */
-  #failuresOf({ details, field }: ZkraftError): Map<number, JobResult> {
-    const failures = new Map<number, JobResult>();
-    // The failures of a million rows can be in memory together, so rows with one reason share one object.
-    const byMessage = new Map<string, JobResult>();
-    for (const [i, { position, code }] of (details.rejected_items ?? []).entries()) {
-      const error = inTemplateTerms(details.item_errors?.[i] ?? code);
-      if (this.#hasLostTree(code)) {
-        throw new ZkraftError(code, error, { field: i === 0 ? inTemplateTerms(field ?? 'paths') : 'paths' });
-      }
-      const failure = byMessage.get(error) ?? { code, error };
-      byMessage.set(error, failure);
-      failures.set(position, failure);
-    }
-    return failures;
-  }
-
-  /** Whether an item's error means that a tree of the job, or the version that its rows share, does not exist. */
-  #hasLostTree(code: ErrorCode): boolean {
-    return code === 'tree_not_found' || (code === 'tree_version_not_found' && !this.#pipeline.rowsNameVersions);
+  /** Whether an item's error means that a tree of the job, or a version that all rows share, does not exist. */
+  #hasLostTree({ code, field = '' }: ZkraftError): boolean {
+    if (code === 'tree_version_not_found') return !this.#pipeline.rowVersionFields.includes(field);
+    return code === 'tree_not_found';
   }
 
   /** Submits a batch for the job's circuit version, and returns its task ID. The first batch determines that version. */
@@ -261,6 +261,7 @@ class BatchWindow<Item> {
   /** The times at which the recent batches ended. */
   #endsMs: number[] = [];
   #reported = 0;
+  #failed = 0;
 
   constructor(pipeline: Pipeline<Item>, pass: JobPass) {
     this.#pipeline = pipeline;
@@ -345,6 +346,7 @@ class BatchWindow<Item> {
       for (const rejection of rejections.slice(written)) {
         const result = rejection ?? (await results?.next())?.value;
         this.#pass.append(result ?? { code: 'task_not_found', error: `batch ${taskId} has no result for this row` });
+        if (result?.proof === undefined) this.#failed += 1;
         this.#report(job.proved);
       }
     } finally {
@@ -374,6 +376,6 @@ class BatchWindow<Item> {
 
   #report(proved: number, waitingReason?: string): void {
     this.#reported = Math.max(this.#reported, proved);
-    this.#pipeline.report?.(this.#reported, waitingReason);
+    this.#pipeline.report?.(this.#reported, this.#failed, waitingReason);
   }
 }

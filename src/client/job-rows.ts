@@ -73,15 +73,17 @@ type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'> & Partial<
 export class TreeUse {
   /** Whether some path names no version or root, so that the job chooses the version. */
   isChosen = false;
-  /** The version (a number) or root (a bigint) that the paths name, `chosen` if none does, and `mixed` if they differ. */
-  version: number | bigint | 'chosen' | 'mixed' | undefined;
+  /** The version that the paths name, `chosen` if none does, and `mixed` if they differ or name a root. */
+  version: number | 'chosen' | 'mixed' | undefined;
+  /** Whether the rows name members to prove, and are not the list from which the tree was made. */
+  isSubset = false;
   readonly #selected = new Set<number>();
   #indexMax = -1;
 
   /** Records a path. Repeating it changes nothing. */
   add({ version, root, leaf_index: index, leaf, key }: Selector): void {
     this.isChosen ||= (version ?? root) === undefined;
-    const named = root === undefined ? (version ?? 'chosen') : BigInt(root);
+    const named = root === undefined ? (version ?? 'chosen') : 'mixed';
     this.version = (this.version ?? named) === named ? named : 'mixed';
     this.#indexMax = Math.max(this.#indexMax, index ?? -1);
     if (this.#selected.size === SELECTED_MAX) this.version = 'mixed';

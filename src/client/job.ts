@@ -23,8 +23,6 @@ import { checkInteger, jsonOf, leafLines, Reference } from './values.ts';
 const BATCH_ROWS = 500;
 /** Default limit of the window: the batches that are submitted ahead of the results. It is 32,000 rows of the usual size. */
 const BATCHES_MAX = 64;
-/** Number of versions, one page, in which a job looks for a root. It needs the version only to warn about its size. */
-const SEARCHED_VERSIONS = 100;
 
 interface JobRequest extends SharedFields {
   /** The output directory. If the directory holds an earlier run of the same job, that job is resumed. */
@@ -47,7 +45,7 @@ export type ItemsJobRequest = JobRequest &
   TreeSource & {
     /**
      * The items in any order, or the path of a row file. Each has `external_hash`, and all select in the same way: by
-     * `leaf_index` if the first one has that column, otherwise by `key`, otherwise by `leaf`.
+     * `leaf`, by `leaf_index` or, in a sparse tree, by `key`.
      */
     readonly items: string | Iterable<BatchItem>;
   };
@@ -64,11 +62,13 @@ export interface JobOptions {
   readonly batchesMax?: number;
   /**
    * Receives the number of proved rows, including proofs that cannot be written until an earlier row has its result.
+   * `failed` counts the rows that this run has failed to prove, and starts again from 0 when it retries them.
    * `waitingReason` is the `waiting_reason` of the oldest unfinished batch, if something is holding it up.
    */
   readonly onProgress?: (progress: {
     readonly proved: number;
     readonly total: number;
+    readonly failed: number;
     readonly waitingReason?: string | undefined;
   }) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
@@ -106,7 +106,7 @@ export interface JobSummary {
 type Pin = <At extends Pick<PathSelector, 'tree_id' | 'version' | 'root'>>(at: At) => At;
 
 /** What distinguishes one kind of job from another. */
-interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'rowsNameVersions'> {
+interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'rowVersionFields'> {
   /** The fields other than the rows and the shared fields that must stay the same between runs. */
   readonly identity: unknown;
   /** The stored trees, by ID or name. */
@@ -149,9 +149,9 @@ export async function proveRows(
     trees,
     circuitId: () => circuit_id,
     pathsPerRow: Object.keys(template.paths ?? {}).length,
-    rowsNameVersions: Object.values(template.paths ?? {}).some(
-      ({ version, root }) => (version ?? root) instanceof Reference,
-    ),
+    rowVersionFields: Object.entries(template.paths ?? {})
+      .filter(([, { version, root }]) => (version ?? root) instanceof Reference)
+      .flatMap(([name]) => [`paths.${name}.version`, `paths.${name}.root`]),
     submit(items, pin, shared, call) {
       const paths = items.map(({ paths = {} }) =>
         Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pin(path)])),
@@ -185,6 +185,7 @@ export async function proveItems(
     return (row) => {
       const item = convert(row);
       use.add({ version, root, ...item });
+      use.isSubset = 'leaf' in item;
       return item;
     };
   }
@@ -194,7 +195,7 @@ export async function proveItems(
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
-    rowsNameVersions: false,
+    rowVersionFields: [],
     submit(items, pin, shared, call) {
       // The gateway rejects a root with `leaves` or with a version, which is safer than ignoring it.
       const source = (tree_id === undefined ? { leaves, depth, root } : pin({ tree_id, version, root })) as TreeSource;
@@ -267,15 +268,18 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     for (const [name, use] of kind.trees) {
       const tree = current.get(name) as Tree;
       const version = use.version === 'chosen' ? trees.get(tree.tree_id)?.version : use.version;
-      if (version === undefined || version === 'mixed') continue;
+      if (typeof version !== 'number' || use.isSubset) continue;
       // If the version is gone, the submissions report it.
-      const used = await findVersion(client, tree, version, { signal }).catch(() => undefined);
+      const used =
+        version === tree.version
+          ? tree
+          : await client.treeVersion(tree.tree_id, version, { signal }).catch(() => undefined);
       const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
       if (difference) warn(`${difference}. Then ${RESTART}`);
     }
     const report: Pipeline<Item>['report'] =
-      onProgress && ((proved, waitingReason) => onProgress({ proved, total, waitingReason }));
-    report?.(job.proved);
+      onProgress && ((proved, failed, waitingReason) => onProgress({ proved, failed, total, waitingReason }));
+    report?.(job.proved, 0);
     const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, pin, shared, call);
     await job
       .run((pass) => provePass({ ...kind, client, job, submit, request, batchesMax, signal, report, warn }, pass))
@@ -303,13 +307,6 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   } finally {
     job.close();
   }
-}
-
-/** Returns the version of `tree` with a number or, among the newest `SEARCHED_VERSIONS`, with a root (a bigint). */
-async function findVersion(client: Client, tree: Tree, at: number | bigint, call: CallOptions) {
-  if (typeof at === 'number') return at === tree.version ? tree : await client.treeVersion(tree.tree_id, at, call);
-  const { versions } = await client.treeVersions(tree.tree_id, { limit: SEARCHED_VERSIONS, ...call });
-  return versions.find(({ root }) => root === String(at));
 }
 
 const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>

@@ -202,6 +202,11 @@ describe('templates and jobs', () => {
       const summary = await run('roots', template, rows);
       assert.deepEqual([summary.provedNow, summary.failures[0]?.code], [provedNow, 'tree_version_not_found']);
     }
+    // A version that all rows share is not the fault of a row, so the job sends no second batch.
+    const paths = { ...template.paths, shared: { ...BY_LEAF.member, version: 9 } };
+    const job = run('shared', { paths, input: INPUT }, rows.toReversed(), { batchRows: 1 });
+    await assert.rejects(job, { field: 'paths.shared.version' });
+    assert.equal(job.bodies.length, 1);
   });
 
   it('a job refuses a changed template or row, and stops with a remedy when its tree version is gone', async () => {

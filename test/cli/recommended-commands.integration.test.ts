@@ -124,14 +124,14 @@ test('the check finds unknown commands, subcommands, choices and flags, and miss
   const text = `zkraft proves quickly. Run zkraft keys ls, or \`zkraft tasks mine\`.
     npm run -s zkraft -- admin migrate sideways
     zkraft submit --no-wait --tree members \\
-      --leaf 3
+      --member 3
     Create one with zkraft admin keys create --scopes admin, then zkraft tasks show. See zkraft tasks show.
     List them with zkraft trees ls and use --tree.`;
   assert.deepEqual(await problemsIn(text), [
     'zkraft keys ls: unknown keys',
     'zkraft tasks mine: unknown mine',
     'zkraft admin migrate sideways: unknown sideways',
-    'zkraft submit --no-wait --tree members --leaf 3: unknown --leaf',
+    'zkraft submit --no-wait --tree members --member 3: unknown --member',
     'zkraft admin keys create --scopes admin: missing --owner',
     'zkraft tasks show: missing argument',
   ]);

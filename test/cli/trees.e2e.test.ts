@@ -505,8 +505,7 @@ describe('stored trees', () => {
     const items = file('named.csv', `leaf,external_hash\n44,1\n987654321,2\n${member},3\n`);
     const job = (at: unknown) => cli(`submit --tree named --root ${at} --items ${items} --out named`);
     const { failures, warnings } = await job(root);
-    assert.deepEqual([failures[0].code, warnings.length], ['leaf_not_found', 1]);
-    assert.match(warnings[0], /has 5 leaves, but the job's rows select only 3/);
+    assert.deepEqual([failures[0].code, warnings], ['leaf_not_found', []]);
     const results = readFileSync(join(dir, 'named/results.jsonl'), 'utf8');
     assert.doesNotMatch(results, /\b987654321\b/);
     const signals = results

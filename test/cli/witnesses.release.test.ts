@@ -46,7 +46,8 @@ const registerCircom1: Step = async ({ client, run }) => {
     assert.match((await run(command)).stderr, error);
   }
   const added = await run('circuits add old --zkey old.zkey --r1cs old.r1cs --sample-wtns old.wtns');
-  assert.match(added.stdout, /takes only witnesses[\s\S]*\(measured\)[\s\S]*\n0 +\S+ +bound\n1 +\S+ +bound\n/);
+  assert.match(added.stdout, /takes only witnesses[\s\S]*\(measured\)/);
+  assert.match((await run('circuits show old')).stdout, /\n0 +\S+ +bound\n1 +\S+ +bound\n/);
   assert.ok((await client.getCircuit('old')).cost.proof_bytes < 2 ** 25, 'no memory is reserved for a calculator');
 
   await initCeremony({ r1cs, ptau, out: at('0.zkey') }, { threads: 0 });

@@ -61,7 +61,8 @@ test('readItems reads JSON, JSON lines and CSV, and reports the position of an i
     [`${a}\n{secret}`, /line 2 is not valid JSON/],
     [`${csv}c,1,secret`, /^row 1 .*line 3.*column leaf_index/],
     [`${csv}c,secret"1,1`, /not valid CSV at line 3/],
-    ['1,secret', /does not have \(leaf_index\)/],
+    ['1,secret', /begin it with the header leaf,external_hash/],
+    ['leaf,leaf_index,external_hash\n1,1,1', /both leaf and leaf_index/],
     ['[]', /no rows/],
   ] as const) {
     await assert.rejects(read(text), ({ message }: Error) => expected.test(message) && !message.includes('secret'));
@@ -229,7 +230,10 @@ test('a job keeps the circuit version and verification key of its first batch ac
 test('a job removes all rejected items of a batch at once, and reports them without their positions', async (t) => {
   const { gateway, run, signals } = await setUp(t);
   gateway.removed = [0, 1, 2, 3, 4, 6, 7, 9, 15];
-  const { failures, warnings } = await run({ batchRows: 5, batchesMax: 1 });
+  const onProgress = t.mock.fn();
+  const { failures, warnings } = await run({ batchRows: 5, batchesMax: 1, onProgress });
+  const { proved, failed } = onProgress.mock.calls.at(-1)?.arguments[0] ?? {};
+  assert.deepEqual([proved, failed], [11, 9]);
   assert.deepEqual(gateway.sizesSent, [5, 5, 2, 5, 5, 4]);
   assert.deepEqual(failures, [
     { code: 'invalid_leaf', error: 'item.leaf_index is zero', count: 9, rows: gateway.removed },
@@ -391,6 +395,7 @@ test('a job warns before it submits if its tree has more or fewer leaves than it
       itemsOf(20),
       /^tree t has 21 leaves, but the job's rows select only 20\. That is expected if .* part of the tree.*Otherwise.*--sync.*--restart/,
     ],
+    [20, [{ leaf: 5n, external_hash: 1n }], /^$/],
     [20, twice, /select only 10/],
     [19, itemsOf(20), /has 19 leaves, but the job's rows select 20\. If its import is unfinished/],
     [5, itemsOf(6).slice(5), /select a later one/],

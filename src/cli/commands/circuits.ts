@@ -615,6 +615,7 @@ function printSummary(terminal: Terminal, circuit: Circuit): void {
     Constraints: all.Constraints,
     Setup: all.Setup,
     'Ptau file': all['Ptau file'],
+    Calculator: circuit.calculator_rewrite === 'none' ? all.Calculator : undefined,
     Unbound: unbound === 0 ? undefined : `${plural(unbound, 'public signal')}, not checked against the request`,
     ...(circuit.cost.measured && { Time: all.Time, Memory: all.Memory }),
   });

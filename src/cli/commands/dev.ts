@@ -1,5 +1,7 @@
 /** `zkraft dev`: runs all services in one foreground process, with their own database. */
+
 import { resolve } from 'node:path';
+import { shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineCommand } from '../command.ts';
@@ -118,8 +120,6 @@ function depthsOf(flag: string | undefined): number[] | undefined {
   if (flag === undefined) return undefined;
   return flag === '' || flag === 'none' ? [] : parseDepths(flag, 'depths');
 }
-
-const shellWord = (text: string): string => (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
 function keyInstructions({ database, dataDir }: DevNetwork): string[] {
   const isExternal = database.kind === 'external';

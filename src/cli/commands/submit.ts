@@ -264,7 +264,7 @@ async function submitJob(
       const isWaiting = job.waitingReason !== undefined;
       if (isWaiting && job.waitingReason !== waitingReason) terminal.note(`Waiting: ${job.waitingReason}`);
       waitingReason = job.waitingReason;
-      progress.count(proved, job.total, 'proofs', isWaiting ? 0 : undefined);
+      progress.count(proved, job.total - job.failed, 'proofs', isWaiting ? 0 : undefined);
     },
   }).finally(() => deadline.release());
   const summary = await running.catch((cause: unknown) => {

@@ -18,6 +18,7 @@ import {
   parseDurationMs,
   parseElement,
   plural,
+  shellWord,
   systemCodeOf,
   ZkraftError,
 } from '../../common/index.ts';
@@ -279,7 +280,7 @@ const importFile = gatewayCommand(
 function syncCommand(args: readonly string[]): string {
   const words = args
     .filter((word, i, all) => !/^--(start|merge|allow-duplicates|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
-    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`));
+    .map(shellWord);
   return `zkraft ${words.join(' ')} --sync`;
 }
 

@@ -17,5 +17,6 @@ export * from './plural.ts';
 export * from './poseidon.ts';
 export * from './ppot-files.ts';
 export * from './setup-status.ts';
+export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';
 export * from './witness-limit.ts';

@@ -35,7 +35,7 @@ export function rowError(thrown: unknown, table: RowTable, row: Row, field: stri
   return new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field, quotes });
 }
 
-/** Returns the converter of rows to items. It selects by the first of `leaf_index`, `key` and `leaf` that is a column. */
+/** Returns the converter of rows to items. It selects by `key` if that is a column and `leaf_index` is not. */
 export function bindItems(table: RowTable): (row: Row) => Item {
   if (!table.columns.includes('key') || table.columns.includes('leaf_index')) return bindLeafItems(table);
   const key = columnOf(table, 'key', 'an item', parseElement);
@@ -46,11 +46,22 @@ export function bindItems(table: RowTable): (row: Row) => Item {
 /** Like `bindItems`, but ignores a column `key`. */
 export function bindLeafItems(table: RowTable): (row: Row) => LeafItem {
   const hasIndex = table.columns.includes('leaf_index');
-  const isByValue = !hasIndex && table.columns.includes('leaf');
-  const place = hasIndex || isByValue ? 'an item' : 'an item without a column leaf';
+  const isByValue = table.columns.includes('leaf');
+  if (hasIndex && isByValue) {
+    const problem = 'the items have both leaf and leaf_index, which could select different leaves';
+    throw new ZkraftError('invalid_input', problem, {
+      field: 'items',
+      remedy: 'remove or rename one of these columns',
+    });
+  }
+  if (!hasIndex && !isByValue && table.first !== undefined) {
+    const remedy =
+      'add one; if a CSV file has no header, begin it with the header leaf,external_hash or leaf_index,external_hash';
+    throw new ZkraftError('file_invalid', 'the items have no column leaf or leaf_index', { field: 'items', remedy });
+  }
   const select = isByValue
-    ? columnOf(table, 'leaf', place, (value, name) => ({ leaf: parseElement(value, name) }))
-    : columnOf(table, 'leaf_index', place, (value, name) => ({ leaf_index: parseIntegerCell(value, name) }));
+    ? columnOf(table, 'leaf', 'an item', (value, name) => ({ leaf: parseElement(value, name) }))
+    : columnOf(table, 'leaf_index', 'an item', (value, name) => ({ leaf_index: parseIntegerCell(value, name) }));
   const externalHash = columnOf(table, 'external_hash', 'an item', parseElement);
   return (row) => ({ ...select(row), external_hash: externalHash(row) });
 }

@@ -4,8 +4,10 @@
  *
  * Rows are private, so errors describe the format, list the columns and give a line number, but quote no value.
  */
+
 import { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
+import { shellWord } from '../core/shell-word.ts';
 
 export const ROW_FORMATS = ['csv', 'json', 'jsonl', 'lines'] as const;
 export type RowFormat = (typeof ROW_FORMATS)[number];
@@ -311,8 +313,7 @@ const jqPath = (path: readonly string[]): string =>
 
 /** Returns a shell command that converts a file. The output's name extends the input's, so that the two always differ. */
 function jqCommand(filter: string, { path }: RowFile, suffix: string): string {
-  const quote = (word: string) => (/^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
-  return `jq -r ${quote(filter)} ${quote(path)} > ${quote(`${path.replace(/\.json$/, '')}.${suffix}`)}`;
+  return `jq -r ${shellWord(filter)} ${shellWord(path)} > ${shellWord(`${path.replace(/\.json$/, '')}.${suffix}`)}`;
 }
 
 /** Finds the array or the map of rows in a JSON object, such as the response of an API. Any other object is one row. */

@@ -1,0 +1,3 @@
+/** Quotes one word of a command that a message recommends, if a POSIX shell would otherwise interpret it. */
+export const shellWord = (word: string): string =>
+  /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
