@@ -2,6 +2,7 @@
 
 import argparse
 import base64
+import collections
 import contextlib
 import csv
 import hmac
@@ -154,7 +155,11 @@ def read_rows(path):
         reader = csv.DictReader(file, restval="")
         if not {"address", "amount"} <= set(reader.fieldnames or []):
             sys.exit(f"{path} needs a header with the columns address and amount.")
-        return [[row["address"].strip().lower(), row["amount"].strip()] for row in reader]
+        rows = [[row["address"].strip().lower(), row["amount"].strip()] for row in reader]
+    for address, count in collections.Counter(address for address, _ in rows).items():
+        if count > 1:
+            sys.exit(f"{path} has {count} rows for {address}. Combine them into one.")
+    return rows
 
 
 def append_rows(tree, rows):
@@ -226,6 +231,9 @@ def main():
     parser.add_argument("--webhook", metavar="HOST", help="receive events at this address of this machine")
     parser.add_argument("--out", type=Path, default="python-proofs", help="output directory (default: %(default)s)")
     args = parser.parse_args()
+    results_path = args.out / "results.jsonl"
+    if results_path.exists() and results_path.stat().st_size > 0:
+        sys.exit(f"{results_path} holds earlier proofs. Choose another directory with --out.")
     rows = read_rows(args.list)
     later_rows = read_rows(args.later) if args.later else []
     members = list(dict.fromkeys(args.members))
@@ -241,9 +249,10 @@ def main():
     print(f"Tree: {tree['tree_id']}\nRoot of the list: {root}\nCurrent root: {tree['root']}")
 
     args.out.mkdir(parents=True, exist_ok=True)
+    results_path.touch(mode=0o600)  # The file links each proof to its address.
     verified = 0
     receiver = webhook(args.webhook) if args.webhook else contextlib.nullcontext()
-    with receiver as server, open(args.out / "results.jsonl", "w") as file:
+    with receiver as server, open(results_path, "a") as file:
         for start in range(0, len(members), BATCH_ITEMS):
             # The external hash is public and binds a proof to one use. Here it is a random challenge.
             items = {

@@ -81,10 +81,11 @@ describe('without JavaScript', { skip: skipWithout('python3', 'curl', 'jq') }, (
     const { stdout, stderr } = await shell(`${command}zkraft verify python-proofs`, { ZKRAFT_URL: url });
     assert.match(stderr, /^Retrying in 0.25 s: no response.*\nRetrying in 0 s: HTTP 503\n/);
     assert.match(stdout, new RegExp(`list: ${root}\nCurrent root: (?!${root}).*Verified 2 proofs`, 's'));
+    await assert.rejects(shell(`${command}`), { stderr: /holds earlier proofs/ });
   });
 
   it('the program reports a rejected member, proves the other, and receives the event', async () => {
-    const command = `python3 prove.py members.csv ${address(4)} ${address(2)} --later later.csv --webhook 127.0.0.1`;
+    const command = `python3 prove.py members.csv ${address(4)} ${address(2)} --later later.csv --webhook 127.0.0.1 --out events`;
     await assert.rejects(shell(command, { ZKRAFT_API_KEY: webhookKey }), {
       code: 1,
       stdout: /0x4+: rejected \(leaf_not_found\)\nSigned event: batch.completed\n0x2+: verified\n1 of 2 /,
@@ -98,7 +99,9 @@ describe('without JavaScript', { skip: skipWithout('python3', 'curl', 'jq') }, (
       [/"pi_c":\[.*?\]/, '"pi_c":["1","2","1"]', /does not verify/],
     ] as const) {
       const url = await proxy(t, (_, body) => body.replace(pattern, replacement));
-      await assert.rejects(shell(`python3 prove.py members.csv ${address(1)}`, { ZKRAFT_URL: url }), { stderr });
+      await assert.rejects(shell(`python3 prove.py members.csv ${address(1)} --out forged`, { ZKRAFT_URL: url }), {
+        stderr,
+      });
     }
   });
 
