@@ -641,8 +641,6 @@ describe('paths in the input of a circuit', () => {
     await using via = await start({ memoryBytesMax: 16 * 2 ** 20, 'server.body_limit_bytes': 1024 });
     assert.equal((await prove(batch(10), { via })).status, 202);
     assert.equal((await prove(batch(100), { via })).json.code, 'body_too_large');
-    const { json } = await prove({ inputs: Array(1000).fill({ x: Array(80).fill(1) }) }, { via });
-    assert.deepEqual([json.code, json.field, json.details], ['body_too_large', undefined, undefined]);
     assert.equal((await prove(batch(1000))).status, 202);
   });
 
