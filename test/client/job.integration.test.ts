@@ -258,6 +258,7 @@ test('a job reports the proofs and the waiting reason of a batch whose first res
   const { gateway, run } = await setUp(t);
   gateway.waitingReason = 'no worker';
   const abort = new AbortController();
+  t.after(() => abort.abort());
   const onProgress = ({ proved = 0, waitingReason = '' }) =>
     proved === 2 && waitingReason === 'no worker' && abort.abort();
   await assert.rejects(run({ signal: abort.signal, onProgress }), { code: 'cancelled' });
