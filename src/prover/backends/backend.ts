@@ -128,6 +128,11 @@ export interface ProverSettings {
    */
   readonly onGpuFailure?: (message: string) => void;
   /**
+   * Called when the GPU begins a slow step, with a phrase such as "compiling the shader msm-accumulate-g2".
+   * @internal
+   */
+  readonly onGpuStep?: (step: string) => void;
+  /**
    * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
    * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.
    */
