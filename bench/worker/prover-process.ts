@@ -33,7 +33,7 @@ const methods = {
       gpuFailure ??= message;
     };
     const logger = Object.assign(createLogger({ level: 'warn', format: 'json', output: 'stderr' }), { warn: notify });
-    prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { forceGpu, onGpuFailure });
+    prover = await createWorkerProver(loadConfig({ flags }), logger, undefined, { gpu: { forceGpu, onGpuFailure } });
     // The proofs are discarded, so a development key is harmless.
     const circuit = await circuitFromFiles({ zkey: paths.zkey, wasm: paths.wasm, allowInsecureKey: true });
     const signals = JSON.parse(await readFile(paths.input, 'utf8'));

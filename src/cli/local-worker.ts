@@ -1,90 +1,149 @@
-/** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` leaves in its data directory. */
+/** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` keeps in its data directory. */
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   AbortScope,
+  type DirLock,
+  diskFailure,
   type ErrorCode,
+  lockDir,
+  lockHolder,
   makePrivateDirectory,
   replaceFile,
+  shellWord,
   tryReadFile,
   type WorkerAdvice,
   type WorkerHealth,
   workerAdvice,
+  ZkraftError,
 } from '../common/index.ts';
 
-const RECORD_FILE = 'endpoint.json';
-const FAILURE_FILE = 'failure.json';
+const RECORD_FILE = 'run.json';
+const LOCK_FILE = 'run.lock';
 /** The errors after which a worker needs a new join token. */
 const JOIN_AGAIN: readonly ErrorCode[] = ['worker_revoked', 'join_token_rejected', 'join_ca_mismatch'];
 const RESPONSE_MS_MAX = 5_000;
 
-/** Returns whether `zkraft worker` has run with this data directory, or has begun to join with it. */
+/** The latest phase of the latest run. Each phase replaces the previous one, so no error outlives the next start. */
+type Run =
+  | { readonly phase: 'starting'; readonly step: string }
+  | { readonly phase: 'running'; readonly worker_id: string; readonly url: string }
+  | { readonly phase: 'failed'; readonly at: string; readonly code: ErrorCode; readonly message: string };
+
+/** Returns whether `zkraft worker` has run with this data directory. */
 export const isWorkerDirectory = (dataDir: string): boolean =>
-  [RECORD_FILE, FAILURE_FILE, 'joining.key', 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
+  [RECORD_FILE, 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
 
-/** Records where a worker serves HTTP. The record stays after the worker has stopped, and still identifies the directory. */
-export function recordWorker(dataDir: string, workerId: string, httpUrl: string): Promise<void> {
-  const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
-  return replaceFile(join(dataDir, 'worker', RECORD_FILE), `${JSON.stringify({ worker_id: workerId, url })}\n`);
-}
+/** Writes the record of this process. The record stays after the process has ended, and still identifies the directory. */
+export class RunRecord {
+  readonly #path: string;
+  readonly #lock: DirLock;
+  #isStarting = true;
+  #written = Promise.resolve();
 
-interface Failure {
-  readonly code: ErrorCode;
-  readonly message: string;
-}
+  /** Rejects with `already_running` if another worker keeps the record, or with `config_invalid` if it is not writable. */
+  static async open(dataDir: string): Promise<RunRecord> {
+    const dir = join(dataDir, 'worker');
+    for (const path of [dataDir, dir]) {
+      await makePrivateDirectory(path).catch((error) => {
+        throw diskFailure(error, path, 'config_invalid');
+      });
+    }
+    const lock = await lockDir(dir, { file: LOCK_FILE, field: 'data.dir', code: 'config_invalid' }).catch(
+      async (thrown) => {
+        // On a full disk, the record of an earlier run can still be removed.
+        if (ZkraftError.from(thrown).code !== 'already_running') await rm(join(dir, RECORD_FILE)).catch(() => {});
+        throw thrown;
+      },
+    );
+    const record = new RunRecord(join(dir, RECORD_FILE), lock);
+    await record.setStep('loading its code');
+    return record;
+  }
 
-/** Records the error with which a worker exits, or with undefined, removes it. Never rejects, because the log has it too. */
-export async function recordFailure(dataDir: string, failure: Failure | undefined): Promise<void> {
-  const dir = join(dataDir, 'worker');
-  if (failure === undefined) return await rm(join(dir, FAILURE_FILE)).catch(() => {});
-  for (const path of [dataDir, dir]) await makePrivateDirectory(path).catch(() => {});
-  const record = { at: new Date(), code: failure.code, message: failure.message };
-  await replaceFile(join(dir, FAILURE_FILE), `${JSON.stringify(record)}\n`).catch(() => {});
-}
+  private constructor(path: string, lock: DirLock) {
+    this.#path = path;
+    this.#lock = lock;
+  }
 
-function readFailure(dataDir: string): (Failure & { readonly at: string }) | undefined {
-  try {
-    return JSON.parse(tryReadFile(join(dataDir, 'worker', FAILURE_FILE)) ?? '');
-  } catch {
-    return undefined;
+  /** Has no effect once the worker serves HTTP, because `zkraft status` then asks the worker. */
+  async setStep(step: string): Promise<void> {
+    if (this.#isStarting) await this.#write({ phase: 'starting', step });
+  }
+
+  setRunning(workerId: string, httpUrl: string): Promise<void> {
+    const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
+    return this.#write({ phase: 'running', worker_id: workerId, url });
+  }
+
+  setFailed({ code, message }: { readonly code: ErrorCode; readonly message: string }): Promise<void> {
+    return this.#write({ phase: 'failed', at: new Date().toISOString(), code, message });
+  }
+
+  async close(): Promise<void> {
+    await this.#written;
+    this.#lock.release();
+  }
+
+  /** Never rejects. If the disk is full, removes the record, which would otherwise describe an earlier phase. */
+  #write(run: Run): Promise<void> {
+    this.#isStarting = run.phase === 'starting';
+    this.#written = this.#written
+      .then(() => replaceFile(this.#path, `${JSON.stringify(run)}\n`))
+      .catch(() => rm(this.#path).catch(() => {}));
+    return this.#written;
   }
 }
 
-/** Asks the worker that last started in `dataDir` for its health. Rejects only if `signal` is aborted. */
-export async function readLocalWorker(
-  dataDir: string,
-  signal: AbortSignal,
-): Promise<WorkerHealth | (WorkerAdvice & { readonly state: 'stopped' | 'unknown' })> {
+/** What is known about a worker that does not respond over HTTP. */
+type LocalCondition = WorkerAdvice & { readonly state: 'starting' | 'stopped' | 'unknown' };
+
+/** Returns the state of the worker that last started in `dataDir`. Rejects only if `signal` is aborted. */
+export async function readLocalWorker(dataDir: string, signal: AbortSignal): Promise<WorkerHealth | LocalCondition> {
+  const run = readRun(dataDir);
+  if (run?.phase === 'starting' && lockHolder(join(dataDir, 'worker'), LOCK_FILE) !== undefined)
+    return { state: 'starting', ...workerAdvice(`The worker is ${run.step}.`) };
+  if (run?.phase !== 'running') return describeStopped(dataDir, run);
   const timeout = new AbortScope(signal, RESPONSE_MS_MAX);
   try {
-    const record = JSON.parse(tryReadFile(join(dataDir, 'worker', RECORD_FILE)) ?? '');
-    const response = await fetch(`${record.url}/health`, { signal: timeout.signal });
+    const response = await fetch(`${run.url}/health`, { signal: timeout.signal });
     const health = (await response.json()) as WorkerHealth;
     // Another worker may have taken the port since.
-    if (health.worker_id === record.worker_id) return health;
+    if (health.worker_id === run.worker_id) return health;
   } catch {
     signal.throwIfAborted();
   } finally {
     timeout.release();
   }
-  if (timeout.isTimedOut) {
-    const reason = `The worker in ${dataDir} did not respond within ${RESPONSE_MS_MAX / 1_000} s.`;
-    return {
-      state: 'unknown',
-      ...workerAdvice(reason, 'Check whether its process is suspended, or the host is out of memory.'),
-    };
+  if (!timeout.isTimedOut) return describeStopped(dataDir, run);
+  const reason = `The worker in ${dataDir} did not respond within ${RESPONSE_MS_MAX / 1_000} s.`;
+  return {
+    state: 'unknown',
+    ...workerAdvice(reason, 'Check whether its process is suspended, or the host is out of memory.'),
+  };
+}
+
+function readRun(dataDir: string): Run | undefined {
+  try {
+    return JSON.parse(tryReadFile(join(dataDir, 'worker', RECORD_FILE)) ?? '');
+  } catch {
+    return undefined;
   }
-  const failure = readFailure(dataDir);
-  const reason = failure
-    ? `The worker in ${dataDir} stopped at ${failure.at}: ${failure.message}`
-    : `The worker in ${dataDir} is not running, or is still starting, joining or waiting for a place.`;
-  const start = `zkraft worker --data-dir ${/^[\w./-]+$/.test(dataDir) ? dataDir : JSON.stringify(dataDir)}`;
-  if (failure && JOIN_AGAIN.includes(failure.code)) {
-    const remedy =
-      'It must join again. Get a new token from zkraft admin workers invite, and give it to its service, or run this command with your usual options:';
-    return { state: 'stopped', ...workerAdvice(reason, remedy, `${start} --join TOKEN`) };
+}
+
+function describeStopped(dataDir: string, run: Run | undefined): LocalCondition {
+  const state = 'stopped';
+  const start = `zkraft worker --data-dir ${shellWord(dataDir)}`;
+  const restart = 'start its service, or run this command with your usual options:';
+  if (run?.phase !== 'failed') {
+    const ending = run?.phase === 'starting' ? `was interrupted or killed while it was ${run.step}` : 'is not running';
+    return { state, ...workerAdvice(`The worker in ${dataDir} ${ending}.`, `Read its log. Then ${restart}`, start) };
   }
-  const remedy = `${failure ? 'Correct that' : 'Read its log'}. Start its service, or run this command with your usual options:`;
-  return { state: 'stopped', ...workerAdvice(reason, remedy, start) };
+  const reason = `The worker in ${dataDir} stopped at ${run.at}: ${run.message}`;
+  if (!JOIN_AGAIN.includes(run.code))
+    return { state, ...workerAdvice(reason, `When the cause is corrected, ${restart}`, start) };
+  const remedy =
+    'It must join again. Get a new token from zkraft admin workers invite, and give it to its service, or run this command with your usual options:';
+  return { state, ...workerAdvice(reason, remedy, `${start} --join TOKEN`) };
 }

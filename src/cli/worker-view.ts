@@ -40,18 +40,20 @@ export const healthLines = (health: WorkerHealth): string[] => [
     ...describeFigures(health, health.memory_bytes),
     Slots: `${health.running + health.queued} of ${health.slots} in use`,
     Backend: describeBackend([health.backend], health.kernel),
+    Adapter: health.gpu_adapter,
     Shares: describeShares(health),
     Version: health.version,
     Leader: health.coordinator,
   }),
 ];
 
-/** Formats the lines with which a worker starts on a terminal. */
-export const bannerLines = ({ worker_id, version, threads, memory_bytes, backend, kernel }: WorkerHealth): string[] =>
-  factLines({
-    Worker: `${worker_id}, version ${version}`,
-    Offers: `${plural(threads, 'thread')} and ${formatBytes(memory_bytes)} of memory, with the ${describeBackend([backend], kernel)} backend`,
-  });
+/** Formats what a starting worker will offer the leader. */
+export const offerLines = (threads: number, memoryBytes: number): string[] =>
+  fact('Offers', `${plural(threads, 'thread')} and ${formatBytes(memoryBytes)} of memory`);
+
+/** Formats what a starting worker knows only after it has created its prover and joined. */
+export const identityLines = ({ worker_id, backend, kernel }: WorkerHealth): string[] =>
+  factLines({ Worker: worker_id, Backend: describeBackend([backend], kernel) });
 
 /** Formats the lines with which a worker ends on a terminal. The rate covers the whole run, without its idle time. */
 export function closingLines(health: WorkerHealth): string[] {
@@ -61,9 +63,11 @@ export function closingLines(health: WorkerHealth): string[] {
   return factLines({ Proofs, Shares: describeShares(health), Rate: rate > 0 ? `${Rate} while working` : null, Uptime });
 }
 
+export const eventLines = (text: string, time: Date): string[] => fact(time.toLocaleTimeString('en-GB'), text);
+
 /** Formats a change of state that happened at `time`. */
 export const newsLines = ({ state, reason, remedy, command }: WorkerHealth, time: Date): string[] => [
-  ...fact(time.toLocaleTimeString('en-GB'), reason === null ? state : `${state}: ${reason}`),
+  ...eventLines(reason === null ? state : `${state}: ${reason}`, time),
   ...(remedy === null ? [] : remedyLines(remedy, command)),
 ];
 

@@ -24,7 +24,7 @@ export interface WorkerFigures {
 
 /** The body of a worker's `GET /health`. */
 export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
-  /** The state in which the leader sees the worker, or `disconnected`. */
+  /** The state in which the leader sees the worker, or `starting` or `disconnected`. */
   readonly state: string;
   readonly worker_id: string;
   readonly version: string;
@@ -42,6 +42,8 @@ export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
   readonly busy_seconds: number;
   /** The part of `proofs_completed` that the GPU proved. Present only with the experimental `webgpu` backend. */
   readonly proofs_on_gpu?: number;
+  /** The name of the GPU. Present only with the `webgpu` backend. */
+  readonly gpu_adapter?: string;
   /** Why the threads prove without the GPU. Present only while they do. */
   readonly gpu_failure?: string;
 }
@@ -55,6 +57,7 @@ export function describeShares({ proofs_completed, proofs_on_gpu }: WorkerHealth
 
 /** The states in which a worker receives no tasks. An ejected worker still does if no other worker can take them. */
 export const OUT_OF_SERVICE: readonly string[] = [
+  'starting',
   'drained',
   'quarantined',
   'incompatible',

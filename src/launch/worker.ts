@@ -32,6 +32,7 @@ import {
   offeredMemoryBytes,
   readBudget,
   runTestProof,
+  type StartSteps,
   startWorker,
   type WorkerAccess,
   type WorkerOptions,
@@ -39,6 +40,8 @@ import {
 import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
+
+export { StartSteps } from '../worker/index.ts';
 
 /** Time allowed for the worker to stop after `worker.drain_timeout`. It covers the reports of the aborted tasks. */
 const CLOSE_MARGIN_MS = 15_000;
@@ -59,7 +62,7 @@ export async function launchWorker(
     joined?: JoinedIdentity | undefined;
     /** Overrides for the worker's shutdown timeouts. */
     limits?: Pick<WorkerOptions, 'worker.drain_timeout' | 'flushMs'>;
-    display?: Pick<WorkerOptions, 'onHealth' | 'healthLogger'> | undefined;
+    display?: Pick<WorkerOptions, 'steps' | 'onHealth' | 'healthLogger'> | undefined;
   },
 ): Promise<RunningService & { readonly done: Promise<void>; health(): WorkerHealth }> {
   const { joined } = dependencies;
@@ -100,7 +103,7 @@ export async function launchWorker(
     access,
     rejoin: joined && ((address, signal) => joined.rejoin(address, signal)),
     httpPort: config.get('metrics.port'),
-    mayMoveHttpPort: config.sourceOf('metrics.port') === 'default',
+    mayMoveHttpPort: mayMoveHttpPort(config),
     unjoinedDir: hasNetwork ? undefined : resolve(config.get('data.dir')),
     ...dependencies.display,
     ...dependencies.limits,
@@ -128,12 +131,15 @@ export const kernelHint = (config: Config, prover: Prover): string | undefined =
 
 /**
  * Answers health probes on the worker's port while `prepare` runs. Joining can wait indefinitely for a place, and a
- * supervisor would restart a process that does not respond. If the port is unusable, `launchWorker` reports that later.
+ * supervisor would restart a process that does not respond. Rejects at once if a configured port is unusable.
  */
 export async function whileStarting<Result>(config: Config, prepare: () => Promise<Result>): Promise<Result> {
   const host = config.get('metrics.host');
   const http = createStartingHttp({ logger: silentLogger, isLocal: isLoopback(host) });
-  await listenHttp(http, { host, port: config.get('metrics.port') }).catch(() => {});
+  await listenHttp(http, { host, port: config.get('metrics.port'), portSetting: 'metrics.port' }).catch((thrown) => {
+    const willMove = mayMoveHttpPort(config) && ZkraftError.from(thrown).code === 'port_in_use';
+    if (!willMove) throw thrown;
+  });
   try {
     return await prepare();
   } finally {
@@ -149,6 +155,7 @@ export async function openJoinedIdentity(
   config: Config,
   logger: Logger,
   signal: AbortSignal,
+  steps?: StartSteps,
 ): Promise<JoinedIdentity | undefined> {
   const token = joinTokenOf(config);
   if (config.get('tls.cert_file') !== '') return undefined;
@@ -160,6 +167,7 @@ export async function openJoinedIdentity(
     name: config.get('worker.id') || hostname(),
     addresses: hasAddresses ? config.get('worker.coordinator_address') : undefined,
     logger,
+    steps,
     signal,
   });
 }
@@ -183,12 +191,17 @@ function joinTokenOf(config: Config): string {
   );
 }
 
+/** Returns whether the worker will join with a token, or has done so. */
+export function usesJoinedIdentity(config: Config): boolean {
+  if (config.get('tls.cert_file') !== '') return false;
+  return isJoinToken(config.get('worker.token')) || JoinedIdentity.exists(join(config.get('data.dir'), 'worker'));
+}
+
 /** Throws the error with which `launchWorker` would reject the settings, without opening anything. */
 export function checkWorkerSettings(config: Config): void {
   const token = joinTokenOf(config);
   if (token !== '') parseJoinToken(token);
-  const hasJoined = config.get('tls.cert_file') === '' && JoinedIdentity.exists(join(config.get('data.dir'), 'worker'));
-  const isJoined = token !== '' || hasJoined;
+  const isJoined = usesJoinedIdentity(config);
   checkListener(config, isJoined);
   if (!isJoined) accessLoader(config);
   checkOptions({
@@ -206,9 +219,11 @@ function checkListener(config: Config, isJoined: boolean): void {
   );
 }
 
-const threadsOf = (config: Config): number => config.get('worker.concurrency') || readBudget().concurrency;
+const mayMoveHttpPort = (config: Config): boolean => config.sourceOf('metrics.port') === 'default';
 
-const memoryBytesOf = (config: Config): number =>
+export const threadsOf = (config: Config): number => config.get('worker.concurrency') || readBudget().concurrency;
+
+export const memoryBytesOf = (config: Config): number =>
   offeredMemoryBytes(config.get('worker.memory_mb') * 2 ** 20, threadsOf(config));
 
 /** Returns a function that reloads the worker's TLS files and token, so that they can be rotated without a restart. */
@@ -237,7 +252,7 @@ export async function createWorkerProver(
   config: Config,
   logger: Logger,
   signal: AbortSignal = new AbortController().signal,
-  gpu?: { forceGpu?: boolean; onGpuFailure?: (message: string) => void },
+  { gpu, steps }: { gpu?: { forceGpu?: boolean; onGpuFailure?: (message: string) => void }; steps?: StartSteps } = {},
 ): Promise<Prover> {
   requireDeadlines();
   const configuredMb = config.get('worker.memory_mb');
@@ -249,8 +264,8 @@ export async function createWorkerProver(
   }
   // Create the directory with its .gitignore before the test proof stores a file in it.
   await makePrivateDirectory(config.get('data.dir')).catch(() => {});
-  logger.info('testing the backend with a proof');
-  await runTestProof(testConfigOf(config, logger, gpu === undefined), signal);
+  await runTestProof(testConfigOf(config, logger, gpu === undefined), signal, steps);
+  steps?.begin('creating the prover');
   return await createProver({
     ...backendConfigOf(config, logger),
     ...gpu,

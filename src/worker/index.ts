@@ -5,5 +5,6 @@ export { createStartingHttp } from './http.ts';
 export { JoinedIdentity } from './joined-identity.ts';
 export { WORKER_METRICS } from './metrics.ts';
 export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
+export { StartSteps } from './start-steps.ts';
 export { runTestProof } from './test-proof.ts';
 export { startWorker, type Worker } from './worker.ts';

@@ -41,8 +41,9 @@ import {
   type WorkerCertificate,
 } from '../common/rpc/index.ts';
 import { keyFingerprint } from '../common/x509/index.ts';
-import { describeFault } from './connection-faults.ts';
+import { describeFault, printable } from './connection-faults.ts';
 import type { WorkerAccess } from './options.ts';
+import type { StartSteps } from './start-steps.ts';
 
 export interface JoinOptions {
   /** Directory for the key and the certificate. */
@@ -56,6 +57,7 @@ export interface JoinOptions {
   /** Coordinator addresses that replace those of the token. */
   readonly addresses?: readonly string[] | undefined;
   readonly logger: Logger;
+  readonly steps?: StartSteps | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Time for which an unavailable cluster is retried, or ten times as long once it has responded. Default 1 min. */
   readonly timeoutMs?: number;
@@ -282,6 +284,7 @@ function joinOnce(
 
 async function joinCluster(first: JoinToken, options: JoinOptions): Promise<StoredIdentity> {
   const { logger, signal = new AbortController().signal, timeoutMs = JOIN_MS } = options;
+  options.steps?.begin('joining the network');
   const key = await pendingKey(join(options.dir, PENDING_KEY_FILE));
   let sinceMs = performance.now();
   let limitMs = timeoutMs;
@@ -298,8 +301,10 @@ async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stor
       if (error.code === 'join_deferred') sinceMs = performance.now();
       else if (signal.aborted || error.code !== 'coordinator_unavailable' || performance.now() - sinceMs > limitMs)
         throw error;
-      if (error.message !== logged)
+      if (error.message !== logged) {
         logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
+        options.steps?.setDetail(`last attempt: ${printable(error.message)}`);
+      }
       logged = error.message;
       const latest = options.latestToken?.() ?? '';
       if (isJoinToken(latest)) token = parseJoinToken(latest);

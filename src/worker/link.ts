@@ -163,8 +163,12 @@ export class Link {
   get condition(): Condition {
     const { workerId, unjoinedDir, clock } = this.#options;
     if (this.#draining) return { state: 'stopping', ...STOPPING_ADVICE };
-    if (this.#connection === undefined)
-      return this.#faults.explain(workerId, this.#everRegistered ? undefined : unjoinedDir);
+    if (this.#connection === undefined) {
+      if (this.#everRegistered) return this.#faults.explain(workerId);
+      const condition = this.#faults.explain(workerId, unjoinedDir);
+      const hasFailed = condition.remedy !== null;
+      return hasFailed ? condition : { ...condition, state: 'starting' };
+    }
     const isLeaderSilent = this.#silentSinceMs !== undefined && clock.nowMs() - this.#silentSinceMs >= SILENCE_MS;
     if (!isLeaderSilent) return this.#leaderView;
     const reason = `The leader at ${this.#connection.address} does not respond to heartbeats.`;

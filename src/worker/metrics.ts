@@ -65,7 +65,7 @@ export const WORKER_METRICS = {
   worker_state: {
     type: 'gauge',
     labels: ['state'],
-    help: '1 for the state in which the leader sees this worker (active, ejected, drained, quarantined, incompatible, paused or stopping) or for disconnected, and 0 for the other states.',
+    help: '1 for the state in which the leader sees this worker (active, ejected, drained, quarantined, incompatible, paused or stopping) or for starting or disconnected, and 0 for the other states.',
   },
   worker_reports_pending: {
     type: 'gauge',

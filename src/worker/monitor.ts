@@ -97,7 +97,9 @@ export class Monitor {
   }
 
   #isNews({ state, reason, remedy }: WorkerHealth): boolean {
-    // A worker is briefly disconnected whenever it starts or the leader changes. Announce that state only when it has a
+    // `StartSteps` announces the start.
+    if (state === 'starting') return false;
+    // A worker is briefly disconnected whenever the leader changes. Announce that state only when it has a
     // remedy, which shows that an attempt to reach the leader has failed.
     if (state === 'disconnected' && remedy === null) return false;
     if (state !== this.#announced?.state) return true;

@@ -7,6 +7,7 @@ import type { LoadOptions } from '../prover/internal.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
 import type { HealthListener } from './monitor.ts';
+import type { StartSteps } from './start-steps.ts';
 
 export type LoadCircuit = (
   artifacts: ArtifactStore,
@@ -65,6 +66,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly hostName?: string;
   /** The data directory, if the worker has neither joined a network nor been given one. It says so if it cannot connect. */
   readonly unjoinedDir?: string | undefined;
+  /** Receives the remaining steps of the start: connecting, and loading each key. */
+  readonly steps?: StartSteps | undefined;
   /** Receives the worker's health twice a second. */
   readonly onHealth?: HealthListener | undefined;
   /** Logger for the changes of state and the summaries. Default: `logger`. */

@@ -10,6 +10,8 @@ import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } fro
 import type { Prover } from '../prover/types.ts';
 import type { Circuits } from './circuits.ts';
 import type { Connection } from './connection.ts';
+import { printable } from './connection-faults.ts';
+import type { StartSteps } from './start-steps.ts';
 
 /** Time limit for validating a witness calculator. Without an assignment, the circuit's own limit is unknown. */
 const WITNESS_TIMEOUT_MS = 10_000;
@@ -22,6 +24,7 @@ export interface PreloadOptions {
   readonly prover: Prover;
   readonly leader: Pick<Connection, 'listCircuits'>;
   readonly logger: Logger;
+  readonly steps?: StartSteps | undefined;
 }
 
 /** Loads the keys one at a time, until `signal` is aborted. Never rejects. */
@@ -36,6 +39,8 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
       const cost = estimateCost(manifest);
       if (cost.keyBytes > freeBytes) continue;
       freeBytes -= cost.keyBytes;
+      signal.throwIfAborted();
+      options.steps?.begin(`loading the key of ${printable(circuitId)}`);
       const circuit = await untilAborted(circuits.get(name, inUse.signal), signal);
       const memoryBytes = witnessBytesMax(manifest, cost);
       const witnessLimits = memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };

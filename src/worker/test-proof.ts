@@ -16,6 +16,7 @@ import {
   type ProverConfig,
 } from '../prover/internal.ts';
 import { printable } from './connection-faults.ts';
+import type { StartSteps } from './start-steps.ts';
 
 /** The key of a circuit that squares its input repeatedly. `npm run gen:test-key` writes it. */
 export const TEST_KEY_PATH = join(PACKAGE_ROOT, 'circuits', 'backend-test.zkey');
@@ -36,7 +37,7 @@ let circuit: CircuitArtifacts | undefined;
  * the proof. Otherwise rejects with `backend_unavailable`, and quotes the last output of the program of `zkp.command`,
  * which is safe because the input is public. Rejects with the reason of `signal` if that is aborted.
  */
-export async function runTestProof(config: ProverConfig, signal: AbortSignal): Promise<void> {
+export async function runTestProof(config: ProverConfig, signal: AbortSignal, steps?: StartSteps): Promise<void> {
   const stop = new AbortController();
   const abort = (): void => stop.abort();
   let tail = Buffer.alloc(0);
@@ -46,8 +47,12 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal): P
     outputBytes += chunk.length;
     if (outputBytes > OUTPUT_MIB_MAX * 2 ** 20) abort();
   };
-  await using prover = await createProver({ ...config, threads: 1, forceGpu: true });
+  const usesGpu = config.backend === 'webgpu';
+  steps?.begin(usesGpu ? 'opening the GPU' : 'testing the backend with a proof');
+  const onGpuStep = (step: string): void => steps?.setDetail(`last step: ${step}`);
+  await using prover = await createProver({ ...config, threads: 1, forceGpu: true, onGpuStep });
   signal.throwIfAborted();
+  if (usesGpu) steps?.begin(`making a test proof on ${prover.device}`);
   signal.addEventListener('abort', abort);
   try {
     circuit ??= await circuitFromFiles({ zkey: await readFile(TEST_KEY_PATH), circuitId: 'backend-test' });

@@ -311,8 +311,10 @@ class RunningWorker implements Worker {
       },
       'worker started',
     );
+    this.#options.steps?.begin('connecting to the leader');
     void this.#link.run().catch((error) => {
-      this.#logger.error({ code: ZkraftError.from(error).code }, ZkraftError.from(error).message);
+      const { code, message } = ZkraftError.from(error);
+      (this.#options.healthLogger ?? this.#logger).error({ code }, message);
       this.#rejectDone(error);
       void this.abort();
     });
@@ -343,6 +345,9 @@ class RunningWorker implements Worker {
     this.#resize();
     const health = this.state();
     this.#monitor.sample(health, this.#clock.nowMs());
+    // A worker may wait for a leader for hours, and reminders would push the remedy off the screen.
+    const cannotConnect = !health.connected && health.remedy !== null;
+    if (this.#isPreloaded || cannotConnect) this.#options.steps?.end();
     if (this.#isPreloaded && health.connected && !['incompatible', 'stopping'].includes(health.state))
       this.#resolveReady();
   }
@@ -360,7 +365,7 @@ class RunningWorker implements Worker {
       const options = { circuitsMax, bytesMax: memoryBytes / 2, circuits: this.#circuits, prover, leader };
       const cancelTimeout = this.#clock.after(PRELOAD_MS_MAX, () => stop.abort());
       const cancelRelease = this.#clock.after(PRELOAD_ALONE_MS, () => this.#allowLargeDownloads.abort());
-      await preloadKeys({ ...options, logger: this.#logger }, stop.signal);
+      await preloadKeys({ ...options, logger: this.#logger, steps: this.#options.steps }, stop.signal);
       cancelTimeout();
       cancelRelease();
     }
@@ -393,7 +398,10 @@ class RunningWorker implements Worker {
       memory_bytes: memoryBytes,
       memory_used_bytes: Math.round(usage.memoryBytes),
       proofs_completed: this.#reporter.totals.completed,
-      ...(prover.backend === 'webgpu' && { proofs_on_gpu: this.#reporter.totals.onGpu }),
+      ...(prover.backend === 'webgpu' && {
+        proofs_on_gpu: this.#reporter.totals.onGpu,
+        gpu_adapter: prover.device ?? '',
+      }),
       ...(prover.gpuFailure && { gpu_failure: prover.gpuFailure }),
       proofs_failed: this.#reporter.totals.failed,
       proofs_per_minute: this.#monitor.proofsPerMinute,
@@ -432,6 +440,7 @@ class RunningWorker implements Worker {
       'the worker is shutting down and accepts no new tasks',
     );
     this.#stopPreloading.abort();
+    this.#options.steps?.end();
     const testEnded = this.#tester?.close();
     const announced = this.#link.drain();
     const { outbox } = this.#reporter;

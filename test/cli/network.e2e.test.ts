@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import os from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { recordFailure } from '../../src/cli/local-worker.ts';
+import { RunRecord } from '../../src/cli/local-worker.ts';
 import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
@@ -194,7 +194,8 @@ describe('with a saved login', () => {
     const { cwd } = await project(t);
     process.chdir(join(cwd, 'a'));
     const dataDir = join(process.cwd(), '.zkraft');
-    await recordFailure(dataDir, { code: 'backend_unavailable', message: 'the test proof failed' });
+    const record = await RunRecord.open(dataDir);
+    await record.close();
     const find = (flags: Parameters<typeof findWorker>[0]) => findWorker(flags, t.signal);
     assert.deepEqual(
       [await find({}), await find({ worker: true }), await find({ dir: '.' })],

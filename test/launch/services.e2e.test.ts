@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { readLocalWorker } from '../../src/cli/local-worker.ts';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
@@ -230,7 +231,7 @@ describe('/livez, /health and /ready', () => {
     for (const service of [gateway, coordinator, worker]) await becomes(service, READY, 'each service');
   });
 
-  it('the health routes report a worker that is still joining as live but not ready', async (t) => {
+  it('a worker that is joining is live but not ready, and zkraft status shows its step instead of an earlier error', async (t) => {
     const [port, addresses] = [await freePort(), [`127.0.0.1:${await freePort()}`]];
     const token = encodeJoinToken({
       secret: 'A'.repeat(43),
@@ -238,11 +239,29 @@ describe('/livez, /health and /ready', () => {
       addresses,
       serverNames: [],
     });
-    const joining = start(['worker', '--join', token, '--data-dir', join(dir, 'joining'), '--metrics-port', `${port}`]);
+    const dataDir = join(dir, 'joining');
+    const args = ['worker', '--join', token, '--data-dir', dataDir, '--metrics-port'];
+    const reason = async () => (await readLocalWorker(dataDir, t.signal)).reason ?? '';
+    const failed = await zkraft([...args, new URL(worker.ready.http as string).port]);
+    assert.doesNotMatch(failed.stderr, /testing the backend/);
+    assert.match(await reason(), /stopped at .* is in use/);
+
+    const joining = start([...args, `${port}`]);
     t.after(() => joining.stop());
     const probe = () => statuses({ ready: { http: `http://127.0.0.1:${port}` } });
-    await until(async () => joining.hasExited || (await probe().then(Boolean, () => false)));
+    await until(async () => joining.hasExited || (await reason()).includes('last attempt'));
     assert.deepEqual(await probe(), NOT_READY);
+    // A second worker in the directory fails before its test, and leaves the record to the first.
+    const second = await zkraft([...args, '0']);
+    assert.match(second.stderr, /already_running/);
+    assert.doesNotMatch(second.stderr, /testing the backend/);
+    const status = await zkraft(['status', '--dir', dataDir]);
+    assert.equal(status.code, 4);
+    assert.match(status.stdout, /^State +starting\nReason +The worker is joining the network; .*refuses/s);
+    assert.match(joining.stderr, /^[^\n]*the worker is starting.*testing the backend.*joining the network/s);
+
+    await joining.stop('SIGKILL');
+    assert.match(await reason(), /interrupted or killed while it was joining/);
   });
 
   it('the health routes report the gateway and coordinator as live but not ready during a database outage', async () => {

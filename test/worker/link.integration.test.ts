@@ -325,6 +325,8 @@ describe('readiness', () => {
       const response = await fetch(`${started.httpUrl}/ready`);
       return [response.status, ((await response.json()) as { status: string }).status, isReady];
     };
+    assert.equal(started.state().state, 'starting');
+    await leader.until(() => started.state().state === 'disconnected', 'an attempt has failed');
     assert.deepEqual(await readiness(), [503, 'no coordinator', false]);
     leader.heartbeatIntervalMs = 60_000;
     leader.injectFault = () => undefined;

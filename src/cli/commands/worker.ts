@@ -1,13 +1,11 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import { messageOf, parseJoinToken, THREADS_MAX, type WorkerHealth, ZkraftError } from '../../common/index.ts';
+import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
 import { parseThreads } from '../inputs.ts';
-import { isWorkerDirectory, recordFailure, recordWorker } from '../local-worker.ts';
 import { stringOption, usageError } from '../options.ts';
-import { extendShutdown } from '../run.ts';
+import { runWorker } from '../run-worker.ts';
 import { serviceCommand } from '../service-command.ts';
-import { bannerLines, closingLines, factLines, newsLines, statusLineParts } from '../worker-view.ts';
 
 export const worker = serviceCommand({
   name: 'worker',
@@ -53,57 +51,7 @@ export const worker = serviceCommand({
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     ['$0 worker --threads 4 --worker-memory-mb 8192', 'Leave CPUs and memory to other programs'],
   ],
-  start: async (config, services, logger, signal, terminal) => {
-    extendShutdown(config.settings['worker.drain_timeout']);
-    const line = terminal.statusLine();
-    const output = config.get('logging.output');
-    const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;
-    // The terminal shows in a shorter form what the log would say at the info level.
-    if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
-    const { createWorkerProver, kernelHint, launchWorker, openJoinedIdentity, whileStarting } = await import(
-      '../../launch/worker.ts'
-    );
-    const recordAndThrow = async (thrown: unknown): Promise<never> => {
-      const error = ZkraftError.from(thrown);
-      const dataDir = config.get('data.dir');
-      // A mistyped setting does not make this a worker's directory, and with `already_running` it is another worker's.
-      const isOurs = isWorkerDirectory(dataDir)
-        ? error.code !== 'already_running'
-        : error.code === 'backend_unavailable';
-      if (isOurs && !signal.aborted) await recordFailure(dataDir, error);
-      throw thrown;
-    };
-    const { joined, prover } = await whileStarting(config, async () => {
-      // A worker that cannot prove must not use its invitation.
-      const prover = await createWorkerProver(config, logger, signal).catch(recordAndThrow);
-      services.addClosable('prover', () => prover.close());
-      await recordFailure(config.get('data.dir'), undefined);
-      const joined = await openJoinedIdentity(config, logger, signal).catch(recordAndThrow);
-      if (joined !== undefined) services.addClosable('identity', () => joined.close());
-      return { joined, prover };
-    });
-    const display = line && {
-      healthLogger: logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined,
-      onHealth: (health: WorkerHealth, isNews: boolean): void => {
-        if (isNews) terminal.note(newsLines(health, new Date()).join('\n'));
-        line.show(statusLineParts(health));
-      },
-    };
-    const service = await launchWorker(config, { prover, logger, joined, display });
-    if (line !== undefined) {
-      const hint = logsToTerminal && !logger.isLevelEnabled('info') ? kernelHint(config, prover) : undefined;
-      terminal.note([...bannerLines(service.health()), ...factLines({ Hint: hint })].join('\n'));
-      services.addClosable('status line', async () => {
-        line.stop();
-        terminal.note(closingLines(service.health()).join('\n'));
-      });
-    }
-    await recordWorker(config.get('data.dir'), service.health().worker_id, service.addresses.http ?? '').catch(
-      (error) =>
-        logger.warn(`zkraft status will not find this worker, because data.dir is not writable: ${messageOf(error)}`),
-    );
-    return { ...service, done: service.done.catch(recordAndThrow) };
-  },
+  start: runWorker,
 });
 
 function readToken(file: string): string {

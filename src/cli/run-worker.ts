@@ -1,0 +1,93 @@
+/** Starts the worker of `zkraft worker`, and shows what it does on the terminal, in the log and to `zkraft status`. */
+import { resolve } from 'node:path';
+import { type Logger, VERSION, type WorkerHealth, ZkraftError } from '../common/index.ts';
+import type { Config } from '../config/index.ts';
+import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
+import { RunRecord } from './local-worker.ts';
+import { extendShutdown } from './run.ts';
+import type { Terminal } from './terminal.ts';
+import {
+  closingLines,
+  eventLines,
+  factLines,
+  identityLines,
+  newsLines,
+  offerLines,
+  statusLineParts,
+} from './worker-view.ts';
+
+export async function runWorker(
+  config: Config,
+  services: ServiceStack,
+  logger: Logger,
+  signal: AbortSignal,
+  terminal: Terminal,
+): Promise<RunningService> {
+  extendShutdown(config.settings['worker.drain_timeout']);
+  const line = terminal.statusLine();
+  const output = config.get('logging.output');
+  const logsToTerminal = line !== undefined && (output === 'stdout' || output === 'stderr') && process[output].isTTY;
+  // The terminal shows in a shorter form what the log would say at the info level.
+  if (logsToTerminal && config.sourceOf('logging.level') === 'default') logger.level = 'warn';
+  const healthLogger = logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined;
+  const stepLogger = healthLogger ?? logger;
+  const show = (lines: readonly string[]): void => {
+    if (line !== undefined) terminal.note(lines.join('\n'));
+  };
+
+  // On a busy machine, even loading the worker's code takes seconds. The banner and the record therefore come first.
+  const dataDir = resolve(config.get('data.dir'));
+  show(factLines({ Version: VERSION, Data: dataDir }));
+  stepLogger.info({ version: VERSION, data_dir: dataDir }, 'the worker is starting');
+  const opened = await RunRecord.open(dataDir).catch((thrown) => ZkraftError.from(thrown));
+  const record = opened instanceof RunRecord ? opened : undefined;
+  if (record !== undefined) services.addClosable('record', () => record.close());
+  const launch = await import('../launch/worker.ts');
+  if (opened instanceof ZkraftError) {
+    // A joined worker needs the directory for its identity, so it would get the same error after its test proof.
+    if (launch.usesJoinedIdentity(config)) throw opened;
+    logger.warn(`zkraft status will not find this worker, because ${opened.message}`);
+  }
+
+  const steps = new launch.StartSteps({
+    onLine: (text) => {
+      stepLogger.info(text);
+      show(eventLines(`starting: ${text}`, new Date()));
+    },
+    onChange: (step) => void record?.setStep(step),
+  });
+  const onHealth = (health: WorkerHealth, isNews: boolean): void => {
+    if (isNews) show(newsLines(health, new Date()));
+    line?.show(statusLineParts(health));
+  };
+  const recordAndThrow = async (thrown: unknown): Promise<never> => {
+    steps.end();
+    if (!signal.aborted) await record?.setFailed(ZkraftError.from(thrown));
+    throw thrown;
+  };
+
+  try {
+    // A worker that cannot run or cannot prove must not use its invitation.
+    launch.checkWorkerSettings(config);
+    show(offerLines(launch.threadsOf(config), launch.memoryBytesOf(config)));
+    const { joined, prover } = await launch.whileStarting(config, async () => {
+      const prover = await launch.createWorkerProver(config, logger, signal, { steps });
+      services.addClosable('prover', () => prover.close());
+      const joined = await launch.openJoinedIdentity(config, logger, signal, steps);
+      if (joined !== undefined) services.addClosable('identity', () => joined.close());
+      return { joined, prover };
+    });
+    const display = { steps, onHealth, healthLogger };
+    const service = await launch.launchWorker(config, { prover, logger, joined, display });
+    const hint = logsToTerminal && !logger.isLevelEnabled('info') ? launch.kernelHint(config, prover) : undefined;
+    show([...identityLines(service.health()), ...factLines({ Hint: hint })]);
+    services.addClosable('status line', async () => {
+      line?.stop();
+      show(closingLines(service.health()));
+    });
+    await record?.setRunning(service.health().worker_id, service.addresses.http ?? '');
+    return { ...service, done: service.done.catch(recordAndThrow) };
+  } catch (thrown) {
+    return await recordAndThrow(thrown);
+  }
+}
