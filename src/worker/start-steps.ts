@@ -32,7 +32,7 @@ export class StartSteps {
     const startMs = this.#clock.nowMs();
     const remind = (): void => {
       const elapsed = formatUptime(Math.round((this.#clock.nowMs() - startMs) / 1_000));
-      this.#listener.onLine(`still ${step} after ${elapsed}${current.detail}`);
+      this.#listener.onLine(`still ${step} (${elapsed})${current.detail}`);
       current.cancelReminder = this.#clock.after(REMINDER_MS, remind);
     };
     const current = { step, detail: '', cancelReminder: this.#clock.after(REMINDER_MS, remind) };

@@ -1,4 +1,4 @@
-/** A worker with a GPU in a real network. The GPU is the CPU's kernels, and the threads are made slower than it. */
+/** A worker with a GPU in a real network. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,11 +8,14 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchWorker, openJoinedIdentity } from '../../src/launch/worker.ts';
 import { WasmBackend } from '../../src/prover/backends/wasm/backend.ts';
+import { start, zkraft } from '../support/cli.ts';
 import { proverWithFakeGpu } from '../support/fake-accelerator.ts';
+import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
+// The GPU is the CPU's kernels, and the threads are made slower than it.
 test('the leader fills the slots that a GPU needs, and no task is retried when a merged call fails', async (t) => {
   const cluster = await ClusterUnderTest.start(4, '--workers', '0');
   t.after(() => cluster.remove());
@@ -61,3 +64,32 @@ test('the leader fills the slots that a GPU needs, and no task is retried when a
     await Promise.all([joined?.close(), prover.close()]);
   }
 });
+
+onEachGpuAdapter(
+  'a worker names its adapter while it starts, and then proves a task',
+  async (t, adapter) => {
+    const cluster = await ClusterUnderTest.start(4, '--workers', '0');
+    t.after(() => cluster.remove());
+    const client = createClient({ url: cluster.gatewayUrl });
+    const { token } = await client.createInvitation({});
+    const dataDir = temporaryDirectory('gpu-start');
+    const status = async () => (await zkraft(['status', '--dir', dataDir, '--json'])).json();
+    const startMs = Date.now();
+    const worker = start(['worker', '--join', token, '--data-dir', dataDir, '--backend', 'webgpu'], adapter.env);
+    try {
+      while (!worker.hasExited && !worker.stdout.includes('"event":"ready"'))
+        await sleep(500, null, { signal: t.signal });
+      assert.ok(!worker.hasExited, worker.stderr);
+      const timesMs = [...worker.stderr.matchAll(/"time":"(.*?)"/g)].map(([, time]) => Date.parse(time as string));
+      const gapsMs = timesMs.map((timeMs, i) => timeMs - (timesMs[i - 1] ?? startMs));
+      t.diagnostic(`first line after ${gapsMs[0]} ms, longest silence ${Math.max(...gapsMs)} ms`);
+      assert.ok(worker.stderr.includes(`making a test proof on ${(await status()).gpu_adapter}"`), worker.stderr);
+      assert.match(worker.stderr, /opening the GPU.*joining the network.*loading the key of merkle-4/s);
+      const { task_id } = await client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 0, depth: 4 });
+      assert.equal((await client.waitForTask(task_id)).status, 'completed');
+    } finally {
+      await worker.stop();
+    }
+  },
+  { timeoutMs: 900_000 },
+);

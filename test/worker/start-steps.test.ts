@@ -20,6 +20,6 @@ test('a step is printed when it begins, and every 10 s with its latest detail un
   steps.end();
   steps.setDetail('shader c');
   await clock.advance(60_000);
-  assert.deepEqual(lines, ['opening', 'testing', 'still testing after 10 s', 'still testing after 20 s; shader b']);
+  assert.deepEqual(lines, ['opening', 'testing', 'still testing (10 s)', 'still testing (20 s); shader b']);
   assert.deepEqual(changes, ['opening', 'opening; driver', 'testing', 'testing; shader a', 'testing; shader b']);
 });
