@@ -3,8 +3,9 @@ import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { pages } from '../../scripts/docs/generate.ts';
+import { worker } from '../../src/api/workers.ts';
 import { createClient } from '../../src/client/index.ts';
-import { ERROR_TABLE, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { ERROR_TABLE, OUT_OF_SERVICE, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { SETTING_KEYS } from '../../src/config/index.ts';
 import { filesUnder, read, sourceFiles, withoutComments } from './source-tree.ts';
 
@@ -20,6 +21,15 @@ describe('reference pages', () => {
   it('the committed reference pages match the output of npm run gen:docs', async () => {
     for (const [path, text] of await pages()) assert.equal(read(path), text, `${path} is stale`);
   });
+});
+
+it('the table of states in the worker guide has each state of the leader and of a worker', () => {
+  const firstColumn = String(read('docs/guides/worker.md').match(/^\| .*? \|/gm));
+  const states = [...worker.properties.state.enum, ...OUT_OF_SERVICE];
+  assert.deepEqual(
+    states.filter((state) => !firstColumn.includes(`\`${state}\``)),
+    [],
+  );
 });
 
 describe('error table', () => {
