@@ -174,7 +174,11 @@ const failureFields = {
   error: Type.Optional(Type.String({ description: 'human-readable failure reason' })),
   code: Type.Optional(Type.String({ description: 'error code of the failure' })),
   fault: Type.Optional(
-    Type.Enum(FAULTS, { title: 'Fault', description: 'the party or component to which a failure is attributed' }),
+    Type.Enum(FAULTS, {
+      title: 'Fault',
+      description:
+        'the party or component to which a failure is attributed; unknown if it can be the witness or the prover',
+    }),
   ),
 };
 

@@ -843,7 +843,7 @@ export interface Submission {
   error?: string;
   /** Error code of the failure. */
   code?: string;
-  /** The party or component to which a failure is attributed. */
+  /** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
   fault?: Fault;
   /** Number of proving attempts so far. */
   attempt: number;
@@ -888,8 +888,8 @@ export interface UsedTree {
   root?: string;
 }
 
-/** The party or component to which a failure is attributed. */
-export type Fault = 'input' | 'circuit' | 'worker' | 'infrastructure';
+/** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
+export type Fault = 'input' | 'circuit' | 'worker' | 'infrastructure' | 'unknown';
 
 export interface OwnersQuery {
   /** The first UTC day, as YYYY-MM-DD (default: the first day of the month of "to"). */
@@ -1306,7 +1306,7 @@ export interface BatchResultFields {
   link?: TransitionLink;
   /** Transaction data that applies a completed link to the TransitionTree contract, in 0x hexadecimal. */
   calldata?: HexString;
-  /** The party or component to which a failure is attributed. */
+  /** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
   fault?: Fault;
 }
 
@@ -1440,7 +1440,7 @@ export interface TaskOrBatchFields {
   verification_key_id?: string;
   /** Path of that key, valid after a key rotation. */
   verification_key_url?: string;
-  /** The party or component to which a failure is attributed. */
+  /** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
   fault?: Fault;
   /** Human-readable reason why the task has not started, or why the batch is not advancing. */
   waiting_reason?: string;
@@ -1598,7 +1598,7 @@ export interface TaskSummary {
   error?: string;
   /** Error code of the failure. */
   code?: string;
-  /** The party or component to which a failure is attributed. */
+  /** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
   fault?: Fault;
   /** Number of proving attempts so far. */
   attempt: number;

@@ -749,7 +749,8 @@ export interface TaskClient {
    * Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. With
    * `paths`, a value can be a `ref`, and the response has the version and root of each tree. Rejects with
    * `invalid_input` if a value is a string that begins with `$`, and with `wtns_invalid` if `witness` is malformed, too
-   * large or for another number of wires. A witness that violates a constraint fails the task with `wtns_invalid`.
+   * large or for another number of wires. A witness that violates a constraint fails the task with `wtns_invalid`,
+   * or with `witness_or_prover_failed` on a worker with an external prover.
    */
   submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
   /**

@@ -428,7 +428,7 @@ export const SETTINGS = {
   'worker.memory_mb': setting(
     count(0, 16_777_216),
     0,
-    'Memory in MiB that the worker offers for proving keys and running proofs; 0 means the maximum: that of the container or machine, less 384 MiB and 64 MiB per thread, but at least half.',
+    'Memory in MiB that the worker offers for proving keys and running proofs, at least 64; 0 means the maximum: that of the container or machine, less 384 MiB and 64 MiB per thread, but at least half.',
   ),
   'worker.token': setting(
     text(8192),

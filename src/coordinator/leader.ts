@@ -576,6 +576,7 @@ export class Leader {
     const { spec, failures } = this.#taskOf(lease);
     if (code === 'prover_timeout' || code === 'witness_timeout')
       this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
+    if (fault === 'unknown') this.progress.recordUnknownFault(lease, spec.circuitDigest, code);
     if (fault !== 'worker' && fault !== 'infrastructure') return;
     // A crash is attributed to the registered circuits that were running, if they have one owner.
     const isCrash = CRASH_CODES.has(code) || code === 'delivery_failed';

@@ -101,27 +101,37 @@ export class ProgressMonitor {
    * circuits may have caused it. The failures of leases that a worker held at the same time count once.
    */
   recordFailure(lease: LeaseRef, circuitDigest: string, code: string, suspects: ReadonlySet<string>): void {
-    const { replica, catalog, leases, now } = this.#options;
     if (lease.epoch < (this.#failedAt.get(lease.workerId) ?? 0)) return;
-    this.#failedAt.set(lease.workerId, replica.state.index);
+    this.#failedAt.set(lease.workerId, this.#options.replica.state.index);
     for (const key of [NETWORK, circuitDigest]) {
-      const { firstMs = now(), longestMs = 0, explained = new Map(), attempts } = this.#streak(key) ?? {};
+      const { explained } = this.#extendStreak(key, lease, circuitDigest, code);
       for (const owner of suspects) explained.set(owner, (explained.get(owner) ?? 0) + 1);
-      const streak = {
-        firstMs,
-        lastMs: now(),
-        longestMs: Math.max(longestMs, leases.ageMs(lease, now())),
-        explained,
-        attempts: {
-          failures: (attempts?.failures ?? 0) + 1,
-          code,
-          circuit: this.#circuitOf(circuitDigest),
-          task_id: lease.taskId,
-          worker_id: lease.workerId,
-        },
-      };
-      this.#streaks.set(key, streak, catalog.cached(key)?.owner);
     }
+  }
+
+  /** Records an unknown fault. Owners can cause any number of them, so they never count towards an outage. */
+  recordUnknownFault(lease: LeaseRef, circuitDigest: string, code: string): void {
+    this.#extendStreak(circuitDigest, lease, circuitDigest, code);
+  }
+
+  #extendStreak(key: string, lease: LeaseRef, circuitDigest: string, code: string): Streak {
+    const { catalog, leases, now } = this.#options;
+    const { firstMs = now(), longestMs = 0, explained = new Map(), attempts } = this.#streak(key) ?? {};
+    const streak = {
+      firstMs,
+      lastMs: now(),
+      longestMs: Math.max(longestMs, leases.ageMs(lease, now())),
+      explained,
+      attempts: {
+        failures: (attempts?.failures ?? 0) + 1,
+        code,
+        circuit: this.#circuitOf(circuitDigest),
+        task_id: lease.taskId,
+        worker_id: lease.workerId,
+      },
+    };
+    this.#streaks.set(key, streak, catalog.cached(key)?.owner);
+    return streak;
   }
 
   /** Records that one of the leader's own steps has failed, or without `thrown`, that it has succeeded. */

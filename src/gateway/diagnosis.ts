@@ -356,7 +356,8 @@ function progressProblems(symptoms: Symptoms): Problem[] {
   if (worst) {
     const problem = attemptProblem(worst);
     const more = others.length > 0 ? ` Also failing: ${listOf(others.map((one) => circuitText(one.circuit)))}.` : '';
-    const cause = worst.circuit.owner ? ' The cause can be the circuit or the network.' : '';
+    const mayBeCircuit = worst.circuit.owner && worst.code !== 'witness_or_prover_failed';
+    const cause = mayBeCircuit ? ' The cause can be the circuit or the network.' : '';
     const summary = "A circuit's recent attempts have failed";
     problems.push({ ...problem, severity: 'warning', summary, detail: `${problem.detail}${cause}${more}` });
   }

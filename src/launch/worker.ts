@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { listenHttp } from '../common/http/index.ts';
 import {
   checkBindAddress,
+  diskFailure,
   isJoinToken,
   isLoopback,
   type Logger,
@@ -31,6 +32,8 @@ import {
   JoinedIdentity,
   offeredMemoryBytes,
   readBudget,
+  requireAddressSpace,
+  requireMemory,
   runTestProof,
   type StartSteps,
   startWorker,
@@ -150,6 +153,7 @@ export async function whileStarting<Result>(config: Config, prepare: () => Promi
 /**
  * Joins the cluster if `worker.token` is a new join token, and returns the identity from this or an earlier join.
  * Returns undefined if the worker has never joined, or if it has a certificate from another CA in its settings.
+ * Rejects without using the token if the worker could not store circuits.
  */
 export async function openJoinedIdentity(
   config: Config,
@@ -158,6 +162,7 @@ export async function openJoinedIdentity(
   steps?: StartSteps,
 ): Promise<JoinedIdentity | undefined> {
   const token = joinTokenOf(config);
+  await testCircuitCache(config, logger);
   if (config.get('tls.cert_file') !== '') return undefined;
   const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
   return await JoinedIdentity.open({
@@ -170,6 +175,20 @@ export async function openJoinedIdentity(
     steps,
     signal,
   });
+}
+
+/** Stores and removes a file. A full disk is only a warning, because the worker can prove small and cached circuits. */
+async function testCircuitCache(config: Config, logger: Logger): Promise<void> {
+  const dir = join(await workerDirectory(config), 'artifacts');
+  const { blobs } = await openDirectoryArtifacts(dir);
+  try {
+    await blobs.remove(await blobs.put(randomBytes(32)));
+  } catch (cause) {
+    const { code, message } = diskFailure(cause, dir, 'storage_unavailable');
+    if (code === 'disk_full') return logger.warn({ code }, message);
+    const remedy = "let the worker's user write to that directory and its contents, or choose another data.dir";
+    throw new ZkraftError(code, `the worker cannot store circuits in ${message}`, { field: 'data.dir', cause, remedy });
+  }
 }
 
 /** Creates the directory of the worker's keys and circuits. The code that uses it reports if that has failed. */
@@ -204,6 +223,7 @@ export function checkWorkerSettings(config: Config): void {
   const isJoined = usesJoinedIdentity(config);
   checkListener(config, isJoined);
   if (!isJoined) accessLoader(config);
+  requireMemory(config.get('worker.memory_mb') * 2 ** 20, threadsOf(config));
   checkOptions({
     id: config.get('worker.id') || 'worker',
     coordinatorAddresses: config.get('worker.coordinator_address'),
@@ -256,6 +276,8 @@ export async function createWorkerProver(
 ): Promise<Prover> {
   requireDeadlines();
   const configuredMb = config.get('worker.memory_mb');
+  requireMemory(configuredMb * 2 ** 20, threadsOf(config));
+  requireAddressSpace(threadsOf(config), memoryBytesOf(config));
   const offeredMb = Math.floor(memoryBytesOf(config) / 2 ** 20);
   if (offeredMb < configuredMb) {
     logger.warn(

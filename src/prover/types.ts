@@ -112,7 +112,7 @@ export type ProgressPhase = 'load' | 'precompute' | 'prove';
 export interface WitnessLimits {
   /** Maximum WebAssembly memory. A calculator that needs more fails with `witness_memory_exceeded`. */
   readonly memoryBytes: number;
-  /** Maximum elapsed time. A calculator that runs longer fails with `witness_timeout`. */
+  /** Maximum elapsed time. A calculator that runs longer fails with `witness_timeout`, or `prover_timeout` if it got almost no CPU time. */
   readonly timeoutMs: number;
 }
 
@@ -331,6 +331,7 @@ export interface Prover extends AsyncDisposable {
   prove(circuit: CircuitArtifacts, input: CircuitInput, options?: ProveOptions): Promise<ProveResult>;
   /**
    * Like `prove`, but from a witness in snarkjs's .wtns format. Rejects with `wtns_invalid` if it does not fit the key.
+   * The `command` backend cannot tell a violated constraint from a faulty program, and rejects with `witness_or_prover_failed`.
    */
   proveWitness(circuit: CircuitArtifacts, wtns: FileSource, options?: ProveOptions): Promise<ProveResult>;
   // Implemented by `PooledProver.proveMerkle` in src/prover/prover.ts.

@@ -260,6 +260,7 @@ const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
   public_signals_mismatch: 'input',
   // The prover reports this in place of `self_check_failed` if the task supplied the witness.
   wtns_invalid: 'input',
+  witness_or_prover_failed: 'unknown',
   circuit_wasm_invalid: 'circuit',
   witness_timeout: 'circuit',
   witness_memory_exceeded: 'circuit',

@@ -1,7 +1,8 @@
 /** The classes of fault that can end a proving attempt, and the record of a task's failed attempts. */
 import type { TemplateLine } from '../prover/internal.ts';
 
-export const FAULTS = ['input', 'circuit', 'worker', 'infrastructure'] as const;
+/** `unknown` means the task's input or the worker's prover, where the worker cannot tell which. */
+export const FAULTS = ['input', 'circuit', 'worker', 'infrastructure', 'unknown'] as const;
 export type Fault = (typeof FAULTS)[number];
 
 export interface Failure {
@@ -10,7 +11,7 @@ export interface Failure {
   /** The lease holder's identity and invitation (see the coordinator's `Worker`). Absent if the holder is unknown. */
   readonly identity?: string;
   readonly invitation?: string;
-  /** Log indexes of the entries that granted and ended the lease. Present only for an input or circuit fault. */
+  /** Log indexes of the entries that granted and ended the lease. Present only for an input, circuit or unknown fault. */
   readonly epoch?: number;
   readonly index?: number;
   readonly fault: Fault;

@@ -1,6 +1,6 @@
 /** Derives the worker's threads and its memory offer from the CPUs and memory that its container or machine provides. */
 import { availableParallelism, totalmem } from 'node:os';
-import { type ReadTextFile, readCgroupLimits, THREADS_MAX } from '../common/index.ts';
+import { type ReadTextFile, readCgroupLimits, THREADS_MAX, tryReadFile, ZkraftError } from '../common/index.ts';
 
 export interface Budget {
   /** Memory available to the process. */
@@ -12,6 +12,7 @@ export interface Budget {
 }
 
 const MIB = 1024 * 1024;
+const GIB = 1024 * MIB;
 /** Memory reserved for the main thread, gRPC, the keys of loaded circuits and V8 overhead. */
 const RESERVED_BYTES = 384 * MIB;
 /**
@@ -24,6 +25,14 @@ const THREAD_BYTES = 64 * MIB;
  * witness calculator a large WebAssembly memory regardless of the circuit.
  */
 const PER_PROOF_BYTES = 768 * MIB;
+/** Least memory that a worker may offer. A built-in Merkle circuit of any depth fits in it. */
+const OFFER_BYTES_MIN = 64 * MIB;
+/** The address space that Node reserves for a WebAssembly memory, however little it holds, and the most that it can hold. */
+const WASM_MEMORY = { reservedBytes: 10 * GIB, bytesMax: 4 * GIB };
+/** A thread has WebAssembly memories for its verifier, two built-in witness generators, and calculators. */
+const THREAD_MEMORIES = 5;
+/** The main thread, the spare thread and the thread of a test proof. */
+const OTHER_THREADS = 3;
 
 export interface Machine {
   readonly memoryBytes: number;
@@ -64,3 +73,41 @@ export const offeredMemoryBytes = (
   slots: number,
   budget: Pick<Budget, 'memoryBytes'> = readBudget(),
 ): number => Math.min(configuredBytes || Number.POSITIVE_INFINITY, provingMemoryBytes(slots, budget));
+
+/** Throws `config_invalid` if the result of `offeredMemoryBytes` is too small for the built-in circuits. */
+export function requireMemory(
+  configuredBytes: number,
+  slots: number,
+  budget: Pick<Budget, 'memoryBytes'> = readBudget(),
+): void {
+  if (offeredMemoryBytes(configuredBytes, slots, budget) >= OFFER_BYTES_MIN) return;
+  const field = 'worker.memory_mb';
+  const need = `a worker needs at least ${OFFER_BYTES_MIN / MIB} MiB for keys and proofs`;
+  const isHostTooSmall = provingMemoryBytes(slots, budget) < OFFER_BYTES_MIN;
+  if (isHostTooSmall) {
+    const message = `the container or machine has only ${Math.floor(budget.memoryBytes / MIB)} MiB of memory, and ${need} besides its own`;
+    const remedy = `give it at least ${(RESERVED_BYTES + slots * THREAD_BYTES + OFFER_BYTES_MIN) / MIB} MiB`;
+    throw new ZkraftError('config_invalid', message, { remedy });
+  }
+  const remedy = 'give the amount in MiB, such as 8192 for 8 GiB, or 0 for all available memory';
+  throw new ZkraftError('config_invalid', `${field} is ${configuredBytes / MIB}, but ${need}`, { field, remedy });
+}
+
+/**
+ * Throws `backend_unavailable` if the process has an address-space limit that a fully loaded worker could reach. The test
+ * proof does not show that, because it has one thread.
+ */
+export function requireAddressSpace(threads: number, offeredBytes: number, read: ReadTextFile = tryReadFile): void {
+  const [, limit] = /^Max address space +(\d+)/m.exec(read('/proc/self/limits') ?? '') ?? [];
+  const memories = THREAD_MEMORIES * (threads + OTHER_THREADS) + Math.ceil(offeredBytes / WASM_MEMORY.bytesMax);
+  const neededBytes = memories * WASM_MEMORY.reservedBytes;
+  if (limit === undefined || Number(limit) >= neededBytes) return;
+  throw new ZkraftError(
+    'backend_unavailable',
+    `the process has an address-space limit of ${Math.round(Number(limit) / GIB)} GiB, but this worker can need ${neededBytes / GIB} GiB, because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`,
+    {
+      remedy:
+        'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead',
+    },
+  );
+}

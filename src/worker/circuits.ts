@@ -175,7 +175,7 @@ export class Circuits {
     const description = await this.#description(digest, signal);
     if (description.circuitId !== circuitId) {
       throw new ZkraftError(
-        'invalid_input',
+        'invalid_request',
         `manifest ${digest} describes circuit ${description.circuitId}, but the task is for ${circuitId}`,
         { field: 'circuit.manifest_digest' },
       );

@@ -1,5 +1,5 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
-export { offeredMemoryBytes, provingMemoryBytes, readBudget } from './budget.ts';
+export { offeredMemoryBytes, provingMemoryBytes, readBudget, requireAddressSpace, requireMemory } from './budget.ts';
 export { type Clock, systemClock } from './clock.ts';
 export { createStartingHttp } from './http.ts';
 export { JoinedIdentity } from './joined-identity.ts';

@@ -140,8 +140,9 @@ export class AssignmentIntake {
         if (requestId === previous?.requestId) continue;
         logger.debug({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
-        const { code, message } = ZkraftError.from(thrown);
-        logger.error({ ...fields, code }, message);
+        // A gateway has checked and encoded the task, so a malformed one is not a fault of its owner's input.
+        const code = 'invalid_request';
+        logger.error({ ...fields, code }, ZkraftError.from(thrown).message);
         reporter.reportFailure({ kind: 'failure', lease, requestId, circuitId, code }, 'failed');
       }
     }

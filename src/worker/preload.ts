@@ -48,8 +48,11 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
       logger.info({ circuit: circuitId }, 'preloaded a proving key');
     } catch (thrown) {
       if (signal.aborted) return;
-      const { code } = ZkraftError.from(thrown);
-      logger.warn({ circuit: circuitId, code }, 'could not preload a proving key; its first task will load it');
+      const { code, message } = ZkraftError.from(thrown);
+      logger.warn(
+        { circuit: circuitId, code },
+        `could not preload a proving key, so its first task will load it: ${message}`,
+      );
     } finally {
       inUse.abort();
     }

@@ -40,9 +40,12 @@ const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
   'prover_crashed',
   'self_check_failed',
   'wtns_invalid',
+  'witness_or_prover_failed',
   'zkey_invalid',
   'backend_unavailable',
   'storage_unavailable',
+  'disk_full',
+  'out_of_memory',
   'internal',
 ]);
 /** The part of a lease's time limit after which a task no longer waits for a test. The rest is for its report. */

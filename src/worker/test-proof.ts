@@ -1,5 +1,5 @@
 /**
- * Tests a backend with one proof of a small, fixed circuit.
+ * Tests a backend with one proof of a small, fixed circuit, from the input to the verification.
  *
  * The proof runs in a prover of its own. It therefore waits for no thread or memory of the worker's prover, evicts none
  * of its keys, and shares no thread with an owner's witness calculator.
@@ -7,22 +7,21 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import { PACKAGE_ROOT, R, toBytesBE, ZkraftError } from '../common/index.ts';
-import {
-  type CircuitArtifacts,
-  circuitFromFiles,
-  createProver,
-  encodeWtns,
-  type ProverConfig,
-} from '../prover/internal.ts';
+import { PACKAGE_ROOT, ZkraftError } from '../common/index.ts';
+import { type CircuitArtifacts, circuitFromFiles, createProver, type ProverConfig } from '../prover/internal.ts';
 import { printable } from './connection-faults.ts';
 import type { StartSteps } from './start-steps.ts';
 
-/** The key of a circuit that squares its input repeatedly. `npm run gen:test-key` writes it. */
-export const TEST_KEY_PATH = join(PACKAGE_ROOT, 'circuits', 'backend-test.zkey');
-export const TEST_SQUARINGS = 100;
+/** A circuit that squares its input 100 times. `npm run gen:test-key` writes its files. */
+export const TEST_FILES = {
+  zkey: join(PACKAGE_ROOT, 'circuits', 'backend-test.zkey'),
+  wasm: join(PACKAGE_ROOT, 'circuits', 'backend-test.wasm'),
+};
+export const TEST_INPUT = { x: 3n };
 /** Time limit on the proof. It allows for a driver that compiles its kernels on first use. */
 const TIMEOUT_MS = 120_000;
+/** With limits, the calculator runs as that of a registered circuit does. */
+const WITNESS_LIMITS = { memoryBytes: 2 ** 20, timeoutMs: TIMEOUT_MS };
 /** A program that prints more is assumed to be in an endless loop. */
 const OUTPUT_MIB_MAX = 16;
 /** Limits on the output that a failure quotes. */
@@ -55,9 +54,13 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
   if (usesGpu) steps?.begin(`making a test proof on ${prover.device}`);
   signal.addEventListener('abort', abort);
   try {
-    circuit ??= await circuitFromFiles({ zkey: await readFile(TEST_KEY_PATH), circuitId: 'backend-test' });
-    const options = { signal: stop.signal, timeoutMs: TIMEOUT_MS, onOutput };
-    const { proof, backend } = await prover.proveWitness(circuit, testWitness(), options);
+    circuit ??= await circuitFromFiles({
+      zkey: await readFile(TEST_FILES.zkey),
+      wasm: TEST_FILES.wasm,
+      circuitId: 'backend-test',
+    });
+    const options = { signal: stop.signal, timeoutMs: TIMEOUT_MS, witnessLimits: WITNESS_LIMITS, onOutput };
+    const { proof, backend } = await prover.prove(circuit, TEST_INPUT, options);
     if (backend !== prover.backend)
       throw new ZkraftError('prover_crashed', prover.gpuFailure ?? 'the GPU gave no proof');
     if (await prover.verify(circuit.verificationKey, proof, [0n], options))
@@ -83,16 +86,8 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
   }
 }
 
-/** Omits the prover's advice to check the witness, which is valid, or to get the program's output, which is quoted. */
-function describeFailure({ code, cause, problem, message }: ZkraftError): string {
-  if (cause instanceof ZkraftError && cause.code === 'self_check_failed') return 'the backend gave an invalid proof';
-  return code === 'prover_crashed' || code === 'wtns_invalid' ? problem : message;
-}
-
-/** Returns a .wtns file with the wires in circom's order: 1, the output, the input and the intermediate squares. */
-function testWitness(): Uint8Array {
-  const squares = [3n];
-  for (let i = 0; i < TEST_SQUARINGS; i++) squares.push((squares[i] as bigint) ** 2n % R);
-  const wires = [1n, ...squares.slice(-1), ...squares.slice(0, -1)];
-  return encodeWtns({ wires: wires.length, values: Buffer.concat(wires.map((value) => toBytesBE(value).reverse())) });
+/** Omits the prover's advice to check the files, which are valid, or to get the program's output, which is quoted. */
+function describeFailure({ code, problem, message }: ZkraftError): string {
+  if (code === 'self_check_failed') return 'the backend gave an invalid proof';
+  return code === 'prover_crashed' ? problem : message;
 }

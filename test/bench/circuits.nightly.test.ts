@@ -82,7 +82,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
   });
 
   it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
-    const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '48']);
+    const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '64']);
     assert.notEqual(code, 0);
     assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
   });

@@ -66,6 +66,23 @@ describe('a working network', () => {
     assert.deepEqual(await seenWithin(network, 3 * MINUTE), ['failing_circuits']);
   });
 
+  scenario('only warns while an external prover refuses the witnesses of several owners', async (network) => {
+    await network.join(...times(3, always('witness_or_prover_failed')));
+    const circuits = ['eve', 'mallory'].map((owner) => ({ owner, circuit: network.circuit(SECOND, owner) }));
+    const submit = () => circuits.flatMap(({ owner, circuit }) => network.submit(owner, circuit, 5));
+    network.clock.every(5 * SECOND, submit);
+    assert.deepEqual(await seenWithin(network, MINUTE), ['failing_circuits']);
+    assert.equal(await network.count('ejections'), 0);
+    // The tasks of a suspended circuit would not be attempted.
+    const tasks = submit();
+    await network.until(() => tasks.every((task) => !network.store.unfinished.has(task)), MINUTE);
+    for (const { written } of tasks)
+      assert.deepEqual(
+        written?.failures?.recent.map(({ fault }) => fault),
+        ['unknown', 'unknown'],
+      );
+  });
+
   for (const fault of ['prover_crashed', 'crash', 'stall'] as const) {
     scenario(`is not failing while one owner's circuits end in ${fault} [mutant:progress-owner]`, async (network) => {
       await network.join(...times(3, { slots: 2, misbehave: ({ circuit }) => (circuit.owner ? fault : undefined) }));

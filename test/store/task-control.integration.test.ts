@@ -127,9 +127,9 @@ describe('task cancellation, resubmission and history', () => {
     }
   });
 
-  test('readyTasks can omit the tasks whose input or circuit fault awaits confirmation', async () => {
+  test('readyTasks can omit the tasks whose fault awaits confirmation', async () => {
     const ids = [await insert('new')];
-    for (const fault of ['infrastructure', 'input', 'circuit'] as const) {
+    for (const fault of ['infrastructure', 'input', 'circuit', 'unknown'] as const) {
       const id = await insert(fault);
       await project(pending(id, ids.push(id), { notBeforeMs: 1, failures: failuresOf('worker', fault) }));
     }

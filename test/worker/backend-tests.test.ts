@@ -50,8 +50,9 @@ it('a worker with a broken backend blames no task, tells the leader and stops [m
   const { leader, clock, backend, worker, run, failures } = await setUp();
   backend.isBroken = true;
   await run('prover_crashed', 'wtns_invalid', 'self_check_failed', 'zkey_invalid', 'internal');
+  await run('witness_or_prover_failed', 'out_of_memory', 'disk_full');
   await clock.advance(13_000);
-  assert.deepEqual(await failures(5), Array(5).fill('shutting_down'));
+  assert.deepEqual(await failures(8), Array(8).fill('shutting_down'));
   await assert.rejects(worker.done, BROKEN);
   assert.equal(leader.heartbeats.at(-1)?.backendProblem, 'test_failed');
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { offeredMemoryBytes, readBudget } from '../../src/worker/budget.ts';
+import { offeredMemoryBytes, readBudget, requireAddressSpace, requireMemory } from '../../src/worker/budget.ts';
 
 const GIB = 1024 ** 3;
 const machine = { memoryBytes: 64 * GIB, cpus: 32 };
@@ -106,4 +106,20 @@ describe('readBudget', () => {
     const budget = readBudget();
     assert.ok(budget.concurrency >= 1 && budget.cpus >= 1 && budget.memoryBytes > 64 * 1024 * 1024);
   });
+});
+
+it('a worker refuses too little memory, and names the setting or the container', () => {
+  const MIB = 2 ** 20;
+  assert.throws(() => requireMemory(8 * MIB, 1, machine), /worker\.memory_mb is 8, .* at least 64 MiB/);
+  assert.throws(() => requireMemory(0, 1, { memoryBytes: 100 * MIB }), /has only 100 MiB.* at least 512 MiB$/);
+  requireMemory(64 * MIB, 1, machine);
+  requireMemory(0, 1, { memoryBytes: 512 * MIB });
+});
+
+it('a worker refuses an address-space limit that suffices for one thread, but not for all', () => {
+  const limitOf = (soft: unknown) => files({ '/proc/self/limits': `Max address space   ${soft}   unlimited   bytes` });
+  requireAddressSpace(1, GIB, limitOf(256 * GIB));
+  assert.throws(() => requireAddressSpace(16, GIB, limitOf(256 * GIB)), /limit of 256 GiB.*ulimit -v unlimited/);
+  requireAddressSpace(16, GIB, limitOf('unlimited'));
+  requireAddressSpace(16, GIB, files({}));
 });

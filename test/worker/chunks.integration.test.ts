@@ -144,7 +144,7 @@ describe('chunks', () => {
     await leader.until(() => leader.completions.length + leader.failures.length === 3, 'all tasks are reported');
     assert.deepEqual(
       leader.failures.map(({ lease, code }) => [lease, code]),
-      [[leases[0], 'invalid_input']],
+      [[leases[0], 'invalid_request']],
     );
     assert.deepEqual(
       new Map(leader.completions.map(({ lease, publicSignals }) => [publicSignals[1]?.at(-1), lease])),

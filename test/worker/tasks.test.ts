@@ -197,7 +197,7 @@ describe('assignments', () => {
     const poison = assignmentFor('w1', circuit, fakeStatement(3));
     leader.assign(poison);
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
-    assert.equal(leader.failures[0]?.code, 'invalid_input');
+    assert.equal(leader.failures[0]?.code, 'invalid_request');
     assert.deepEqual(leader.failures[0]?.lease, poison.lease);
     leader.assign(assignmentFor('w1', circuit));
     await leader.until(() => leader.completions.length === 1, 'the next task is proved');
@@ -360,11 +360,11 @@ describe('circuit downloads', () => {
     await leader.until(() => leader.completions.length === 1, 'the next task is proved');
   });
 
-  it('a task fails with invalid_input if the downloaded manifest is not for the circuit that the assignment names', async () => {
+  it('a task fails with invalid_request if the downloaded manifest is not for the circuit that the assignment names', async () => {
     const { leader } = await setUp();
     leader.assign(assignmentFor('w1', { ...circuit, circuitId: 'merkle-20', depth: 20 }));
     await leader.until(() => leader.failures.length === 1, 'the failure was reported');
-    assert.equal(leader.failures[0]?.code, 'invalid_input');
+    assert.equal(leader.failures[0]?.code, 'invalid_request');
   });
 
   it('a corrupt file in the circuit cache is downloaded again', async () => {

@@ -677,6 +677,10 @@ export const ERROR_TABLE = {
     1,
     'A prover thread, the child process that drives the GPU or the program of zkp.command crashed, could not start or returned no result.',
   ),
+  witness_or_prover_failed: failure(
+    'An external prover gave no valid proof for a supplied witness. Either the witness violates a constraint, or the prover does not work for this circuit.',
+    "run snarkjs wtns check; if the witness is correct, the worker's operator must repair the program of zkp.command and requeue the task",
+  ),
   out_of_memory: row(
     503,
     'RESOURCE_EXHAUSTED',

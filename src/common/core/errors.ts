@@ -220,7 +220,7 @@ export function allocationError(thrown: unknown): ZkraftError | undefined {
     'out_of_memory',
     `the process could not allocate memory (${message}). Node reserves up to 10 GiB of address space for each ` +
       'WebAssembly memory; under an address-space limit (ulimit -v), raise the limit or set ' +
-      'NODE_OPTIONS=--disable-wasm-trap-handler. Otherwise, free memory or use fewer threads',
+      'NODE_OPTIONS=--disable-wasm-trap-handler. Otherwise, free memory, raise any data limit (ulimit -d) or use fewer threads',
     { cause: thrown },
   );
 }

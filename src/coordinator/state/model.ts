@@ -235,9 +235,9 @@ export function createState(): CoordinatorState {
   };
 }
 
-/** Returns whether a failure says that no worker can prove the task. The leader cannot check such a claim itself. */
+/** Returns whether a failure suggests that no worker can prove the task. The leader cannot check that itself. */
 export const claimsUnprovable = ({ fault }: Pick<Failure, 'fault'>): boolean =>
-  fault === 'input' || fault === 'circuit';
+  fault === 'input' || fault === 'circuit' || fault === 'unknown';
 
 export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned' || task.phase === 'in_progress';
 

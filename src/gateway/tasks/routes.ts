@@ -153,7 +153,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'If inputs are invalid, no task is created, and details.rejected_items lists them all. With paths, the gateway ' +
           'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
           'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
-          'wtns_invalid if the witness does not satisfy the constraints. Requires the submit scope, and with paths also the leaves scope.',
+          'wtns_invalid or witness_or_prover_failed if the witness does not satisfy the constraints. Requires the submit scope, and with paths also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,

@@ -47,6 +47,7 @@ const PRECHECK_TIMEOUT_MS = 10_000;
 /** Errors of a calculator that may not occur on the validator's machine. */
 const LOCAL_ERRORS: readonly ErrorCode[] = [
   'witness_timeout',
+  'prover_timeout',
   'witness_memory_exceeded',
   'out_of_memory',
   'backend_unavailable',

@@ -19,7 +19,7 @@ import { describeCallers, extendChain, type InstanceLine, type TemplateLine } fr
 import { fnv1a64, inputError, readSignals } from './input.ts';
 import { type CalculatorImage, readInputTable } from './input-table.ts';
 import { capModule, memoryExceeded } from './limits.ts';
-import { readSections, writeSections } from './module.ts';
+import { PAGE_BYTES, readSections, writeSections } from './module.ts';
 import { rewriteCalculator, type Sha256Hex, WIRE_BUFFER } from './rewrite.ts';
 import { importMemory, keepMemory, type MemoryPages, SPARE_BYTES_MAX, takeMemory } from './spare-memory.ts';
 
@@ -485,16 +485,32 @@ class CalculatorInstance {
     return text;
   }
 
+  /**
+   * Returns `out_of_memory` if the host cannot provide the memory that the limit allows. The calculator itself sees only
+   * that its memory did not grow. The added pages are never touched.
+   */
+  #hostMemoryError({ memoryBytes }: Limits): ZkraftError | undefined {
+    try {
+      this.#exports.memory.grow(Math.floor((memoryBytes - this.memoryBytes) / PAGE_BYTES));
+      return undefined;
+    } catch (error) {
+      return allocationError(error);
+    }
+  }
+
   /** Returns a coded error for an exception that the calculator threw while the signal `name` was being set. */
   #explain(error: unknown, name: string, options: RunOptions): ZkraftError {
     if (!(error instanceof CalculatorException)) {
       if (/(divide|remainder) by zero/.test(String(error)))
         return unsatisfied(': the circuit divides by zero', { reason: 'division' });
-      return new ZkraftError(
-        'circuit_wasm_invalid',
-        `the witness calculator crashed (${printable(String(error))}); either the wasm file is damaged, or the circuit derives an ` +
-          'out-of-range array index or recursion depth from this input',
-        { field: 'wasm', cause: error },
+      return (
+        allocationError(error) ??
+        new ZkraftError(
+          'circuit_wasm_invalid',
+          `the witness calculator crashed (${printable(String(error))}); either the wasm file is damaged, or the circuit derives an ` +
+            'out-of-range array index or recursion depth from this input',
+          { field: 'wasm', cause: error },
+        )
       );
     }
     switch (error.exceptionCode) {
@@ -506,7 +522,7 @@ class CalculatorInstance {
           reason: 'total',
         });
       case OUT_OF_MEMORY:
-        if (this.#limits) return memoryExceeded(this.#limits.memoryBytes);
+        if (this.#limits) return this.#hostMemoryError(this.#limits) ?? memoryExceeded(this.#limits.memoryBytes);
         return new ZkraftError(
           'out_of_memory',
           'the witness calculator could not grow its WebAssembly memory, which is limited to 4 GiB',

@@ -2,6 +2,13 @@
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
+import { tryReadFile } from '../../common/node/index.ts';
+
+/** A calculator is not blamed for a timeout if its CPU time, plus a margin for the scheduler, is below this share. */
+const STARVED = { share: 0.05, marginMs: 50 };
+
+/** Returns this thread's CPU time, or 0 if the system does not report it. */
+const threadCpuMs = (): number => Number.parseInt(tryReadFile('/proc/thread-self/schedstat') ?? '0', 10) / 1e6;
 
 /** Throws `backend_unavailable` if this runtime cannot interrupt WebAssembly. */
 export function requireDeadlines(): void {
@@ -16,17 +23,26 @@ let caller: { readonly script: Script; readonly context: Context } | undefined;
 /**
  * Calls a synchronous function, and throws `witness_timeout` if it has not returned after `timeoutMs`. The timeout of
  * `node:vm` interrupts WebAssembly with an exception that the module cannot catch, and leaves the thread usable.
+ * Throws `prover_timeout` instead if the host gave the thread almost no CPU time.
  */
 export function withDeadline<T>(timeoutMs: number, run: () => T): T {
   requireDeadlines();
   caller ??= { script: new Script('run()'), context: createContext() };
   const { script, context } = caller;
   context.run = run;
+  const startCpuMs = threadCpuMs();
   try {
     return script.runInContext(context, { timeout: Math.max(1, Math.ceil(timerMs(timeoutMs))), displayErrors: false });
   } catch (error) {
     if (systemCodeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
     const message = `the witness calculator did not finish within ${timeoutMs} ms`;
+    const cpuMs = threadCpuMs() - startCpuMs;
+    const wasStarved = cpuMs > 0 && cpuMs + STARVED.marginMs < STARVED.share * timeoutMs;
+    if (wasStarved) {
+      throw new ZkraftError('prover_timeout', `${message}, of which the host let it run for ${Math.ceil(cpuMs)} ms`, {
+        remedy: 'give the process more CPU time, or use fewer threads',
+      });
+    }
     const remedy = 'check the circuit for an endless loop, or raise its timeout';
     throw new ZkraftError('witness_timeout', message, { field: 'wasm', remedy });
   } finally {

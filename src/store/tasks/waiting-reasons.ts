@@ -10,8 +10,9 @@ import type { Row } from '../database.ts';
 export const hasDedicatedWorkers = (owner = 'tasks.owner'): string =>
   `((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
-/** An SQL condition: a worker has reported a fault of the task's input or circuit. It is null for a first attempt. */
-export const HAS_REPORTED_FAULT = `(failures @> '{"recent": [{"fault": "input"}]}' OR failures @> '{"recent": [{"fault": "circuit"}]}')`;
+/** An SQL condition: a worker has reported a fault that another must confirm. It is null for a first attempt. */
+export const HAS_REPORTED_FAULT = `(failures @> '{"recent": [{"fault": "input"}]}' OR failures @> '{"recent": [{"fault": "circuit"}]}'
+  OR failures @> '{"recent": [{"fault": "unknown"}]}')`;
 
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
@@ -90,7 +91,7 @@ const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Row): st
 /** Explains the wait of a task that some worker can run. */
 function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Row): string {
   if (hasFault)
-    return `a worker reported a fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
+    return `a worker reported a possible fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
   if (lastError === 'preempted')
     return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";

@@ -101,12 +101,19 @@ it("rapidsnark's NUL padding and its null for no public signals are accepted", a
   assert.deepEqual((await prover.prove(closed, { a: 1 })).publicSignals, []);
 });
 
-it('an invalid proof or a refusal of a supplied witness is an error of the witness', async () => {
+it('a failure with a supplied witness names both causes, unless no witness could explain it', async () => {
   const proof = JSON.parse(valid.proof);
-  setPlan({ ...valid, proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) });
-  await assert.rejects(prover.proveWitness(circuit, area.wtns), { code: 'wtns_invalid' });
-  setPlan({ ...valid, exitCode: 3 });
-  await assert.rejects(prover.proveWitness(circuit, area.wtns), { code: 'wtns_invalid', message: /code 3/ });
+  const either = 'witness_or_prover_failed';
+  for (const [change, code, message] of [
+    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, either, /invalid proof/],
+    [{ exitCode: 3 }, either, /code 3 \(program .+, circuit .+, key .+\.zkey\)\. Either the witness .* or the program/],
+    [{ proof: undefined }, either, /did not write/],
+    [{ exitCode: 127 }, 'prover_crashed', /shared library/],
+    [{ signal: 'SIGKILL' }, 'prover_crashed', /SIGKILL.*out of memory/],
+  ] as const) {
+    setPlan({ ...valid, ...change });
+    await assert.rejects(prover.proveWitness(circuit, area.wtns), isCodedError(code, message));
+  }
 });
 
 it('a wrong result or a failure is an error that quotes no output of the program [mutant:command-signals-unchecked]', async () => {

@@ -137,7 +137,7 @@ test("a program that loops at the end of its input fails the test proof, and run
     testProof(['env', `PATH=${dir}:${process.env.PATH}`, 'sh', '-c', wrapper, 'wrapper', ...PATHS]),
     isCodedError(
       'backend_unavailable',
-      /code 7\. .*\n {2}\| prove --zkey \S+\.zkey --witness \S+\.wtns --proof \S+proof\.json --public \S+public\.json$/,
+      /code 7 .*\n {2}\| prove --zkey \S+\.zkey --witness \S+\.wtns --proof \S+proof\.json --public \S+public\.json$/,
     ),
   );
 });

@@ -1,5 +1,6 @@
 /** Runs handwritten WebAssembly modules that imitate a witness calculator and try to exceed the resource limits. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { it } from 'node:test';
 import binaryen from 'binaryen';
 import { R, toBytesBE, type ZkraftError } from '../../../src/common/index.ts';
@@ -41,6 +42,23 @@ it('the deadline stops a loop in any exported function, even inside an exception
     assert.throws(() => run(parts, { ...LIMITS, timeoutMs: 50 }), isCodedError('witness_timeout'));
   }
   assert.equal(run({}).wires, 1);
+});
+
+it('a calculator that got almost no CPU time is not blamed for its timeout', {
+  skip: process.platform !== 'linux',
+}, () => {
+  const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+  assert.throws(() => withDeadline(2_000, block), isCodedError('prover_timeout', /more CPU time/));
+});
+
+it('a calculator is not blamed if the host refuses memory below its limit', {
+  skip: process.platform !== 'linux',
+}, () => {
+  const compute = '(if (i32.eq (memory.grow (i32.const 40000)) (i32.const -1)) (then (call $raise (i32.const 5))))';
+  const script = `import('${new URL('../../../src/prover/witness/index.js', import.meta.url)}').then(({ WitnessCalculator }) =>
+    new WitnessCalculator(Uint8Array.of(${assemble({ compute })}), { memoryBytes: 3e9, timeoutMs: 1e6 }).run({ a: 1 }))`;
+  const { stderr } = spawnSync('sh', ['-c', 'ulimit -d 2000000 && exec "$@"', 'sh', process.execPath, '-e', script]);
+  assert.match(String(stderr), /ulimit -d.*code: 'out_of_memory'/s);
 });
 
 it('Bun, which cannot enforce a deadline, refuses limits', (t) => {

@@ -11,7 +11,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, constants, rmSync, statSync } from 'node:fs';
 import { lstat, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { constants as osConstants, tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
@@ -46,6 +46,20 @@ const INHERITED = /^(PATH|HOME|LANG|(DY)?LD_LIBRARY_PATH|(CUDA|NVIDIA|OMP)_\w+)$
 const RESULT_BYTES_MAX = 8 * 2 ** 20;
 /** Time to wait for the rest of the output after the exit. A process that has left the group can keep the pipes open. */
 const OUTPUT_WAIT_MS = 1_000;
+
+const { signals } = osConstants;
+/** A shell exits with this number plus that of the signal which ended its command. */
+const SIGNALLED = 128;
+/** The exits that a false witness cannot explain, with their usual causes. */
+const HOST_EXITS = new Map([
+  [126, 'as when a file is not executable'],
+  [127, 'as when a command or a shared library is missing'],
+  [SIGNALLED + signals.SIGILL, 'as when it was built for another CPU'],
+  [SIGNALLED + signals.SIGKILL, 'as when the host or container runs out of memory'],
+  [SIGNALLED + signals.SIGTERM, 'as when another process stops it'],
+  [SIGNALLED + signals.SIGXCPU, 'as at the limit on CPU time of ulimit -t'],
+  [SIGNALLED + signals.SIGXFSZ, 'as at the limit on file size of ulimit -f'],
+]);
 
 type Context = BackendContext<ReturnType<typeof commandCalls>>;
 type RunOptions = ProveOptions & { readonly signal: AbortSignal };
@@ -214,6 +228,7 @@ class CommandBackend implements Backend {
     const limits = { signal, timeoutMs: Number.POSITIVE_INFINITY, accepted: true, onEvent: onStage };
     const reservation = await scheduler.admit({ circuit, allocate: () => null }, { signal, timeoutMs });
     let hasProgram = false;
+    let keyPath = '';
     const timer = new ProofTimer(timeoutMs, () => stop.abort(timeoutError(timeoutMs)), reservation.job.queueMs);
     const proveIn = async (directory: string, zkey: string) => {
       timer.enter('proving');
@@ -227,16 +242,18 @@ class CommandBackend implements Backend {
       timer.enter('proving');
       const startedAtMs = performance.now();
       onStage?.('prove');
-      await run(this.#command, zkey, directory, { ...options, signal, isWitnessSupplied: 'wtns' in request.input });
+      await run(this.#command, zkey, directory, { ...options, signal });
       const proof = await readResult(directory, 'proof', parseProof);
       const claimed = await readResult(directory, 'public', (json) => parsePublicSignals(json, publicSignals.length));
-      if (claimed.join() !== publicSignals.join()) throw failed('wrote other public signals than those of the witness');
+      if (claimed.join() !== publicSignals.join())
+        throw new ProgramFailure('wrote other public signals than those of the witness', { mayBeWitness: false });
       const queueMs = reservation.job.queueMs + startedAtMs - queuedAtMs;
       return { proof, publicSignals, timings: { queueMs, witnessMs, proveMs: performance.now() - startedAtMs } };
     };
     try {
       const { timings, ...claim } = await this.#keys
         .use(circuit, { ...options, signal }, async (zkey) => {
+          keyPath = zkey;
           const { path, remove } = await createPrivateDirectory();
           return await proveIn(path, zkey).finally(remove);
         })
@@ -245,12 +262,12 @@ class CommandBackend implements Backend {
       const verifyMs = await threads
         .run({ kind: 'self-check', circuitId, verificationKey, ...claim }, { ...limits, isUrgent: true })
         .catch((error) => {
-          // A network would blame `self_check_failed` on the circuit, but the program is the likelier cause,
-          // unless the caller supplied the witness.
-          if ('wtns' in request.input || ZkraftError.from(error).code !== 'self_check_failed') throw error;
-          throw failed('wrote an invalid proof, unless the witness does not fit the zkey');
+          if (ZkraftError.from(error).code !== 'self_check_failed') throw error;
+          throw new ProgramFailure('wrote an invalid proof');
         });
       return { ...claim, backend: 'command', timings: { ...timings, verifyMs } };
+    } catch (error) {
+      throw error instanceof ProgramFailure ? programError(error, this.#command[0], request, keyPath) : error;
     } finally {
       timer.stop();
     }
@@ -294,10 +311,32 @@ class Semaphore {
   }
 }
 
-const failed = (problem: string): ZkraftError =>
-  new ZkraftError('prover_crashed', `the program of zkp.command ${problem}`, {
-    remedy: 'zkraft discards its output, so run it by hand with a test witness',
-  });
+/** What the program did instead of proving. */
+class ProgramFailure extends Error {
+  /** Whether a working program could do the same for a witness that violates a constraint. */
+  readonly mayBeWitness: boolean;
+
+  constructor(problem: string, { mayBeWitness = true } = {}) {
+    super(problem);
+    this.mayBeWitness = mayBeWitness;
+  }
+}
+
+/** A calculator checks the constraints, so only a supplied witness is a suspect. */
+function programError(
+  failure: ProgramFailure,
+  program: string,
+  { circuit, input }: ProofRequest,
+  keyPath: string,
+): ZkraftError {
+  const problem = `the program of zkp.command ${failure.message} (program ${program}, circuit ${circuit.circuitId}, key ${keyPath})`;
+  const remedy = "zkraft discards the program's output, so run it by hand with that key and a test witness";
+  const isCauseUnknown = failure.mayBeWitness && 'wtns' in input;
+  if (!isCauseUnknown) return new ZkraftError('prover_crashed', problem, { remedy });
+  const causes =
+    'Either the witness violates a constraint, or the program does not work for this circuit, as when it lacks memory';
+  return new ZkraftError('witness_or_prover_failed', `${problem}. ${causes}`, { remedy });
+}
 
 interface PrivateDirectory {
   readonly path: string;
@@ -307,7 +346,7 @@ interface PrivateDirectory {
 /** Creates a directory of mode 0700, whose lock marks it as in use. It is removed at the latest when the process ends. */
 async function createPrivateDirectory(): Promise<PrivateDirectory> {
   const path = await mkdtemp(join(resolve(tmpdir()), DIRECTORY_PREFIX)).catch((error) => {
-    throw diskFailure(error, tmpdir(), LOCK.code);
+    throw diskFailure(error, `TMPDIR (${tmpdir()})`, LOCK.code);
   });
   const forget = atExit(() => rmSync(path, { recursive: true, force: true }));
   const remove = (): Promise<void> => removeDirectory(path).finally(forget);
@@ -368,7 +407,7 @@ async function run(
   [program, ...args]: Command,
   zkey: string,
   directory: string,
-  { signal, onOutput, isWitnessSupplied }: RunOptions & { readonly isWitnessSupplied: boolean },
+  { signal, onOutput }: RunOptions,
 ): Promise<void> {
   signal.throwIfAborted();
   const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
@@ -400,15 +439,12 @@ async function run(
   signal.addEventListener('abort', kill);
   try {
     const [code, killedBy] = await once(child, 'exit').catch((error) => {
-      throw failed(`could not be started (${systemCodeOf(error)})`);
+      throw new ProgramFailure(describeStartFailure(error), { mayBeWitness: false });
     });
     if (code === 0) return;
     const problem = `exited with ${killedBy ?? `code ${code}`}`;
-    // Some programs refuse a false witness, which must not count as a crash. SIGKILL comes from outside the program.
-    if (!isWitnessSupplied || killedBy === 'SIGKILL') throw failed(problem);
-    const message = `the program of zkp.command ${problem}`;
-    const remedy = 'check that the witness satisfies the circuit, and then the program';
-    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', remedy });
+    const cause = HOST_EXITS.get(killedBy ? SIGNALLED + signals[killedBy as NodeJS.Signals] : code);
+    throw cause ? new ProgramFailure(`${problem}, ${cause}`, { mayBeWitness: false }) : new ProgramFailure(problem);
   } finally {
     signal.removeEventListener('abort', kill);
     forget();
@@ -418,15 +454,20 @@ async function run(
   }
 }
 
+function describeStartFailure(error: unknown): string {
+  const code = systemCodeOf(error);
+  return `could not be started: ${code === 'ENOENT' ? 'it or its interpreter does not exist' : code}`;
+}
+
 async function readResult<T>(directory: string, file: keyof typeof FILES, parse: (json: unknown) => T): Promise<T> {
   const path = join(directory, FILES[file]);
   const stats = await stat(path).catch(() => undefined);
-  if (!stats?.isFile()) throw failed(`did not write {${file}}`);
-  if (stats.size > RESULT_BYTES_MAX) throw failed(`wrote more than ${RESULT_BYTES_MAX} bytes to {${file}}`);
+  if (!stats?.isFile()) throw new ProgramFailure(`did not write {${file}}`);
+  if (stats.size > RESULT_BYTES_MAX) throw new ProgramFailure(`wrote more than ${RESULT_BYTES_MAX} bytes to {${file}}`);
   try {
     // rapidsnark pads its files with NUL bytes.
     return parse(JSON.parse((await readFile(path, 'utf8')).replaceAll('\0', ' ')));
   } catch {
-    throw failed(`wrote a file {${file}} that is not valid in the JSON format of snarkjs`);
+    throw new ProgramFailure(`wrote a file {${file}} that is not valid in the JSON format of snarkjs`);
   }
 }

@@ -72,13 +72,8 @@ async function prove({ digest, key }: SharedCircuit, witness: Witness): Promise<
   try {
     result = await snarkjs.groth16.prove(zkey, wtns);
   } catch (cause) {
-    throw (
-      allocationError(cause) ??
-      new ZkraftError('zkey_invalid', `snarkjs cannot prove with this zkey: ${messageOf(cause)}`, {
-        field: 'zkey',
-        cause,
-      })
-    );
+    // The key has passed its checks, so it is not known to be the cause.
+    throw allocationError(cause) ?? new ZkraftError('prover_crashed', `snarkjs failed: ${messageOf(cause)}`, { cause });
   } finally {
     wtns.fill(0);
   }
