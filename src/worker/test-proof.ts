@@ -80,6 +80,7 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
     throw new ZkraftError('backend_unavailable', `the worker's test proof failed: ${problem}${output}`, {
       field,
       cause,
+      quotes: { remedy: 'correct that cause, or select another backend with zkp.backend' },
     });
   } finally {
     signal.removeEventListener('abort', abort);
