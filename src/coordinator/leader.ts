@@ -619,7 +619,9 @@ export class Leader {
     const circuit = this.#circuitOf(taskId);
     const task = this.#options.replica.state.tasks.get(taskId);
     if (circuit === undefined || task?.error?.code !== 'attempts_exhausted') return;
-    const crashes = task.failures?.recent.filter((failure) => mayBeCircuitCrash(failure, circuit)) ?? [];
+    // A fleet's external prover can fail for every large key. It runs none of the circuit's code, so that is no evidence.
+    const evidence = task.failures?.recent.filter(({ code }) => code !== 'external_prover_failed') ?? [];
+    const crashes = evidence.filter((failure) => mayBeCircuitCrash(failure, circuit));
     const identities = new Set(crashes.map(({ identity }) => identity));
     const isConfirmed = identities.size >= 2;
     if (isConfirmed) void this.suspender.recordFault(circuit.digest, 'prover_crashed');

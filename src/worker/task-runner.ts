@@ -38,6 +38,7 @@ const QUICK_NOTICE_DELAY_MS = 2_800;
 /** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */
 const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
   'prover_crashed',
+  'external_prover_failed',
   'self_check_failed',
   'wtns_invalid',
   'witness_or_prover_failed',

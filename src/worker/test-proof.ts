@@ -90,5 +90,5 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
 /** Omits the prover's advice to check the files, which are valid, or to get the program's output, which is quoted. */
 function describeFailure({ code, problem, message }: ZkraftError): string {
   if (code === 'self_check_failed') return 'the backend gave an invalid proof';
-  return code === 'prover_crashed' ? problem : message;
+  return code === 'external_prover_failed' ? problem : message;
 }

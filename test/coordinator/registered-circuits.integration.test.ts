@@ -167,7 +167,21 @@ describe('fault attribution', () => {
       const circuit = await addCircuit(fixture);
       const worker = await addWorker(fixture, 'a');
       const [input, broken] = ['invalid_input', 'witness_timeout'];
-      for (const code of [input, input, input, broken, broken, undefined, broken, broken, broken]) {
+      const unknown = 'witness_or_prover_failed';
+      for (const code of [
+        input,
+        input,
+        input,
+        unknown,
+        unknown,
+        unknown,
+        broken,
+        broken,
+        undefined,
+        broken,
+        broken,
+        broken,
+      ]) {
         assert.equal(circuit.isSuspended(), false);
         circuit.submit();
         await (code === undefined ? worker.prove() : worker.fail(code));
@@ -218,6 +232,28 @@ describe('fault attribution', () => {
     },
     { maxAttempts: 2 },
   );
+
+  for (const [code, isSuspended] of [
+    ['prover_crashed', true],
+    ['external_prover_failed', false],
+  ] as const) {
+    coordinatorTest(
+      `three tasks that fail with ${code} on two workers ${isSuspended ? 'suspend' : 'do not suspend'} their circuit`,
+      async (fixture) => {
+        const circuit = await addCircuit(fixture);
+        const rows = [0, 1, 2].map(() => circuit.submit());
+        for (const id of ['a', 'b']) {
+          const worker = await addWorker(fixture, id, { slots: 3 });
+          await worker.client.assignment(2);
+          await worker.client.drain();
+          for (const _ of rows) await worker.fail(code);
+        }
+        await fixture.until(() => rows.every(({ status }) => status === 'failed'));
+        assert.equal(circuit.isSuspended(), isSuspended);
+      },
+      { maxAttempts: 2 },
+    );
+  }
 
   coordinatorTest('the leader never suspends a built-in circuit [mutant:built-in-suspended]', async (fixture) => {
     const worker = await addWorker(fixture, 'a', { memoryBytes: 2n ** 40n });

@@ -675,7 +675,14 @@ export const ERROR_TABLE = {
     'INTERNAL',
     true,
     1,
-    'A prover thread, the child process that drives the GPU or the program of zkp.command crashed, could not start or returned no result.',
+    'A prover thread or the child process that drives the GPU crashed, could not start or returned no result.',
+  ),
+  external_prover_failed: row(
+    500,
+    'INTERNAL',
+    true,
+    1,
+    'The program of zkp.command crashed, could not start or gave no valid proof.',
   ),
   witness_or_prover_failed: failure(
     'An external prover gave no valid proof for a supplied witness. Either the witness violates a constraint, or the prover does not work for this circuit.',

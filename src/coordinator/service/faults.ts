@@ -42,7 +42,12 @@ export function evaluateClaim(report: Failure, earlier: readonly Failure[], able
 }
 
 /** The errors with which a lease ends when its worker's process or prover fails as a whole. */
-export const CRASH_CODES: ReadonlySet<string> = new Set(['prover_crashed', 'out_of_memory', 'lease_expired']);
+export const CRASH_CODES: ReadonlySet<string> = new Set([
+  'prover_crashed',
+  'external_prover_failed',
+  'out_of_memory',
+  'lease_expired',
+]);
 
 /**
  * Returns whether a worker fault may have been caused by the circuit instead. An uploaded witness calculator can crash

@@ -108,8 +108,8 @@ it('a failure with a supplied witness names both causes, unless no witness could
     [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, either, /invalid proof/],
     [{ exitCode: 3 }, either, /code 3 \(program .+, circuit .+, key .+\.zkey\)\. Either the witness .* or the program/],
     [{ proof: undefined }, either, /did not write/],
-    [{ exitCode: 127 }, 'prover_crashed', /shared library/],
-    [{ signal: 'SIGKILL' }, 'prover_crashed', /SIGKILL.*out of memory/],
+    [{ exitCode: 127 }, 'external_prover_failed', /shared library/],
+    [{ signal: 'SIGKILL' }, 'external_prover_failed', /SIGKILL.*out of memory/],
   ] as const) {
     setPlan({ ...valid, ...change });
     await assert.rejects(prover.proveWitness(circuit, area.wtns), isCodedError(code, message));
@@ -119,13 +119,13 @@ it('a failure with a supplied witness names both causes, unless no witness could
 it('a wrong result or a failure is an error that quotes no output of the program [mutant:command-signals-unchecked]', async () => {
   const proof = JSON.parse(valid.proof);
   for (const [change, code, message] of [
-    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, 'prover_crashed', /invalid proof/],
-    [{ public: '["43"]' }, 'prover_crashed', /other public signals/],
-    [{ exitCode: 3 }, 'prover_crashed', /exited with code 3/],
-    [{ proof: undefined }, 'prover_crashed', /did not write \{proof\}/],
-    [{ proof: 'secret' }, 'prover_crashed', /\{proof\} that is not valid/],
-    [{ public: '["secret"]' }, 'prover_crashed', /\{public\} that is not valid/],
-    [{ public: valid.public.padEnd(2 ** 23 + 1) }, 'prover_crashed', /more than 8388608 bytes/],
+    [{ proof: JSON.stringify({ ...proof, pi_a: proof.pi_c }) }, 'external_prover_failed', /invalid proof/],
+    [{ public: '["43"]' }, 'external_prover_failed', /other public signals/],
+    [{ exitCode: 3 }, 'external_prover_failed', /exited with code 3/],
+    [{ proof: undefined }, 'external_prover_failed', /did not write \{proof\}/],
+    [{ proof: 'secret' }, 'external_prover_failed', /\{proof\} that is not valid/],
+    [{ public: '["secret"]' }, 'external_prover_failed', /\{public\} that is not valid/],
+    [{ public: valid.public.padEnd(2 ** 23 + 1) }, 'external_prover_failed', /more than 8388608 bytes/],
   ] as const) {
     setPlan({ ...valid, ...change });
     await assert.rejects(prover.prove(circuit, area.input), (error: Error) => {
@@ -136,7 +136,10 @@ it('a wrong result or a failure is an error that quotes no output of the program
   }
   setPlan(valid);
   // The program's result is a valid proof, but of another statement.
-  await assert.rejects(prover.prove(circuit, { w: 6, h: 8 }), isCodedError('prover_crashed', /other public signals/));
+  await assert.rejects(
+    prover.prove(circuit, { w: 6, h: 8 }),
+    isCodedError('external_prover_failed', /other public signals/),
+  );
   await assert.rejects(prover.prove(circuit, { w: 6 }), isCodedError('invalid_input'));
 });
 

@@ -332,7 +332,7 @@ function programError(
   const problem = `the program of zkp.command ${failure.message} (program ${program}, circuit ${circuit.circuitId}, key ${keyPath})`;
   const remedy = "zkraft discards the program's output, so run it by hand with that key and a test witness";
   const isCauseUnknown = failure.mayBeWitness && 'wtns' in input;
-  if (!isCauseUnknown) return new ZkraftError('prover_crashed', problem, { remedy });
+  if (!isCauseUnknown) return new ZkraftError('external_prover_failed', problem, { remedy });
   const causes =
     'Either the witness violates a constraint, or the program does not work for this circuit, as when it lacks memory';
   return new ZkraftError('witness_or_prover_failed', `${problem}. ${causes}`, { remedy });
