@@ -1,7 +1,6 @@
 /** Describes and tests the GPU for the report of `zkraft bench worker`, as `zkraft info --gpu-test` does. */
 import { createRequire } from 'node:module';
 import { checkGpu, surveyGpus } from '../../src/prover/internal.ts';
-import { failure } from '../harness/benchmark.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
 
 /**
@@ -26,7 +25,5 @@ export async function examineGpu(
     limb_bits: tuning.limbBits,
     field_products_per_s: tuning.productsPerSecond,
   });
-  const { checked, failures } = await checkGpu(options);
-  if (failures.length > 0) throw failure(`incorrect results; update the driver. ${failures.join('; ')}`);
-  facts.correct_known_answers = checked;
+  facts.correct_known_answers = await checkGpu(tuning, options);
 }

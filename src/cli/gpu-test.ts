@@ -1,5 +1,4 @@
 /** `zkraft info --gpu-test`: lists this machine's GPUs, and tests the arithmetic of the selected one. */
-import { ZkraftError } from '../common/index.ts';
 import type { GpuSurvey } from '../prover/internal.ts';
 import type { CommandContext } from './run.ts';
 
@@ -9,14 +8,11 @@ import type { CommandContext } from './run.ts';
  */
 export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
   const { checkGpu, surveyGpus } = await import('../prover/internal.ts');
+  const note = (line: string): void => terminal.note(line);
   // Print driver warnings, because they can explain a failure to find a GPU.
-  const options = { signal, onWarning: (line: string) => terminal.note(line), ...(adapter === '' ? {} : { adapter }) };
+  const options = { signal, onWarning: note, onStep: note, adapter: adapter || undefined };
   const survey = await surveyGpus(options);
-  const { device, checked, failures } = await checkGpu(options);
-  if (failures.length > 0) {
-    const text = `${device} computed incorrect results; update its driver or use the wasm backend. ${failures.join('\n')}`;
-    throw new ZkraftError('self_check_failed', text);
-  }
+  const checked = await checkGpu(survey.tuning, options);
   return {
     json: { ...jsonOf(survey), answers: checked },
     lines: [...linesOf(survey), `  all ${checked} results are correct`],

@@ -26,12 +26,16 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
   after(() => Promise.all([browser?.close(), server?.stop('SIGINT')]));
 
   /** Starts a run with the GPU. `fault` is code that runs first in the GPU's worker. */
-  async function start(t: TestContext, { fault = '', zkey = paths.zkey, within = browser } = {}): Promise<Page> {
+  async function start(
+    t: TestContext,
+    { fault = '', zkey = paths.zkey, within = browser, hasFakeClock = false } = {},
+  ): Promise<Page> {
     const page = await within.newPage();
     t.after(() => page.close());
     page.setDefaultTimeout(900_000);
     const body = `{${fault}}\n${bundle('timing/gpu-worker.js')}`;
     if (fault) await page.route('**/gpu-worker.js', (route) => route.fulfill({ body, contentType: 'text/javascript' }));
+    if (hasFakeClock) await page.clock.install();
     await page.goto(`${server.ready.url}`);
     await page.getByLabel('Proving key').setInputFiles(zkey);
     await page.getByLabel('Witness calculator').setInputFiles(paths.wasm);
@@ -100,6 +104,19 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     assert.match(report, new RegExp(`${ROW}failed with prover_crashed: the GPU was lost`, 'm'));
     assert.match(report, OTHER_ROWS);
   });
+
+  for (const [kind, body] of Object.entries({ waits: 'return new Promise(() => {});', blocks: 'for (;;);' })) {
+    it(`the report names the shader of a compilation that ${kind} for ever`, async (t) => {
+      const fault = `GPUDevice.prototype.createComputePipelineAsync = () => { ${body} };`;
+      const page = await start(t, { fault, hasFakeClock: true });
+      await page.getByText('compiling the shader products-13').waitFor();
+      await page.clock.fastForward(300_000);
+      const { report, errors } = await finish(page);
+      assert.match(report, new RegExp(`${ROW}failed .* did not compile the shader products-13 within 300 s$`, 'm'));
+      assert.match(errors, /the GPU \(google swiftshader.*run without WebGPU/);
+      assert.match(report, OTHER_ROWS);
+    });
+  }
 
   it('refuses a key with a damaged point that no proof uses', async (t) => {
     const bytes = readFileSync(paths.zkey);

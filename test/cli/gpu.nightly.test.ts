@@ -2,8 +2,25 @@
 import assert from 'node:assert/strict';
 import { describe } from 'node:test';
 import { planSteps } from '../../bench/worker/index.ts';
-import { zkraft } from '../support/cli.ts';
-import { type GpuAdapter, onEachGpuAdapter } from '../support/gpu-adapters.ts';
+import { start, zkraft } from '../support/cli.ts';
+import { type GpuAdapter, onEachGpuAdapter, withDriverFault } from '../support/gpu-adapters.ts';
+import { until } from '../support/polling.ts';
+
+/** Faults that leave the tests of field arithmetic correct, and the results that each makes incorrect. */
+const FAULTS = {
+  'the addition of equal points': {
+    miscompile: { within: 'const SUBTRACTION', from: 'next = DOUBLING;', to: '' },
+    expected: /the MSM in G1: equal points/,
+  },
+  'the addition of opposite buckets in G2': {
+    miscompile: { within: 'fq_dot', from: 'r = Registers(); next = STORE;', to: '' },
+    expected: /the MSM in G2: opposite buckets/,
+  },
+  'the NTT': {
+    miscompile: { within: 'firstStep', from: 'step < numbers.endStep', to: 'step + 1u < numbers.endStep' },
+    expected: /the NTT: \d+ of 512 values on a coset, \d+ of 512 values of a derivative/,
+  },
+};
 
 describe('zkraft info', () => {
   const checkAdapter = async (adapter: GpuAdapter): Promise<void> => {
@@ -30,7 +47,31 @@ describe('zkraft info', () => {
     'zkraft info --gpu-test lists an adapter, whose results are correct',
     (_, adapter) => checkAdapter(adapter),
     {
-      timeoutMs: 180_000,
+      timeoutMs: 600_000,
+    },
+  );
+
+  for (const [name, { miscompile, expected }] of Object.entries(FAULTS)) {
+    onEachGpuAdapter(
+      `zkraft info --gpu-test fails if a shader has a fault in ${name}`,
+      async (_, { env }) => {
+        const { code, stderr } = await zkraft(['info', '--gpu-test'], { ...env, ...withDriverFault({ miscompile }) });
+        assert.equal(code, 1, stderr);
+        assert.match(stderr, expected);
+        assert.match(stderr, /; update its driver .*--backend wasm \[self_check_failed\]/);
+      },
+      { tooSlow: ['swiftshader'] },
+    );
+  }
+
+  onEachGpuAdapter(
+    'zkraft info --gpu-test names the shader that it compiles, and can be interrupted',
+    async (_, { env }) => {
+      const command = start(['info', '--gpu-test'], { ...env, ...withDriverFault({ hang: 'blocking compilation' }) });
+      await until(() => command.stderr.includes('stuck'), 'the compilation to block');
+      assert.equal(await command.stop('SIGINT'), 130);
+      await command.closed;
+      assert.match(command.stderr, /^compiling the shader products-13$.*\[prover_aborted\]/ms);
     },
   );
 });

@@ -14,6 +14,7 @@ import { join, resolve } from 'node:path';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import type { DriverFault } from './faulty-driver.ts';
 
 export interface GpuAdapter {
   readonly name: string;
@@ -74,6 +75,12 @@ export function onEachGpuAdapter(
     );
   }
 }
+
+/** Returns the environment variables with which the driver of every GPU process has a fault. */
+export const withDriverFault = (fault: DriverFault): Record<string, string> => ({
+  NODE_OPTIONS: `--import=${new URL('./faulty-driver.js', import.meta.url)}`,
+  DRIVER_FAULT: JSON.stringify(fault),
+});
 
 /** Implements `RunOnAdapter`. Kills the child once it has responded or `timeoutMs` has elapsed. */
 async function runOnGpuAdapter<Result>(

@@ -33,7 +33,7 @@ port.onmessage = async ({ data: request }: MessageEvent<TimingRequest>) => {
     const timings = await measure(
       request,
       (proofs) => send({ proofs }),
-      (adapter) => send({ proofs: 0, adapter }),
+      (adapter, shader) => send({ proofs: 0, adapter, shader }),
     );
     send({ isVerifying: true });
     await verify(request, timings);

@@ -3,17 +3,34 @@
  * stops its workers, even if its library cannot cancel a proof.
  */
 import { type ErrorJson, ZkraftError } from '../../../src/common/core/index.ts';
+import { COMPILE_MS_MAX, compileTimeoutError } from '../../../src/prover/backends/webgpu/device/compile-deadline.ts';
 import { duration } from '../../harness/report.ts';
 import { type TimingRequest, type Timings, timeLimitMs } from '../timings.ts';
 
-export type FrameProgress = { readonly proofs: number; readonly adapter?: string } | { readonly isVerifying: true };
+export type FrameProgress =
+  | { readonly proofs: number }
+  | { readonly proofs: 0; readonly adapter: string; readonly shader: string | undefined }
+  | { readonly isVerifying: true };
 export type FrameMessage = FrameProgress | { readonly timings: Timings } | { readonly error: ErrorJson };
 
 const START_MS_MAX = 30_000;
-/** Added to the time limit once an adapter is open. A driver can take minutes to compile the shaders. */
-const COMPILE_MS_MAX = 600_000;
+/** Added to the time limit once an adapter is open. A slow adapter can take minutes to build a key's tables. */
+const TABLES_MS_MAX = 600_000;
 
-/** Rejects with the prover's error, with `prover_timeout` if it hangs, and with the reason of an aborted signal. */
+/** Returns the time within which the next message must follow `progress`, and the error if it does not. */
+function limitAfter(progress: FrameProgress, zkeyBytes: number): { limitMs: number; error: ZkraftError } {
+  if ('adapter' in progress && progress.shader !== undefined) {
+    const remedy = 'keep this tab visible, update the browser and the graphics driver, or run without WebGPU';
+    return { limitMs: COMPILE_MS_MAX, error: compileTimeoutError(progress.shader, progress.adapter, remedy) };
+  }
+  const limitMs = timeLimitMs(zkeyBytes) + ('adapter' in progress ? TABLES_MS_MAX : 0);
+  const error = new ZkraftError('prover_timeout', `the prover made no progress for ${duration(limitMs)}`, {
+    remedy: 'keep this tab visible, or try a smaller circuit',
+  });
+  return { limitMs, error };
+}
+
+/** Rejects with the prover's error, with that of `limitAfter` if it hangs, and with the reason of an aborted signal. */
 export function timeInFrame(
   request: TimingRequest & { readonly zkey: Blob },
   signal: AbortSignal,
@@ -32,12 +49,9 @@ export function timeInFrame(
     const onMessage = ({ data }: MessageEvent<FrameMessage>) => {
       if ('timings' in data) return resolve(data.timings);
       if ('error' in data) return reject(ZkraftError.fromJSON(data.error));
-      const limitMs = timeLimitMs(request.zkey.size) + ('adapter' in data ? COMPILE_MS_MAX : 0);
-      const hung = new ZkraftError('prover_timeout', `the prover made no progress for ${duration(limitMs)}`, {
-        remedy: 'keep this tab visible, or try a smaller circuit',
-      });
+      const { limitMs, error } = limitAfter(data, request.zkey.size);
       clearTimeout(timer);
-      timer = setTimeout(reject, limitMs, hung);
+      timer = setTimeout(reject, limitMs, error);
       onProgress(data);
     };
     const onReady = ({ source, ports }: MessageEvent) => {

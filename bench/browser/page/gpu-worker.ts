@@ -30,6 +30,8 @@ export interface GpuResults {
   readonly prove: ProofClaim;
 }
 export type GpuReply = { readonly ok: GpuResults[keyof GpuResults] } | { readonly error: ErrorJson };
+/** Sent during a call, with the argument of `Gpu.onCompiling`. */
+export type GpuProgress = { readonly shader: string | undefined };
 
 const DRIVER_REMEDY = 'update the browser and the graphics driver, or attach the report to an issue';
 /** A call can fail shortly before the device reports that it is lost. */
@@ -108,6 +110,7 @@ async function answer(call: GpuCall): Promise<GpuResults[keyof GpuResults]> {
       remedy: DRIVER_REMEDY,
     });
   });
+  gpu.onCompiling = (shader) => postMessage({ shader } satisfies GpuProgress);
   return nameOf(gpu.report);
 }
 

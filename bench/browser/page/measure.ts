@@ -1,6 +1,6 @@
 /** Times one prover in a page that has run no other. Both `zkraft bench circuits` and the timing page use it. */
 import type { TimedProof, TimingRequest, Timings } from '../timings.ts';
-import { type PageProver, PROVERS } from './provers.ts';
+import { type OnAdapter, type PageProver, PROVERS } from './provers.ts';
 
 /** No further proof starts once the later proofs have taken this long. */
 const LATER_MS_MAX = 20_000;
@@ -32,7 +32,7 @@ function watchMainThread(): () => Promise<Pick<Timings, 'stallMs' | 'longTasks'>
 export default async function measure(
   request: TimingRequest,
   onProof?: (count: number) => void,
-  onAdapter?: (name: string) => void,
+  onAdapter?: OnAdapter,
 ): Promise<Timings> {
   const stopWatching = watchMainThread();
   let startedMs = performance.now();

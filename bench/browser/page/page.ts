@@ -136,9 +136,10 @@ async function run(signal: AbortSignal): Promise<void> {
   const steps = LATER_PROOFS + 2;
   for (const [i, [prover, { title }]] of provers.entries()) {
     const outcome = await timeInFrame({ ...files, prover, laterProofs: LATER_PROOFS }, signal, (state) => {
-      if ('adapter' in state && state.adapter) {
+      if ('adapter' in state) {
         adapters.set(prover, state.adapter);
-        return setStatus(`${title}: compiling the shaders for proof 1, which can take minutes`);
+        const step = state.shader === undefined ? '' : ` (compiling the shader ${state.shader})`;
+        return setStatus(`${title}: proof 1, which can take minutes${step}`);
       }
       const done = 'proofs' in state ? state.proofs : steps - 1;
       progress.value = (i + done / steps) / provers.length;

@@ -2,7 +2,7 @@
 import { ZkraftError } from '../../../src/common/core/index.ts';
 import type { BrowserProver } from '../../../src/prover/browser/types.ts';
 import type { TimedProof, TimingRequest, Timings } from '../timings.ts';
-import type { GpuCall, GpuReply, GpuResults } from './gpu-worker.ts';
+import type { GpuCall, GpuProgress, GpuReply, GpuResults } from './gpu-worker.ts';
 
 type Claim = Omit<TimedProof, 'wallMs'>;
 
@@ -13,12 +13,15 @@ export interface StartedProver extends Pick<Timings, 'threads' | 'tier'> {
   prove(): Promise<Claim>;
 }
 
+/** Called when the adapter is open, and before and after each compilation. `shader` is the one that it is compiling. */
+export type OnAdapter = (name: string, shader?: string) => void;
+
 export interface PageProver {
   readonly title: string;
   /** Whether the prover needs WebGPU. It then runs only if the visitor selects it, and names its adapter. */
   readonly usesGpu?: boolean;
   /** A prover is never closed. It ends with its page or frame. */
-  start(request: TimingRequest, onAdapter?: (name: string) => void): Promise<StartedProver>;
+  start(request: TimingRequest, onAdapter?: OnAdapter): Promise<StartedProver>;
 }
 
 /** The part of snarkjs that the pages use. */
@@ -104,8 +107,11 @@ export const PROVERS: Readonly<Record<string, PageProver>> = {
       const worker = new Worker(urlOf('gpu-worker.js'), { type: 'module' });
       const call = <Call extends GpuCall>(message: Call) =>
         new Promise<GpuResults[Call['kind']]>((resolve, reject) => {
-          worker.onmessage = ({ data }: MessageEvent<GpuReply>) =>
-            'ok' in data ? resolve(data.ok as never) : reject(ZkraftError.fromJSON(data.error));
+          worker.onmessage = ({ data }: MessageEvent<GpuReply | GpuProgress>) => {
+            if ('shader' in data) onAdapter?.(adapter, data.shader);
+            else if ('ok' in data) resolve(data.ok as never);
+            else reject(ZkraftError.fromJSON(data.error));
+          };
           worker.onerror = () => reject(notLoaded('gpu-worker.js'));
           worker.postMessage(message);
         });

@@ -46,8 +46,8 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
 }
 
 /** Starts the GPU process and waits until it has opened a device. */
-async function openGpu({ gpuAdapter, onWarning, onGpuFailure }: ProverSettings): Promise<GpuHost> {
-  const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure });
+async function openGpu({ gpuAdapter, onWarning, onGpuFailure, onGpuStep }: ProverSettings): Promise<GpuHost> {
+  const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure, onStep: onGpuStep });
   try {
     await gpu.run('report', null);
     return gpu;

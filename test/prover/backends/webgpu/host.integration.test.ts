@@ -112,8 +112,8 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
   });
 
   for (const [fault, text] of [
-    ['hang', /4000 ms without a heartbeat/],
-    ['block', /4000 ms without a heartbeat/],
+    ['hang', /the GPU \(fake\) completed no work for 4 s; .*--backend wasm$/],
+    ['block', /the GPU \(fake\) completed no work for 4 s; .*--backend wasm$/],
     ['crash', /exited with SIGSEGV/],
     ['exit', /exited with code 7/],
     ['lose the GPU', /the GPU was lost: unplugged/],

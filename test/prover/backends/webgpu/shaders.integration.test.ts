@@ -19,39 +19,26 @@ import {
 import { tableShader, transformShader } from '../../../../src/prover/backends/webgpu/wgsl/ntt.ts';
 import { rowsShader, scalarsShader } from '../../../../src/prover/backends/webgpu/wgsl/qap.ts';
 
-interface NamedShader {
-  readonly name: string;
-  readonly shader: Shader;
-}
-
-const allShaders = (): NamedShader[] =>
-  ([13, 32] as const).flatMap((bits) => [
-    ...shadersOf(bits).map((item) => ({ ...item, name: `${item.name}, ${bits} bits` })),
-  ]);
-
-const shadersOf = (bits: LimbBits): NamedShader[] => [
-  { name: 'products', shader: productsShader(bits) },
-  { name: 'Fr known-answer tests', shader: knownAnswerShader('fr', bits) },
-  { name: 'hashes', shader: hashesShader(bits) },
-  { name: 'Fq known-answer tests', shader: knownAnswerShader('fq', bits) },
-  { name: 'Fq2 known-answer tests', shader: fq2ProductsShader(bits) },
+const shadersOf = (bits: LimbBits): Shader[] => [
+  productsShader(bits),
+  knownAnswerShader('fr', bits),
+  hashesShader(bits),
+  knownAnswerShader('fq', bits),
+  fq2ProductsShader(bits),
   ...(['g1', 'g2'] as const).flatMap((group) => [
-    { name: `enter in ${group}`, shader: enterShader(group, bits) },
-    { name: `denominators in ${group}`, shader: denominatorsShader(group, bits) },
-    { name: `inverses in ${group}`, shader: inversesShader(group, bits) },
-    { name: `affine in ${group}`, shader: affineShader(group, bits) },
-    { name: `accumulate in ${group}`, shader: accumulateShader(group, bits) },
-    { name: `combine in ${group}`, shader: combineShader(group, bits) },
-    { name: `collect in ${group}`, shader: collectShader(group, bits) },
+    enterShader(group, bits),
+    denominatorsShader(group, bits),
+    inversesShader(group, bits),
+    affineShader(group, bits),
+    accumulateShader(group, bits),
+    combineShader(group, bits),
+    collectShader(group, bits),
   ]),
-  { name: 'digits', shader: digitsShader() },
-  { name: 'scan', shader: scanShader() },
-  { name: 'NTT', shader: transformShader(bits) },
-  { name: 'NTT tables', shader: tableShader(bits) },
-  ...(['folded', 'odd'] as const).flatMap((kind) => [
-    { name: `rows, ${kind}`, shader: rowsShader(bits, kind) },
-    { name: `scalars, ${kind}`, shader: scalarsShader(bits, kind) },
-  ]),
+  digitsShader(),
+  scanShader(),
+  transformShader(bits),
+  tableShader(bits),
+  ...(['folded', 'odd'] as const).flatMap((kind) => [rowsShader(bits, kind), scalarsShader(bits, kind)]),
 ];
 
 describe('shaders', () => {
@@ -61,14 +48,18 @@ describe('shaders', () => {
   });
   after(() => gpu.close());
 
-  for (const { name, shader } of allShaders()) {
-    it(`the shader "${name}" compiles and passes the lint check`, async () => {
-      assert.deepEqual(lintShader(shader.source), []);
-      await gpu.kernel(shader);
-    });
+  for (const bits of [13, 32] as const) {
+    for (const shader of shadersOf(bits)) {
+      it(`the shader ${shader.name} compiles with ${bits}-bit limbs and passes the lint check`, async () => {
+        assert.deepEqual(lintShader(shader.source), []);
+        await gpu.kernel(shader);
+        // Throws if the first dispatch, which is part of the compilation, was invalid.
+        await gpu.run([]);
+      });
+    }
   }
 
-  const written = (body: string) => shader({ limbBits: 32, fields: ['fr'], buffers: [], body });
+  const written = (body: string) => shader({ name: 'written', limbBits: 32, fields: ['fr'], buffers: [], body });
 
   it('a WGSL compilation error includes its line number', async () => {
     const wrong = written('@compute @workgroup_size(1) fn main() { let x: u32 = 1.5; }');

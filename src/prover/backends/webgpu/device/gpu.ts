@@ -10,6 +10,8 @@ import type { Shader } from '../wgsl/index.ts';
 /** WebGPU's limit on workgroups per dimension. Larger dispatches use a second dimension. */
 const WORKGROUPS_MAX = 65_535;
 const NUMBERS_BYTES = 64;
+/** Size of a buffer that is bound but not used. It must hold one element of any array that a shader declares. */
+const PLACEHOLDER_BYTES = 256;
 
 /** The identity and capabilities of an adapter. */
 export interface AdapterReport {
@@ -65,8 +67,13 @@ export class Gpu {
   readonly report: AdapterReport;
   /** Resolves with the reason when the device is lost or destroyed. */
   readonly lost: Promise<string>;
+  /**
+   * Receives a shader's name before its compilation, and undefined after it. The compilation waits for the result, so
+   * that a message can leave before the driver blocks the thread.
+   */
+  onCompiling: ((shader: string | undefined) => Promise<void> | void) | undefined;
   readonly #kernels = new Map<string, Promise<Kernel>>();
-  #compiling = 0;
+  #lastCompilation: Promise<unknown> = Promise.resolve();
   #uncapturedError: string | undefined;
 
   /** Opens a device of Dawn or of `navigator.gpu`. Rejects with `backend_unavailable` and `advice` if there is no adapter. */
@@ -93,21 +100,32 @@ export class Gpu {
     });
   }
 
-  /** Compiles a shader, whose entry point is `main`, or returns the cached kernel. */
+  /**
+   * Compiles a shader, whose entry point is `main`, or returns the cached kernel. Shaders compile one at a time, so that
+   * a deadline measures and names one shader.
+   */
   kernel(shader: Shader): Promise<Kernel> {
-    const name = shader.source;
-    let kernel = this.#kernels.get(name);
+    let kernel = this.#kernels.get(shader.source);
     if (kernel === undefined) {
-      this.#compiling += 1;
-      kernel = Kernel.compile(this.device, shader).finally(() => (this.#compiling -= 1));
-      this.#kernels.set(name, kernel);
+      kernel = this.#lastCompilation.then(() => this.#compile(shader));
+      this.#lastCompilation = kernel.catch(() => undefined);
+      this.#kernels.set(shader.source, kernel);
     }
     return kernel;
   }
 
-  /** True while the driver is compiling a shader, which can delay submitted work by seconds. */
-  get isCompiling(): boolean {
-    return this.#compiling > 0;
+  async #compile(shader: Shader): Promise<Kernel> {
+    await this.onCompiling?.(shader.name);
+    const buffers = shader.buffers.map(() => this.buffer(PLACEHOLDER_BYTES));
+    try {
+      const kernel = await Kernel.compile(this.device, shader);
+      // Some drivers, such as lavapipe, generate the code at the first dispatch. With all numbers 0, it has no work.
+      await this.#submit([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
+      return kernel;
+    } finally {
+      for (const buffer of buffers) buffer.destroy();
+      await this.onCompiling?.(undefined);
+    }
   }
 
   /**
@@ -137,6 +155,11 @@ export class Gpu {
 
   /** Runs dispatches in order as one submission, and resolves when the GPU has completed them. */
   async run(dispatches: readonly Dispatch[]): Promise<void> {
+    await this.#submit(dispatches);
+    this.#throwIfFailed();
+  }
+
+  async #submit(dispatches: readonly Dispatch[]): Promise<void> {
     const encoder = this.device.createCommandEncoder();
     const pass = encoder.beginComputePass();
     const uniforms: GPUBuffer[] = [];
@@ -157,7 +180,6 @@ export class Gpu {
     this.device.queue.submit([encoder.finish()]);
     await this.device.queue.onSubmittedWorkDone();
     for (const uniform of uniforms) uniform.destroy();
-    this.#throwIfFailed();
   }
 
   async read(buffer: GPUBuffer, at = 0, bytes = buffer.size - at): Promise<Uint8Array> {

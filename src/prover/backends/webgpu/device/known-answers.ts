@@ -29,6 +29,7 @@ const OPERATIONS: Readonly<Record<string, (F: PrimeField, a: bigint, b: bigint) 
 export function knownAnswerShader(field: FieldName, limbBits: LimbBits): Shader {
   const constant = (name: string): string => `${field.toUpperCase()}_${name}`;
   return shader({
+    name: `test-${field}-${limbBits}`,
     limbBits,
     fields: [field],
     buffers: [
@@ -75,6 +76,7 @@ export function knownAnswerShader(field: FieldName, limbBits: LimbBits): Shader 
 /** Builds the shader that multiplies pairs of Fq2 elements as G2's formulas do, without converting or reducing them. */
 export const fq2ProductsShader = (limbBits: LimbBits): Shader =>
   shader({
+    name: `test-fq2-${limbBits}`,
     limbBits,
     fields: ['fq'],
     buffers: [

@@ -29,6 +29,7 @@ const ROUNDS = 64;
  */
 export const productsShader = (limbBits: LimbBits): Shader =>
   shader({
+    name: `products-${limbBits}`,
     limbBits,
     fields: ['fr'],
     buffers: [{ name: 'elements', type: 'array<Words>', writable: true }],

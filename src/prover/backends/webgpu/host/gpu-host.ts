@@ -4,7 +4,8 @@
  *
  * Drivers can crash or hang, and only SIGKILL stops a hung dispatch. If the child dies, running and queued calls reject
  * with `prover_crashed`, so that callers can fall back to the CPU. New calls are rejected during a backoff period, after
- * which the next call starts a new child.
+ * which the next call starts a new child. After a shader compilation has passed its deadline, all calls reject with
+ * `backend_unavailable`, because each new child would occupy a CPU for minutes with the same shader.
  *
  * The child starts with the first call and does not keep the parent alive while idle.
  */
@@ -13,7 +14,7 @@ import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/
 import { unpackError } from '../../../threads/stacks.ts';
 import type { AdapterReport } from '../device/index.ts';
 import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
-import { SupervisedProcess } from './supervised-process.ts';
+import { adapterName, SupervisedProcess } from './supervised-process.ts';
 
 export interface GpuHostOptions {
   /** Index or part of the name of the adapter to use. By default, WebGPU is asked for a high-performance adapter. */
@@ -22,7 +23,7 @@ export interface GpuHostOptions {
   readonly dawn?: readonly string[];
   /** Maximum number of queued calls, excluding the running call and the next. Default 64. */
   readonly queueMax?: number;
-  /** Time without a message after which a busy child process is killed. Default 30 s. */
+  /** Time without a message after which a busy child process is killed. Default 30 s, or 300 s on a software adapter. */
   readonly silenceMsMax?: number;
   /** Time allowed for an aborted call to stop, or for a clean shutdown, before the child is killed. Default 2 s. */
   readonly graceMs?: number;
@@ -35,6 +36,8 @@ export interface GpuHostOptions {
   readonly onWarning?: ((message: string) => void) | undefined;
   /** Called instead of `onWarning` when the process has died or failed to start. */
   readonly onFailure?: ((message: string) => void) | undefined;
+  /** Called when a slow step begins, with a phrase such as "compiling the shader ntt". */
+  readonly onStep?: ((step: string) => void) | undefined;
   /** Entry module of the child process. Tests override the default, `gpu-process.js`. */
   readonly file?: URL;
 }
@@ -43,7 +46,7 @@ export interface GpuCallOptions {
   /** Bytes that the handler receives as `payload`. They are not copied, so they must not change until the call settles. */
   readonly payload?: Uint8Array | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Time limit, including time in the queue. Default 10 minutes. */
+  /** Time limit, including time in the queue. It starts again when a shader compilation begins or ends. Default 10 minutes. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -53,13 +56,13 @@ interface Entry {
   readonly args: unknown;
   readonly payload: Uint8Array | undefined;
   isCancelled: boolean;
+  readonly restartTimer: () => void;
   readonly settle: (end: { readonly ok: unknown } | { readonly error: ZkraftError }) => void;
 }
 
 const QUEUE_MAX = 64;
 /** Number of calls that the child process holds: the running one and the next. */
 const SENT_MAX = 2;
-const SILENCE_MS_MAX = 30_000;
 const GRACE_MS = 2_000;
 const CRASH_BACKOFF = { initialMs: 1_000, capMs: 60_000 };
 /**
@@ -106,11 +109,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   /** Human-readable name of the most recently opened adapter. */
   get device(): string | undefined {
-    if (this.#report === undefined) return undefined;
-    const { device, description, software } = this.#report;
-    // Trim trailing hyphens, which appear because Dawn replaces non-alphanumeric characters in the name with hyphens.
-    const name = [device.replace(/-+$/, ''), description].filter(Boolean).join(', ');
-    return software ? `${name}, software` : name;
+    return this.#report && adapterName(this.#report);
   }
 
   /** Why the child process died or failed to start, unless a call has succeeded since. */
@@ -137,7 +136,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
       const onAbort = (): void => this.#cancel(entry, aborted());
       const onTimeout = (): void =>
         this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU call ${kind} took longer than ${timeoutMs} ms`));
-      const timer = setTimeout(onTimeout, timeoutMs);
+      let timer = setTimeout(onTimeout, timeoutMs);
       signal?.addEventListener('abort', onAbort, { once: true });
       const id = this.#nextId;
       this.#nextId += 1;
@@ -147,6 +146,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
         args,
         payload,
         isCancelled: false,
+        restartTimer: () => {
+          clearTimeout(timer);
+          if (!entry.isCancelled) timer = setTimeout(onTimeout, timeoutMs);
+        },
         settle: (end) => {
           clearTimeout(timer);
           signal?.removeEventListener('abort', onAbort);
@@ -163,6 +166,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     if (this.#closing) return closed();
     if (signal?.aborted) return aborted();
     const delayMs = (this.#backoff?.untilMs ?? 0) - performance.now();
+    if (delayMs === Infinity) return this.#backoff?.reason;
     if (this.#backoff && delayMs > 0) {
       const { code, message, ...quotes } = this.#backoff.reason;
       return new ZkraftError(code, `${message}; the GPU can be retried in ${Math.ceil(delayMs / 1000)} s`, { quotes });
@@ -243,7 +247,7 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   }
 
   #launch(): void {
-    const { adapter, dawn, silenceMsMax = SILENCE_MS_MAX, onWarning = () => undefined } = this.#options;
+    const { adapter, dawn, silenceMsMax, onWarning = () => undefined } = this.#options;
     this.#incarnation += 1;
     const started = new SupervisedProcess({
       file: this.#options.file ?? new URL('./gpu-process.js', import.meta.url),
@@ -262,6 +266,11 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   #onMessage(message: FromGpuProcess): void {
     if (message.type === 'ready') this.#report = message.report;
+    if (message.type === 'compiling') {
+      // One call can compile twenty shaders, each of which has a deadline of its own.
+      for (const call of [...this.#sent, ...this.#waiting]) call.restartTimer();
+      if (message.shader !== undefined) this.#options.onStep?.(`compiling the shader ${message.shader}`);
+    }
     const [entry, next] = this.#sent;
     if (entry !== undefined && 'id' in message && message.id === entry.id) {
       this.#sent.shift();
@@ -284,7 +293,8 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
   /** Rejects all calls and starts the backoff period after the child has died or failed to start. */
   #fail(reason: ZkraftError): void {
     const defaultBackoff = reason.code === 'backend_unavailable' ? NO_GPU_BACKOFF : CRASH_BACKOFF;
-    const delayMs = backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
+    const isPermanent = this.#process?.hasCompileTimedOut === true;
+    const delayMs = isPermanent ? Infinity : backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
     this.#crashes += 1;
     // Warn only when the reason changes, so that a machine without a GPU logs one line.
     if (this.#backoff?.reason.message !== reason.message)

@@ -19,6 +19,8 @@ const GPU_CALLS: CallHandlers<GpuCalls> = {
     async () =>
     (_, { gpu }) =>
       checkFields(gpu),
+  'check-msm': async () => (await import('../groth16/known-answers.ts')).checkMsm,
+  'check-ntt': async () => (await import('../groth16/known-answers.ts')).checkNtt,
   'has-key': async () => (await import('../groth16/calls.ts')).hasKey,
   'load-key': async () => (await import('../groth16/calls.ts')).loadKey,
   msm: async () => (await import('../groth16/calls.ts')).computeMsms,

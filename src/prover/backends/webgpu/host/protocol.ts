@@ -14,6 +14,7 @@ import type { FoundAdapter } from '../device/adapter.ts';
 import type { AdapterReport, Gpu, KnownAnswerReport, Tuning } from '../device/index.ts';
 import type { KeyMsms } from '../groth16/resident-key.ts';
 import type { HashBlocksArgs } from '../tree/tree-hasher.ts';
+import type { GroupName } from '../wgsl/curve.ts';
 
 /** File descriptor of the pipe for payloads in the GPU process. */
 export const PAYLOAD_FD = 4;
@@ -65,6 +66,10 @@ export interface GpuCalls extends KeyCalls {
   readonly tune: QueryCall<Tuning>;
   /** Runs known-answer tests for the BN254 base and scalar fields. */
   readonly 'check-fields': QueryCall<KnownAnswerReport>;
+  /** Compares MSMs in one group with the CPU's. */
+  readonly 'check-msm': { readonly args: Tuning & { readonly group: GroupName }; readonly result: KnownAnswerReport };
+  /** Compares NTTs with the CPU's. */
+  readonly 'check-ntt': { readonly args: Tuning; readonly result: KnownAnswerReport };
   /** Computes the inner nodes of Merkle tree blocks, and returns the measured hashes per second. */
   readonly 'hash-blocks': { readonly args: HashBlocksArgs; readonly result: number };
 }
@@ -108,8 +113,10 @@ export type ToGpuProcess =
 
 export type FromGpuProcess =
   | { readonly type: 'ready'; readonly report: AdapterReport }
-  /** Heartbeat during a call: the GPU has completed its submitted work or is compiling a shader. */
+  /** Heartbeat during a call: the GPU has completed its submitted work. */
   | { readonly type: 'alive' }
+  /** The compilation of `shader` begins. Without a name, the compilation has ended. */
+  | { readonly type: 'compiling'; readonly shader: string | undefined }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
   | { readonly type: 'failed'; readonly id: number; readonly error: PackedError }
   /** Fatal error: the device could not be opened or was lost. */

@@ -2,8 +2,8 @@
  * Serves the calls that the GPU process receives.
  *
  * During a call, the process sends periodic heartbeats, each only after the GPU has completed the work submitted so far.
- * A timer alone would not reveal a hung dispatch, because the event loop stays responsive. While a shader is compiling,
- * which can take many seconds, heartbeats do not wait for the GPU.
+ * A timer alone would not reveal a hung dispatch, because the event loop stays responsive. A shader compilation can
+ * stop the heartbeats, so the process reports when each one begins and ends.
  *
  * After a fatal error the process kills itself with SIGKILL, because a normal exit would wait for the GPU.
  */
@@ -51,6 +51,7 @@ export async function serveGpuCalls<Calls extends CallShapes<Calls>>(
     killSelf();
     return;
   }
+  gpu.onCompiling = (shader) => send({ type: 'compiling', shader });
   let closing = false;
   gpu.lost.then(async (reason) => {
     if (closing) return;
@@ -129,7 +130,7 @@ async function runCall(handlers: Loaders, { id, kind, args }: CallMessage, conte
 async function sendHeartbeats(gpu: Gpu, finished: AbortSignal): Promise<void> {
   while (!finished.aborted) {
     // The wait rejects if the device is lost. Ignore the rejection, because the `gpu.lost` handler reports the loss.
-    if (!gpu.isCompiling) await gpu.device.queue.onSubmittedWorkDone().catch(() => undefined);
+    await gpu.device.queue.onSubmittedWorkDone().catch(() => undefined);
     if (!finished.aborted) await send({ type: 'alive' });
     await wait(HEARTBEAT_INTERVAL_MS, undefined, { signal: finished }).catch(() => undefined);
   }

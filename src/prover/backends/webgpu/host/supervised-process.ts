@@ -1,5 +1,6 @@
 /**
- * Starts one GPU process, relays its messages and warnings, and kills it if its heartbeats stop.
+ * Starts one GPU process, relays its messages and warnings, and kills it if its heartbeats stop or a shader
+ * compilation does not end.
  *
  * `onEnd` is called once, as soon as the process becomes unusable. `exited` resolves when the process has actually
  * exited. A GPU driver can delay the exit even after SIGKILL.
@@ -9,17 +10,26 @@ import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { ZkraftError } from '../../../../common/core/index.ts';
 import { sourceMapFlags, unpackError } from '../../../threads/stacks.ts';
+import { COMPILE_MS_MAX, compileTimeoutError } from '../device/compile-deadline.ts';
+import type { AdapterReport } from '../device/index.ts';
 import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProcess } from './protocol.ts';
 
 /** Startup timeout. Opening a device normally takes less than a second; the rest is a margin for loaded machines. */
 const START_MS_MAX = 60_000;
+/**
+ * Time without a message after which a busy process is considered hung. A software adapter needs seconds of CPU time for
+ * the smallest possible submission, and many times as long on a loaded machine.
+ */
+const SILENCE_MS_MAX = { hardware: 30_000, software: 300_000 };
+const TIMEOUT_REMEDY =
+  'start again with less load on the machine or with a newer GPU driver, or prove on the CPU with --backend wasm';
 
 export interface SupervisedOptions {
   /** Entry module of the process. */
   readonly file: URL;
   readonly selection: GpuProcessOptions;
-  /** Time without a message after which a busy process is considered hung. */
-  readonly silenceMsMax: number;
+  /** Replaces `SILENCE_MS_MAX`. */
+  readonly silenceMsMax: number | undefined;
   readonly onMessage: (message: FromGpuProcess) => void;
   readonly onEnd: (reason: ZkraftError) => void;
   readonly onWarning: (message: string) => void;
@@ -34,7 +44,11 @@ export class SupervisedProcess {
   #watchdog: NodeJS.Timeout | undefined;
   /** The fatal error that the process reported, if any. */
   #broken: ZkraftError | undefined;
-  #isReady = false;
+  /** The adapter, once the process has opened it. */
+  #report: AdapterReport | undefined;
+  /** The shader that the process is compiling. */
+  #shader: string | undefined;
+  #hasCompileTimedOut = false;
   #isBusy = false;
   #hasEnded = false;
 
@@ -44,7 +58,7 @@ export class SupervisedProcess {
     // Standard error lines are reported as warnings only once the process is ready. If startup fails, the last line
     // that `StderrFilter` accepted is added to the error.
     this.#stderr = new StderrFilter((line) => {
-      if (this.#isReady) options.onWarning(line);
+      if (this.isReady) options.onWarning(line);
     });
     this.#child = fork(fileURLToPath(file), [JSON.stringify(selection)], {
       execArgv: sourceMapFlags(),
@@ -76,7 +90,12 @@ export class SupervisedProcess {
   }
 
   get isReady(): boolean {
-    return this.#isReady;
+    return this.#report !== undefined;
+  }
+
+  /** Whether the process was killed because a shader compilation passed its deadline. */
+  get hasCompileTimedOut(): boolean {
+    return this.#hasCompileTimedOut;
   }
 
   /**
@@ -97,7 +116,7 @@ export class SupervisedProcess {
     }
     if (isBusy === this.#isBusy) return;
     this.#isBusy = isBusy;
-    this.#resetWatchdog();
+    this.#noteActivity();
   }
 
   /** Sends SIGKILL, and calls `onEnd` synchronously with `reason` unless `onEnd` has already been called. */
@@ -114,26 +133,52 @@ export class SupervisedProcess {
       this.#child.kill('SIGKILL');
       return;
     }
-    if (message.type === 'ready') this.#isReady = true;
-    this.#resetWatchdog();
+    if (message.type === 'ready') this.#report = message.report;
+    if (message.type === 'compiling') {
+      this.#shader = message.shader;
+      this.#resetWatchdog();
+    } else this.#noteActivity();
     this.#options.onMessage(message);
   }
 
+  /** Postpones the watchdog, except during a compilation, because heartbeats can continue beside one that is stuck. */
+  #noteActivity(): void {
+    if (this.#shader === undefined) this.#resetWatchdog();
+  }
+
+  /** Returns the time limit of what the process is doing, and the error for exceeding it. An idle process has none. */
+  #limit(): { readonly ms: number; readonly error: () => ZkraftError } | undefined {
+    const [report, shader] = [this.#report, this.#shader];
+    const killed = (detail: string) => crashed(`it was killed ${detail}`, TIMEOUT_REMEDY);
+    if (report === undefined)
+      return {
+        ms: START_MS_MAX,
+        error: () => killed(`because it had not opened a GPU after ${START_MS_MAX / 1000} s`),
+      };
+    if (shader !== undefined)
+      return { ms: COMPILE_MS_MAX, error: () => compileTimeoutError(shader, adapterName(report), TIMEOUT_REMEDY) };
+    if (!this.#isBusy) return undefined;
+    const ms = this.#options.silenceMsMax ?? SILENCE_MS_MAX[report.software ? 'software' : 'hardware'];
+    return { ms, error: () => killed(`because the GPU (${adapterName(report)}) completed no work for ${ms / 1000} s`) };
+  }
+
   /**
-   * Restarts the watchdog, which runs during startup and while the process is busy. The watchdog kills the process
+   * Restarts the watchdog with the current time limit. The watchdog kills the process
    * after four timer ticks, each a quarter of the timeout. A single timer would be unreliable: if the parent was
    * blocked or suspended, the timer could fire before the parent had read the pending heartbeats.
    */
   #resetWatchdog(): void {
     clearInterval(this.#watchdog);
-    if (this.#hasEnded || (this.#isReady && !this.#isBusy)) return;
-    const silenceMsMax = this.#isReady ? this.#options.silenceMsMax : START_MS_MAX;
+    const limit = this.#limit();
+    if (this.#hasEnded || limit === undefined) return;
     let quarters = 0;
     const check = (): void => {
       quarters += 1;
-      if (quarters === 4) this.kill(crashed(`it was killed after ${silenceMsMax} ms without a heartbeat`));
+      if (quarters < 4) return;
+      this.#hasCompileTimedOut = this.#shader !== undefined;
+      this.kill(limit.error());
     };
-    this.#watchdog = setInterval(check, silenceMsMax / 4).unref();
+    this.#watchdog = setInterval(check, limit.ms / 4).unref();
   }
 
   #end(reason: ZkraftError): void {
@@ -144,7 +189,15 @@ export class SupervisedProcess {
   }
 }
 
-const crashed = (detail: string): ZkraftError => new ZkraftError('prover_crashed', `the GPU process died: ${detail}`);
+/** Returns the human-readable name of an adapter. */
+export function adapterName({ device, description, software }: AdapterReport): string {
+  // Trim trailing hyphens, which appear because Dawn replaces non-alphanumeric characters in the name with hyphens.
+  const name = [device.replace(/-+$/, ''), description].filter(Boolean).join(', ');
+  return software ? `${name}, software` : name;
+}
+
+const crashed = (detail: string, remedy?: string): ZkraftError =>
+  new ZkraftError('prover_crashed', `the GPU process died: ${detail}`, { remedy });
 
 const LINES_MAX = 8;
 const LINE_CHARS_MAX = 300;

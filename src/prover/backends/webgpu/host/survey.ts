@@ -3,7 +3,7 @@ import { ZkraftError } from '../../../../common/core/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
 import { driverAdvice, isAdapterIndex } from '../device/adapter.ts';
-import type { AdapterReport, KnownAnswerReport, Tuning } from '../device/index.ts';
+import type { AdapterReport, Tuning } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
 
 export interface GpuSurvey {
@@ -16,17 +16,12 @@ export interface GpuSurvey {
   readonly tuning: Tuning;
 }
 
-export interface GpuCheck extends KnownAnswerReport {
-  /** Human-readable adapter name. */
-  readonly device: string;
-}
-
-export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarning'> {
+export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarning' | 'onStep'> {
   readonly signal?: AbortSignal;
 }
 
 /** Lists the adapters and measures the selected one. Rejects with `backend_unavailable` if none is usable. */
-export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuSurvey> {
+export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyOptions = {}): Promise<GpuSurvey> {
   // List the adapters with Dawn's null backend, which needs no GPU. This distinguishes a missing adapter from one that
   // crashes when opened.
   await using lister = new GpuHost({ onWarning, dawn: ['backend=null'] });
@@ -34,17 +29,36 @@ export async function surveyGpus({ adapter, signal, onWarning }: SurveyOptions =
   if (adapters.length === 0) {
     throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, { field: 'backend' });
   }
-  await using host = new GpuHost({ adapter, onWarning });
+  await using host = new GpuHost({ adapter, onWarning, onStep });
   const chosen = await host.run('report', null, { signal });
   const tuning = await host.run('tune', null, { signal });
   return { adapters, chosen, chosenBecause: selectionReason(adapters.length, adapter), tuning };
 }
 
-/** Runs known-answer tests on the GPU for the BN254 fields Fr, Fq and Fq2. */
-export async function checkGpu({ adapter, signal, onWarning }: SurveyOptions = {}): Promise<GpuCheck> {
-  await using host = new GpuHost({ adapter, onWarning });
-  const results = await host.run('check-fields', null, { signal });
-  return { ...results, device: host.device ?? '' };
+/**
+ * Compares the GPU's field arithmetic, MSMs and NTTs with the CPU's, and returns the number of results. The MSMs and NTTs
+ * use the limb size of `tuning`. Rejects with `self_check_failed` if a result is incorrect.
+ */
+export async function checkGpu(tuning: Tuning, { signal, ...options }: SurveyOptions = {}): Promise<number> {
+  await using host = new GpuHost(options);
+  const checks = {
+    'field arithmetic': () => host.run('check-fields', null, { signal }),
+    'the MSM in G1': () => host.run('check-msm', { ...tuning, group: 'g1' }, { signal }),
+    'the MSM in G2': () => host.run('check-msm', { ...tuning, group: 'g2' }, { signal }),
+    'the NTT': () => host.run('check-ntt', tuning, { signal }),
+  };
+  let results = 0;
+  for (const [name, check] of Object.entries(checks)) {
+    options.onStep?.(`testing ${name}`);
+    const { checked, failures } = await check();
+    if (failures.length > 0) {
+      const problem = `the GPU (${host.device}) computed incorrect results in ${name}: ${failures.join(', ')}`;
+      const remedy = 'update its driver and repeat the test, or prove on the CPU with --backend wasm';
+      throw new ZkraftError('self_check_failed', problem, { remedy });
+    }
+    results += checked;
+  }
+  return results;
 }
 
 function selectionReason(found: number, adapter: string | undefined): string {

@@ -26,6 +26,7 @@ const LIMBS: LimbBits = 32;
  */
 export const digitsShader = (): Shader =>
   shader({
+    name: 'msm-digits',
     limbBits: LIMBS,
     fields: [],
     buffers: [
@@ -85,6 +86,7 @@ export const SCAN_THREADS = 256;
  */
 export const scanShader = (): Shader =>
   shader({
+    name: 'msm-scan',
     limbBits: LIMBS,
     fields: [],
     buffers: [{ name: 'counts', type: 'array<u32>', writable: true }],

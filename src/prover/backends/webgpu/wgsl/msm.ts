@@ -24,6 +24,7 @@ const NO_BUCKET = '0xffffffffu';
  */
 export const accumulateShader = (group: GroupName, limbBits: LimbBits): Shader =>
   shader({
+    name: `msm-accumulate-${group}`,
     limbBits,
     fields: ['fq'],
     buffers: [
@@ -94,6 +95,7 @@ export const COMBINE = { gather: 0, reduce: 1, multiply: 2 } as const;
  */
 export const combineShader = (group: GroupName, limbBits: LimbBits): Shader =>
   shader({
+    name: `msm-combine-${group}`,
     limbBits,
     fields: ['fq'],
     buffers: [
@@ -189,6 +191,7 @@ fn multiplied(i: u32, step: u32) -> Sum {
  */
 export const collectShader = (group: GroupName, bits: LimbBits): Shader =>
   shader({
+    name: `msm-collect-${group}`,
     limbBits: bits,
     fields: ['fq'],
     buffers: [

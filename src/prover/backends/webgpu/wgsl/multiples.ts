@@ -12,6 +12,7 @@ import { type BufferDeclaration, type Shader, shader } from './shader.ts';
 const tableShader = (
   limbBits: LimbBits,
   parts: {
+    readonly name: string;
     readonly buffers: readonly BufferDeclaration[];
     readonly numbers?: readonly string[];
     readonly functions: string;
@@ -19,6 +20,7 @@ const tableShader = (
   },
 ): Shader =>
   shader({
+    name: parts.name,
     limbBits,
     fields: ['fq'],
     buffers: parts.buffers,
@@ -37,6 +39,7 @@ ${parts.body}
  */
 export const enterShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
+    name: `table-enter-${group}`,
     functions: '',
     buffers: [
       { name: 'elements', type: 'array<Words>' },
@@ -53,6 +56,7 @@ export const enterShader = (group: GroupName, bits: LimbBits): Shader =>
  */
 export const denominatorsShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
+    name: `table-denominators-${group}`,
     functions: coordinateSource(group, bits),
     buffers: [
       { name: 'points', type: 'array<Coordinate>' },
@@ -74,6 +78,7 @@ export const denominatorsShader = (group: GroupName, bits: LimbBits): Shader =>
  */
 export const inversesShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
+    name: `table-inverses-${group}`,
     buffers: [{ name: 'elements', type: 'array<Coordinate>', writable: true }],
     functions: `${coordinateSource(group, bits)}\n${exponentSource()}`,
     body: `  let a = e_unpack(elements[i]);
@@ -124,6 +129,7 @@ const AFFINE = [
  */
 export const affineShader = (group: GroupName, bits: LimbBits): Shader =>
   tableShader(bits, {
+    name: `table-affine-${group}`,
     functions: `${coordinateSource(group, bits)}
 ${machineSource({
   registers: ['inverse', 'before', 'zz', 'zzz'],

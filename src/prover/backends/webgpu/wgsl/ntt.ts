@@ -28,6 +28,7 @@ const THREADS = TILE / 2;
  */
 export const transformShader = (limbBits: LimbBits): Shader =>
   shader({
+    name: 'ntt',
     limbBits,
     fields: ['fr'],
     buffers: [
@@ -170,6 +171,7 @@ export function passNumbers(
  */
 export const tableShader = (limbBits: LimbBits): Shader =>
   shader({
+    name: 'ntt-tables',
     limbBits,
     fields: ['fr'],
     buffers: [

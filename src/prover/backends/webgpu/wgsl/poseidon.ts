@@ -58,6 +58,7 @@ export function hashParameters(bits: LimbBits): bigint[] {
  */
 export const hashesShader = (limbBits: LimbBits): Shader =>
   shader({
+    name: 'poseidon',
     limbBits,
     fields: ['fr'],
     buffers: [

@@ -37,6 +37,7 @@ const zeroOf = (limbBits: LimbBits): string =>
  */
 export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
   shader({
+    name: `quotient-rows-${kind}`,
     limbBits,
     fields: ['fr'],
     buffers: [
@@ -85,6 +86,7 @@ export const rowsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
  */
 export const scalarsShader = (limbBits: LimbBits, kind: QuotientKind): Shader =>
   shader({
+    name: `quotient-scalars-${kind}`,
     limbBits,
     fields: ['fr'],
     buffers: [

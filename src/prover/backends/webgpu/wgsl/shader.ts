@@ -11,6 +11,8 @@ export interface BufferDeclaration {
 }
 
 export interface ShaderParts {
+  /** Identifies the shader in progress messages and errors, such as `msm-accumulate-g2`. */
+  readonly name: string;
   readonly limbBits: LimbBits;
   readonly fields: readonly FieldName[];
   readonly buffers: readonly BufferDeclaration[];
@@ -21,12 +23,13 @@ export interface ShaderParts {
 }
 
 export interface Shader {
+  readonly name: string;
   readonly source: string;
   readonly buffers: readonly BufferDeclaration[];
   readonly numbers: readonly string[];
 }
 
-export function shader({ limbBits, fields, buffers, numbers = [], body }: ShaderParts): Shader {
+export function shader({ name, limbBits, fields, buffers, numbers = [], body }: ShaderParts): Shader {
   const declared = buffers.map(
     ({ name, type, writable }, i) =>
       `@group(0) @binding(${i}) var<storage, ${writable ? 'read_write' : 'read'}> ${name}: ${type};`,
@@ -36,5 +39,5 @@ export function shader({ limbBits, fields, buffers, numbers = [], body }: Shader
     parts.push(`struct Numbers { ${numbers.map((name) => `${name}: u32`).join(', ')} }`);
     parts.push(`@group(0) @binding(${buffers.length}) var<uniform> numbers: Numbers;`);
   }
-  return { source: `${[...parts, body].join('\n')}\n`, buffers, numbers };
+  return { name, source: `${[...parts, body].join('\n')}\n`, buffers, numbers };
 }
