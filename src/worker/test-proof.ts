@@ -18,7 +18,7 @@ export const TEST_FILES = {
   wasm: join(PACKAGE_ROOT, 'circuits', 'backend-test.wasm'),
 };
 export const TEST_INPUT = { x: 3n };
-/** Time limit on the proof. It allows for a driver that compiles its kernels on first use. */
+/** Time limit on the proof. It allows for a program that compiles its kernels, and excludes the shaders of `webgpu`. */
 const TIMEOUT_MS = 120_000;
 /** With limits, the calculator runs as that of a registered circuit does. */
 const WITNESS_LIMITS = { memoryBytes: 2 ** 20, timeoutMs: TIMEOUT_MS };
@@ -49,7 +49,12 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
   const usesGpu = config.backend === 'webgpu';
   steps?.begin(usesGpu ? 'opening the GPU' : 'testing the backend with a proof');
   const onGpuStep = (step: string): void => steps?.setDetail(`last step: ${step}`);
-  await using prover = await createProver({ ...config, threads: 1, forceGpu: true, onGpuStep });
+  // The first failure is the cause of the others, and includes the remedy.
+  let gpuFailure: string | undefined;
+  const onGpuFailure = (message: string): void => {
+    gpuFailure ??= message;
+  };
+  await using prover = await createProver({ ...config, threads: 1, forceGpu: true, onGpuStep, onGpuFailure });
   signal.throwIfAborted();
   if (usesGpu) steps?.begin(`making a test proof on ${prover.device}`);
   signal.addEventListener('abort', abort);
@@ -61,8 +66,7 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
     });
     const options = { signal: stop.signal, timeoutMs: TIMEOUT_MS, witnessLimits: WITNESS_LIMITS, onOutput };
     const { proof, backend } = await prover.prove(circuit, TEST_INPUT, options);
-    if (backend !== prover.backend)
-      throw new ZkraftError('prover_crashed', prover.gpuFailure ?? 'the GPU gave no proof');
+    if (backend !== prover.backend) throw new ZkraftError('prover_crashed', gpuFailure ?? 'the GPU gave no proof');
     if (await prover.verify(circuit.verificationKey, proof, [0n], options))
       throw new ZkraftError('prover_crashed', 'the verifier accepted a false claim');
   } catch (cause) {

@@ -676,18 +676,20 @@ export class SharedQueue {
     if (this.#isForced) for (const request of this.#requests) request.avoidsGpu ||= request.key === key;
     const { code, message } = ZkraftError.from(reason);
     if (isRepeated || reason === KEY_INVALID || code === 'shutting_down' || this.#closing.signal.aborted) return;
-    this.#warn(`GPU proving failed for ${circuitId}: ${message}; the CPU threads finish the work`);
+    this.#warn(`GPU proving failed for ${circuitId}: ${message}`, 'the CPU threads finish the work');
   }
 
   #stopUsingGpu(): void {
     if (this.#hasMiscalculated) return;
     this.#hasMiscalculated = true;
-    this.#warn('the GPU computed an incorrect result, so the CPU threads prove from now on; update its driver');
+    this.#warn('the GPU computed an incorrect result; update its driver', 'the CPU threads prove from now on');
   }
 
-  #warn(message: string): void {
+  /** `onGpuFailure` does not receive the consequence, because its caller may stop instead. */
+  #warn(failure: string, consequence: string): void {
     const { onGpuFailure, onWarning = (text: string) => process.emitWarning(text) } = this.#context.settings;
-    (onGpuFailure ?? onWarning)(message);
+    if (onGpuFailure) onGpuFailure(failure);
+    else onWarning(`${failure}; ${consequence}`);
   }
 }
 
