@@ -62,6 +62,8 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
 
 /** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
 const ENTRY_POINTS = new Set([
+  // The timing page keeps this deadline, and must not bundle the shaders.
+  'src/prover/backends/webgpu/device/compile-deadline.ts',
   'src/cli/test-network.js',
   'src/client/node.ts',
   'src/client/job-files.ts',
