@@ -80,6 +80,9 @@ HEALTHCHECK --interval=10s --timeout=30s --start-period=30s --retries=3 \
 CMD ["gateway"]
 
 FROM runtime AS worker
+# Google Kubernetes Engine mounts NVIDIA's libraries here, and does not run ldconfig. Both the Vulkan driver and a CUDA
+# prover in an image that extends this one need them.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64:/usr/local/nvidia/lib
 EXPOSE 9464
 # The check competes with the proving threads for the container's CPU, and can take several seconds to start.
 HEALTHCHECK --interval=10s --timeout=30s --start-period=30s --retries=3 \
@@ -93,12 +96,16 @@ RUN find node_modules/webgpu/dist -mindepth 1 -maxdepth 1 ! -name "linux-$(node 
 # An experimental worker for a GPU. Mesa has the Vulkan drivers for AMD and Intel, the software adapter lavapipe, and
 # the layer that selects one of several identical cards. It comes from the backports, because Dawn rejects Debian 12's
 # lavapipe. NVIDIA's container runtime mounts the host's driver, which does not load without libegl1 and libxext6.
+# Not every host mounts the file that registers that driver with EGL.
 FROM worker AS worker-gpu
 USER 0:0
 RUN echo 'deb http://deb.debian.org/debian bookworm-backports main' > /etc/apt/sources.list.d/backports.list \
   && apt-get update \
   && apt-get install --yes --no-install-recommends --target-release bookworm-backports \
     libvulkan1 mesa-vulkan-drivers libegl1 libxext6 \
+  && mkdir -p /usr/share/glvnd/egl_vendor.d \
+  && echo '{"file_format_version":"1.0.0","ICD":{"library_path":"libEGL_nvidia.so.0"}}' \
+    > /usr/share/glvnd/egl_vendor.d/10_nvidia.json \
   && rm -r /var/lib/apt/lists/* \
   && apt-get clean
 COPY --from=webgpu /build/node_modules/webgpu node_modules/webgpu

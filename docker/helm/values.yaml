@@ -114,6 +114,8 @@ poolDefaults:
   runtimeClassName: ''
   # Groups that own a GPU's device files.
   supplementalGroups: []
+  # Further environment variables, such as those of a driver. Each has a name, and a value or valueFrom.
+  extraEnv: []
   settings: {}
 
 # Contract followers by name. Each runs `zkraft trees follow` on an existing tree, and has these values:

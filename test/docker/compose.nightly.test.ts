@@ -252,7 +252,10 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     );
     // With --rm, Podman would lose the exit code.
     const run = '--file gpu.yaml run --no-deps -T';
-    await assert.rejects(compose(`${run} worker-gpu`), /exited with 4:.*no GPU was found: .*NVIDIA container runtime/s);
+    await assert.rejects(
+      compose(`${run} worker-gpu`),
+      /exited with 4:.*no GPU is usable: no card is visible.*--runtime nvidia/s,
+    );
     const script = `seq 3 >${DATA}/leaves; ${ZKRAFT} prove --backend webgpu --leaves ${DATA}/leaves --index 1 --depth 4 --out ${DATA}/proof`;
     const proved = await compose(
       `${run} --env VK_LOADER_DRIVERS_DISABLE= --entrypoint sh worker-gpu -c '${script}' 2>&1`,

@@ -174,6 +174,20 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.equal(gateway['circuits.allow_single_party_keys'], false);
   });
 
+  it("a pool's extraEnv reaches only its workers, and can show the software adapter", async () => {
+    const extraEnv = [
+      { name: 'LD_LIBRARY_PATH', value: '/opt/driver/lib' },
+      { name: 'CUDA_LICENSE', valueFrom: { secretKeyRef: { name: 'prover', key: 'license' } } },
+      { name: 'VK_LOADER_DRIVERS_DISABLE', value: '' },
+    ];
+    const manifests = await render(...FULL, `--set-json=pools.gpu.extraEnv=${JSON.stringify(extraEnv)}`);
+    const extraOf = (from: Manifest[], pod: string) =>
+      named(podsOf(from), pod).container.env?.filter(({ name }) => !name.startsWith('ZKRAFT_'));
+    assert.deepEqual(extraOf(manifests, 'worker-gpu'), extraEnv);
+    assert.deepEqual(extraOf(manifests, 'worker-cpu'), []);
+    assert.deepEqual(extraOf(full, 'worker-gpu'), [{ name: 'VK_LOADER_DRIVERS_DISABLE', value: 'lvp_*' }]);
+  });
+
   it('a pool that selects avx2 runs only on amd64 nodes, and the other pools are unchanged', () => {
     const of = (name: string) => [configOf(name)['zkp.kernel'], named(podsOf(full), name).spec.nodeSelector];
     assert.deepEqual(of('worker-cpu'), ['avx2', { 'example.com/pool': 'compute', 'kubernetes.io/arch': 'amd64' }]);
@@ -251,6 +265,8 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'database.trial.enabled=false': /database\.secret: name a Secret/,
       'database.secret=also': /database\.secret: name a Secret/,
       'pools.cpu.treads=4': /pools\/cpu.*treads/,
+      'pools.cpu.extraEnv[0].value=x': /extraEnv.*name/,
+      'pools.cpu.extraEnv[0].name=ZKRAFT_WORKER_ID': /pools\.cpu\.extraEnv has the setting ZKRAFT_WORKER_ID/,
       'pools.GPU.threads=4': /pools.*GPU/,
       'pools.cpu.threads=64': /pools\.cpu\.memoryMiB must be at least 4608/,
       'pools.cpu.backend=command': /pools\.cpu\.backend is command/,

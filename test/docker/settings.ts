@@ -10,6 +10,7 @@ import { MAIN } from '../support/cli.ts';
 /** Environment variables that configure Node.js rather than zkraft. */
 const NODE_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'NODE_OPTIONS', 'TMPDIR'];
 const GPU_DRIVER_VARIABLES = [
+  'LD_LIBRARY_PATH',
   'NVIDIA_DRIVER_CAPABILITIES',
   'NVIDIA_VISIBLE_DEVICES',
   'VK_LOADER_DRIVERS_DISABLE',

@@ -33,6 +33,11 @@
 {{- if dig "limits" "memory" "" .resources }}
 {{- fail (printf "pools.%s.resources.limits.memory would contradict the pool's size; set memoryMiB instead" $name) }}
 {{- end }}
+{{- range .extraEnv }}
+{{- if hasPrefix "ZKRAFT_" .name }}
+{{- fail (printf "pools.%s.extraEnv has the setting %s; move it to the pool's settings" $name .name) }}
+{{- end }}
+{{- end }}
 {{- if and (eq .backend "command") (not (and .image (get $settings "zkp.command"))) }}
 {{- fail (printf "pools.%s.backend is command; set its image to one that has the program, and settings.zkp.command" $name) }}
 {{- end }}

@@ -58,7 +58,12 @@ spec:
               "metrics.host" "0.0.0.0"
               "metrics.port" 9464 }}
             {{- include "zkraft.env" (dict "root" $ "fixed" $fixed "own" .settings "path" (printf "pools.%s.settings" $name)) | indent 12 }}
-            {{- if eq .backend "webgpu" }}
+            {{- $extraNames := list }}
+            {{- range .extraEnv }}
+            {{- $extraNames = append $extraNames .name }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- if and (eq .backend "webgpu") (not (has "VK_LOADER_DRIVERS_DISABLE" $extraNames)) }}
             # Hide the software adapter, so that a worker that cannot reach its GPU fails with an error.
             - { name: VK_LOADER_DRIVERS_DISABLE, value: lvp_* }
             {{- end }}
