@@ -1,5 +1,5 @@
 /** The benchmarks for authors of kernels, which `npm run bench:kernels` runs. They are not part of the package. */
-import { GpuHost } from '../../src/prover/backends/webgpu/index.ts';
+import { GpuHost, softwareWarning } from '../../src/prover/backends/webgpu/index.ts';
 import { type BenchContext, type Benchmark, benchmark } from '../harness/benchmark.ts';
 import { count, list, optional, type ValuesOf } from '../harness/flags.ts';
 import type { Findings, Params } from '../harness/report.ts';
@@ -65,7 +65,9 @@ function field(options: Options<'kernel'>, context: BenchContext): Promise<Findi
  * The hashes, roots and MSM results of the two backends are compared. Rejects with `backend_unavailable` without a GPU.
  */
 async function gpu(options: ValuesOf<typeof GPU_OPTIONS>, context: BenchContext): Promise<Findings> {
-  const defaults = GPU_DEFAULTS[(await hasSoftwareAdapter()) ? 'software' : 'hardware'];
+  const adapter = await describeAdapter();
+  const warning = await softwareWarning(adapter);
+  const defaults = GPU_DEFAULTS[adapter.software ? 'software' : 'hardware'];
   const { depth = defaults.depth, trees = defaults.trees, batch: batchMax = defaults.batch, threads } = options;
   const { runs = defaults.runs, launches = defaults.launches } = options;
   const caseOf = (title: string, params: Params, ...sides: KernelCase['sides']): KernelCase => ({
@@ -86,10 +88,10 @@ async function gpu(options: ValuesOf<typeof GPU_OPTIONS>, context: BenchContext)
   ];
   const plan = { cases, script, circuit: merkle(depth), headline: -1 };
   // Drop the warnings of a busy machine: a process that waits for a GPU uses little CPU time on an idle machine too.
-  return { ...(await measure(plan, { ...options, runs, launches }, context)), warnings: [] };
+  return { ...(await measure(plan, { ...options, runs, launches }, context)), warnings: warning ? [warning] : [] };
 }
 
-async function hasSoftwareAdapter(): Promise<boolean> {
+async function describeAdapter() {
   await using host = new GpuHost();
-  return (await host.run('report', null)).software;
+  return await host.run('report', null);
 }

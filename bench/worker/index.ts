@@ -36,7 +36,9 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const { config, signal } = context;
   const { threads = threadCounts(readBudget().concurrency), seconds } = options;
   const gpuAdapter = config.get('zkp.gpu_adapter');
-  const described = await describeBackends({ gpuAdapter, command: config.get('zkp.command') });
+  const [warnings, failures] = [new Set<string>(), new Set<string>()];
+  const onWarning = (message: string): void => void warnings.add(message);
+  const described = await describeBackends({ gpuAdapter, onWarning, command: config.get('zkp.command') });
   const { hasAvx2, tierNotes } = await planTiers(config.get('zkp.kernel'));
   const { setups, notes, device } = planSteps(described, options.backends, threads, hasAvx2);
   notes.push(...tierNotes);
@@ -50,8 +52,6 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const memory_limit_mb = config.get('worker.memory_mb');
 
   const circuits: CircuitSteps[] = [];
-  const [warnings, failures] = [new Set<string>(), new Set<string>()];
-  const onWarning = (message: string): void => void warnings.add(message);
   const gpu: Record<string, string | number> | undefined = device === undefined ? undefined : { adapter: device };
   const findings = (): Findings => {
     const found = workerFindings(circuits, { flags: publicFlags, isGpuEmulated: isEmulated(device) });

@@ -130,7 +130,7 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     const within = await launchBrowser();
     try {
       const { report, errors } = await finish(await start(t, { within }));
-      assert.match(errors, /^zkraft on WebGPU: no GPU was found: use a current browser/);
+      assert.match(errors, /^zkraft on WebGPU: no GPU was found; use a current browser/);
       assert.match(report, OTHER_ROWS);
     } finally {
       await within.close();

@@ -9,8 +9,8 @@ describe('zkraft info', () => {
     const text = await callCli(['info', '--gpu-test', ...UNKNOWN_ADAPTER]);
     assert.equal(text.code, 4, text.stderr);
     assert.equal(text.stdout, '');
-    // A machine without any GPU reports "no GPU was found" instead of saying that no GPU has the requested name.
-    assert.match(text.stderr, /no GPU (was found: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
+    // A machine without any GPU reports "no GPU is usable" instead of saying that no GPU has the requested name.
+    assert.match(text.stderr, /no GPU (is usable: |has "missing-gpu" in its name; ).*\[backend_unavailable\]/);
     const { code, json } = await callCli(['info', '--gpu-test', '--json', ...UNKNOWN_ADAPTER]);
     assert.equal(code, 4);
     assert.equal((json().error as { code: string }).code, 'backend_unavailable');

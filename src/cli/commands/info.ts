@@ -45,6 +45,7 @@ export const info = defineCommand(
       kernel: config.get('zkp.kernel'),
       gpuAdapter: config.get('zkp.gpu_adapter'),
       command: config.get('zkp.command'),
+      onWarning: (message) => context.terminal.warn(message),
     });
     const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
     const postgres = await describePostgresBinaries();

@@ -20,6 +20,7 @@ import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { create as createWasmBackend, type WasmBackend } from '../wasm/backend.ts';
 import type { AssistedCalls } from './assist-calls.ts';
+import { softwareWarning } from './device/adapter.ts';
 import { deviceOf, type MsmDevice } from './gpu-proving.ts';
 import { GpuHost } from './host/index.ts';
 import { type QueueContext, SharedQueue } from './shared-queue.ts';
@@ -49,7 +50,9 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
 async function openGpu({ gpuAdapter, onWarning, onGpuFailure, onGpuStep }: ProverSettings): Promise<GpuHost> {
   const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure, onStep: onGpuStep });
   try {
-    await gpu.run('report', null);
+    const report = await gpu.run('report', null);
+    const warning = onWarning && (await softwareWarning(report));
+    if (warning !== undefined) onWarning?.(warning);
     return gpu;
   } catch (error) {
     await gpu.close();

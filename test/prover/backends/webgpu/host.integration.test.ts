@@ -169,19 +169,18 @@ describe('GPU process restart backoff', () => {
     assert.equal(host.incarnation, 3);
   });
 
-  it('if there is no GPU, GpuHost warns once and does not start a new process for every call', async (t) => {
+  it('if there is no GPU, GpuHost rejects without a warning, and does not start a new process for every call', async (t) => {
     t.mock.method(performance, 'now', () => 0);
     const received: string[] = [];
     const onWarning = (line: string): unknown => received.push(line);
     await using host = new GpuHost<FakeCalls>({ file: FILE, adapter: 'none', onWarning });
-    await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /no GPU was found/));
+    await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /^no GPU was found$/));
     await assert.rejects(host.run('echo', 1), isCodedError('backend_unavailable', /retried in 600 s/));
     assert.equal(host.incarnation, 1);
     await using withoutBackoff = fakeHost({ adapter: 'none', onWarning });
     for (const i of [1, 2]) await assert.rejects(withoutBackoff.run('echo', i), { code: 'backend_unavailable' });
     assert.equal(withoutBackoff.incarnation, 2);
-    const line = 'no GPU was found; last output: "no such library"';
-    assert.deepEqual(received, [line, line], 'each host must warn once');
+    assert.deepEqual(received, []);
   });
 });
 

@@ -2,7 +2,9 @@
 import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
-import { Gpu } from './gpu.ts';
+import { findDeviceFiles } from './device-files.ts';
+import { type Cause, diagnose } from './diagnosis.ts';
+import { type AdapterReport, Gpu } from './gpu.ts';
 
 /** Strong references to Dawn instances. Dawn aborts if an instance is garbage-collected while it has a live device. */
 const instances = new Set<GPU>();
@@ -25,29 +27,30 @@ function load(): typeof import('webgpu') {
   try {
     return require('webgpu') as typeof import('webgpu');
   } catch (cause) {
-    const text = 'the webgpu package is not installed or does not support this platform';
-    const remedy = 'run npm install webgpu or use the wasm backend';
+    const isInstalled =
+      (cause as NodeJS.ErrnoException).code !== 'MODULE_NOT_FOUND' || messageOf(cause).includes('dawn.node');
+    const [reason] = messageOf(cause).split('\n');
+    const text = `the webgpu package ${isInstalled ? `cannot be loaded on this system ("${reason}")` : 'is not installed'}`;
+    const remedy = `${isInstalled ? 'use the worker-gpu image' : 'run npm install webgpu'} or use the wasm backend`;
     throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause, remedy });
   }
 }
-
-/** Driver installation advice by platform, shown if no GPU is found. */
-const REMEDIES: Readonly<Partial<Record<NodeJS.Platform, string>>> = {
-  linux:
-    'install a Vulkan driver. On Debian and Ubuntu, install libvulkan1 and either mesa-vulkan-drivers (AMD, Intel) or the NVIDIA graphics libraries (libnvidia-gl-* or nvidia-vulkan-icd). The account that runs zkraft needs the group of /dev/dri/renderD*; under systemd, the drop-in gpu.conf adds it. A container needs the worker-gpu image, and either /dev/dri with that group or the NVIDIA container runtime',
-  darwin: 'macOS needs no additional Metal driver, but a virtual machine may lack a GPU; use the wasm backend',
-  win32: 'install a Direct3D 12 driver for your GPU',
-};
-
-export const driverAdvice = (platform: NodeJS.Platform = process.platform): string =>
-  REMEDIES[platform] ?? `WebGPU is not supported on ${platform}; use the wasm backend`;
 
 /**
  * Opens a device with Dawn's `options`, such as `backend=vulkan` or `adapter=<name>`. With `backend=null`, Dawn validates
  * shaders without running them. Rejects with `backend_unavailable` if there is no adapter or no `webgpu` package.
  */
-export const openDawn = async (options: readonly string[] = []): Promise<Gpu> =>
-  await Gpu.open(startDawn(options), driverAdvice());
+export async function openDawn(options: readonly string[] = []): Promise<Gpu> {
+  return await Gpu.open(startDawn(options)).catch(async (error: unknown) => {
+    if (error instanceof ZkraftError) throw await noGpuError();
+    const [reason] = messageOf(error).split('\n');
+    const remedy = 'check that the card has free memory, update its driver, or use --backend wasm';
+    throw new ZkraftError('backend_unavailable', `Dawn cannot open the GPU ("${reason}")`, {
+      field: 'backend',
+      remedy,
+    });
+  });
+}
 
 export interface FoundAdapter {
   /** Device name as reported by the driver. */
@@ -71,34 +74,69 @@ async function dawnAdapters(): Promise<readonly FoundAdapter[]> {
     await gpu.requestAdapter();
     return [];
   } catch (thrown) {
-    const text = messageOf(thrown);
-    return [...text.matchAll(LISTED)].map(([, backend = '', name = '']) => ({ name, backend }));
+    return adaptersIn(messageOf(thrown));
   }
+}
+
+const adaptersIn = (text: string): FoundAdapter[] =>
+  [...text.matchAll(LISTED)].map(([, backend = '', name = '']) => ({ name, backend }));
+
+const LISTING_TIMEOUT_MS = 30_000;
+
+/** Lists the adapters in a new process with further environment variables, and returns its standard error. */
+function logOfListing(variables: NodeJS.ProcessEnv): Promise<string> {
+  const program = `const gpu = require(process.argv[1]).create(['${NO_MATCH}']);
+    (async () => gpu.requestAdapter())().catch((error) => console.error(error.message))`;
+  const args = ['--eval', program, require.resolve('webgpu')];
+  const env = { ...process.env, ...variables };
+  return new Promise((resolve, reject) => {
+    execFile(
+      process.execPath,
+      args,
+      { env, timeout: LISTING_TIMEOUT_MS, killSignal: 'SIGKILL' },
+      (error, _, stderr) => {
+        if (!error?.killed) resolve(stderr);
+        else reject(unavailable(`the GPU drivers did not list their devices within ${LISTING_TIMEOUT_MS} ms`));
+      },
+    );
+  });
+}
+
+/** Observes why a card is missing. Loads no driver into this process. */
+async function findCause(): Promise<Cause | undefined> {
+  const [log, devices] = await Promise.all([logOfListing({ VK_LOADER_DEBUG: 'all' }), findDeviceFiles()]);
+  const accepted = adaptersIn(log).map(({ name }) => name);
+  return diagnose({ platform: process.platform, log, accepted, devices, env: process.env });
+}
+
+/** Returns a `backend_unavailable` error that adds the cause and its remedy to `symptom`. */
+export async function noGpuError(symptom = 'no GPU is usable', field = 'backend'): Promise<ZkraftError> {
+  const cause = await findCause();
+  const text = cause === undefined ? symptom : `${symptom}: ${cause.problem}`;
+  return new ZkraftError('backend_unavailable', text, { field, remedy: cause?.remedy });
+}
+
+/** Returns a warning with the cause if the opened adapter is a software adapter that takes the place of a card. */
+export async function softwareWarning({ software }: AdapterReport): Promise<string | undefined> {
+  const cause = software ? await findCause().catch(() => undefined) : undefined;
+  return cause && `the GPU is emulated in software, which is slow: ${cause.problem}; ${cause.remedy}`;
 }
 
 const LAYER_LISTED = /^ {2}GPU \d+: \S+ "(.*)" \D*?(?: ([\da-f]{4,}:[\da-f]{2}:[\da-f]{2}\.\d))?$/gm;
 /** The address that the layer prints for a device that has none. It belongs to the host bridge. */
 const NO_ADDRESS = '0000:00:00.0';
-const LAYER_TIMEOUT_MS = 30_000;
 
 /**
  * Lists the Vulkan devices of all drivers with Mesa's device selection layer, or none if the layer is not installed. The
  * layer prints its list to standard error and then exits, so it needs a process of its own.
  */
-function layerDevices(): Promise<readonly FoundAdapter[]> {
-  const args = ['--eval', 'require(process.argv[1]).create([]).requestAdapter()', require.resolve('webgpu')];
-  const env = { ...process.env, MESA_VK_DEVICE_SELECT: 'list' };
-  return new Promise((resolve, reject) => {
-    execFile(process.execPath, args, { env, timeout: LAYER_TIMEOUT_MS, killSignal: 'SIGKILL' }, (error, _, stderr) => {
-      const devices = [...stderr.matchAll(LAYER_LISTED)].map(([, name = '', pci]) => ({
-        name,
-        backend: 'vulkan',
-        pci: pci === NO_ADDRESS ? undefined : pci,
-      }));
-      if (!error?.killed) resolve(devices);
-      else reject(unavailable(`the Vulkan drivers did not list their devices within ${LAYER_TIMEOUT_MS} ms`));
-    });
-  });
+async function layerDevices(): Promise<readonly FoundAdapter[]> {
+  const log = await logOfListing({ MESA_VK_DEVICE_SELECT: 'list' });
+  return [...log.matchAll(LAYER_LISTED)].map(([, name = '', pci]) => ({
+    name,
+    backend: 'vulkan',
+    pci: pci === NO_ADDRESS ? undefined : pci,
+  }));
 }
 
 /**
@@ -130,8 +168,9 @@ export async function selectAdapter(selector: string): Promise<readonly string[]
     : found.find(({ name }) => name.toLowerCase().includes(selector.toLowerCase()));
   if (wanted === undefined) {
     const listed = found.map(({ name }, index) => (isIndex ? `${index}: ${name}` : name)).join('; ');
-    const others = found.length === 0 ? `no GPU was found: ${driverAdvice()}` : `available adapters: ${listed}`;
-    throw unavailable(`no GPU has ${isIndex ? `the index ${selector}` : `"${selector}" in its name`}; ${others}`);
+    const others = found.length === 0 ? 'no GPU is usable' : `available adapters: ${listed}`;
+    const symptom = `no GPU has ${isIndex ? `the index ${selector}` : `"${selector}" in its name`}; ${others}`;
+    throw await noGpuError(symptom, 'zkp.gpu_adapter');
   }
   // Dawn takes the first adapter whose name contains the given one, and has no other filter.
   const matching = found.flatMap(({ name }, index) => (name.includes(wanted.name) ? [index] : []));

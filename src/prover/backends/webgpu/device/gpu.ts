@@ -31,7 +31,8 @@ export interface AdapterReport {
   readonly features: readonly string[];
 }
 
-const SOFTWARE = /llvmpipe|lavapipe|swiftshader|softpipe|software|basic render/i;
+/** Matches the names of software adapters. */
+export const SOFTWARE = /llvmpipe|lavapipe|swiftshader|softpipe|software|basic render/i;
 
 function reportOf({ info, limits, features }: GPUAdapter): AdapterReport {
   const { vendor, architecture, device, description } = info;
@@ -77,12 +78,12 @@ export class Gpu {
   #uncapturedError: string | undefined;
 
   /** Opens a device of Dawn or of `navigator.gpu`. Rejects with `backend_unavailable` and `advice` if there is no adapter. */
-  static async open(gpu: GPU, advice: string): Promise<Gpu> {
+  static async open(gpu: GPU, advice?: string): Promise<Gpu> {
     const adapter =
       (await gpu.requestAdapter({ powerPreference: 'high-performance' })) ??
       (await gpu.requestAdapter({ featureLevel: 'compatibility' }));
     if (!adapter) {
-      throw new ZkraftError('backend_unavailable', `no GPU was found: ${advice}`, { field: 'backend' });
+      throw new ZkraftError('backend_unavailable', 'no GPU was found', { field: 'backend', remedy: advice });
     }
     const { maxStorageBufferBindingSize, maxBufferSize, maxStorageBuffersPerShaderStage } = adapter.limits;
     const device = await adapter.requestDevice({

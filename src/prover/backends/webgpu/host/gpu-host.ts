@@ -34,7 +34,7 @@ export interface GpuHostOptions {
   readonly backoff?: BackoffOptions;
   /** Receives the child process's filtered standard error output and the reasons for its failures. */
   readonly onWarning?: ((message: string) => void) | undefined;
-  /** Called instead of `onWarning` when the process has died or failed to start. */
+  /** Called instead of `onWarning` when the process has died or failed to restart. */
   readonly onFailure?: ((message: string) => void) | undefined;
   /** Called when a slow step begins, with a phrase such as "compiling the shader ntt". */
   readonly onStep?: ((step: string) => void) | undefined;
@@ -296,9 +296,9 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     const isPermanent = this.#process?.hasCompileTimedOut === true;
     const delayMs = isPermanent ? Infinity : backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
     this.#crashes += 1;
-    // Warn only when the reason changes, so that a machine without a GPU logs one line.
-    if (this.#backoff?.reason.message !== reason.message)
-      (this.#options.onFailure ?? this.#options.onWarning)?.(reason.message);
+    // If the GPU has never opened, the caller fails with this error, and a warning would print it twice.
+    const isNews = this.#report !== undefined && this.#backoff?.reason.message !== reason.message;
+    if (isNews) (this.#options.onFailure ?? this.#options.onWarning)?.(reason.message);
     this.#backoff = { reason, untilMs: performance.now() + delayMs };
     this.#rejectAll(reason);
   }

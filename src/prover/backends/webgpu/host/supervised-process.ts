@@ -55,7 +55,7 @@ export class SupervisedProcess {
   constructor(options: SupervisedOptions) {
     const { file, selection } = options;
     this.#options = options;
-    // Standard error lines are reported as warnings only once the process is ready. If startup fails, the last line
+    // Standard error lines are reported as warnings only once the process is ready. If it crashes, the last line
     // that `StderrFilter` accepted is added to the error.
     this.#stderr = new StderrFilter((line) => {
       if (this.isReady) options.onWarning(line);
@@ -76,7 +76,9 @@ export class SupervisedProcess {
       this.#child.on('close', (code, signal) => {
         this.#stderr.end();
         const reason = this.#broken ?? crashed(`it exited with ${signal ?? `code ${code}`}`);
-        const lastOutput = this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
+        const isDiagnosed = reason.code === 'backend_unavailable';
+        const lastOutput =
+          isDiagnosed || this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
         this.#end(ZkraftError.fromJSON({ ...reason.toJSON(), message: reason.message + lastOutput }));
         resolve();
       });
@@ -206,9 +208,9 @@ const PART_CHARS_MAX = 4_096;
 
 /**
  * Patterns of standard error lines to ignore because they also appear on healthy machines: blank lines, source
- * locations, and Dawn's notices that it lowered a limit.
+ * locations, Dawn's notices that it lowered a limit, and Mesa's search for a display.
  */
-const HARMLESS = [/artificially reduced/, /^\s*at .*:\d+\)?$/, /^\s*$/];
+const HARMLESS = [/artificially reduced/, /XDG_RUNTIME_DIR/, /^\s*at .*:\d+\)?$/, /^\s*$/];
 
 /** Turns the repetitive standard error output of Dawn and drivers into a few short, distinct warnings. */
 class StderrFilter {

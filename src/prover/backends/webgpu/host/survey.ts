@@ -2,7 +2,7 @@
 import { ZkraftError } from '../../../../common/core/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
-import { driverAdvice, isAdapterIndex } from '../device/adapter.ts';
+import { isAdapterIndex, noGpuError } from '../device/adapter.ts';
 import type { AdapterReport, Tuning } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
 
@@ -23,12 +23,10 @@ export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarni
 /** Lists the adapters and measures the selected one. Rejects with `backend_unavailable` if none is usable. */
 export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyOptions = {}): Promise<GpuSurvey> {
   // List the adapters with Dawn's null backend, which needs no GPU. This distinguishes a missing adapter from one that
-  // crashes when opened.
-  await using lister = new GpuHost({ onWarning, dawn: ['backend=null'] });
+  // crashes when opened. Its warnings would repeat the diagnosis.
+  await using lister = new GpuHost({ dawn: ['backend=null'] });
   const adapters = await lister.run('adapters', null, { signal });
-  if (adapters.length === 0) {
-    throw new ZkraftError('backend_unavailable', `no GPU was found: ${driverAdvice()}`, { field: 'backend' });
-  }
+  if (adapters.length === 0) throw await noGpuError();
   await using host = new GpuHost({ adapter, onWarning, onStep });
   const chosen = await host.run('report', null, { signal });
   const tuning = await host.run('tune', null, { signal });
