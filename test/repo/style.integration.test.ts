@@ -15,6 +15,7 @@ const MESSAGE_READERS = {
   'src/common/rpc/channel-sockets.ts': 'gRPC',
   'src/coordinator/service/grpc-server.ts': 'gRPC',
   'src/gateway/notifications/webhook-request.ts': 'request-filtering-agent',
+  'src/prover/backends/webgpu/device/adapter.ts': 'Dawn and Node',
   'src/prover/setup/compiler-warnings.ts': 'circom',
   'src/prover/witness/calculator.ts': 'V8',
   'src/prover/witness/call-chain.ts': 'a witness calculator',

@@ -25,7 +25,7 @@ describe("Debian 12's Mesa", { skip: WITHOUT_NAMESPACES || (!isBookworm && 'need
   for (const command of [
     'info --gpu-test',
     'prove --backend webgpu --leaves ../leaves --index 1 --depth 4 --out proof',
-    'prove --backend webgpu --leaves ../leaves --index 1 --depth 4 --out proof --zkp-gpu-adapter 0',
+    'info --gpu-test --zkp-gpu-adapter 0',
     'bench worker --backends wasm,webgpu',
   ]) {
     it(`zkraft ${command} gives Dawn's reason once`, () => {
