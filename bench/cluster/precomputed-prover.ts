@@ -16,7 +16,7 @@ import type { Statement } from './statements.ts';
 
 export class PrecomputedProver implements Prover {
   readonly slots: number;
-  readonly usage = { busyThreads: 0, waiting: 0, memoryBytes: 0 };
+  readonly usage = { busyThreads: 0, waiting: 0, memoryBytes: 0, idleKeyBytes: 0 };
   readonly backend = 'wasm';
   readonly threads: number;
   readonly #byRoot: ReadonlyMap<string, ProveResult>;

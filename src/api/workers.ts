@@ -1,5 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/cluster/workers and /api/v1/cluster/invitations. */
 
+import { TUNING_NOTE_CODES } from '../common/index.ts';
 import {
   closed,
   count,
@@ -42,6 +43,7 @@ const workerFields = {
       'ejected',
       'paused',
       'stopping',
+      'stopped',
       'drained',
       'incompatible',
       'quarantined',
@@ -49,7 +51,7 @@ const workerFields = {
     {
       title: 'WorkerState',
       description:
-        'the first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
+        'the first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
     },
   ),
   reason: nullable(
@@ -67,6 +69,9 @@ const workerFields = {
   kernel: Type.Optional(
     text('the kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none'),
   ),
+  notes: Type.Array(Type.String(), {
+    description: `the worker's own tuning notes, which are not faults: ${TUNING_NOTE_CODES.join(', ')}; empty unless it is connected`,
+  }),
   slots: count('number of assignments that the worker can hold'),
   owners: ownersLimit,
   slots_max: slotsLimit,
@@ -129,6 +134,12 @@ export const workerResponse = successResponse(
           Type.Object({
             threads: count('threads that can compute'),
             busy_threads: count('threads that are computing'),
+            cpus: count("CPUs that the worker's affinity and quota allow, rounded up"),
+            cpu_percent: Type.Optional(
+              count(
+                'CPU time that the worker got, as a percentage of what it needed; the lowest measurement of the last minute, if there is one',
+              ),
+            ),
             memory_used_bytes: count('memory reserved for loaded keys and running proofs'),
             proofs_completed: count("proofs that were accepted since the worker's process started"),
             proofs_failed: count('attempts that failed in that time, including those with a wrong input'),
@@ -147,7 +158,10 @@ export const workerResponse = successResponse(
             epoch: count('the lease epoch'),
             started: flag('whether the worker has started to prove the task'),
           }),
-          { description: 'the tasks that are assigned to the worker' },
+          {
+            description:
+              'up to 10,000 tasks that are assigned to the worker or, if the ID names an identity, to its workers',
+          },
         ),
       },
       { title: 'WorkerDetails' },

@@ -12,6 +12,7 @@ import {
   factLines,
   identityLines,
   newsLines,
+  noteLines,
   offerLines,
   statusLineParts,
 } from './worker-view.ts';
@@ -56,7 +57,11 @@ export async function runWorker(
     },
     onChange: (step) => void record?.setStep(step),
   });
-  const onHealth = (health: WorkerHealth, isNews: boolean): void => {
+  let isIdentityShown = false;
+  const onHealth = (health: WorkerHealth, isNews: boolean, newNotes: readonly string[]): void => {
+    if (!isIdentityShown) show(identityLines(health));
+    isIdentityShown = true;
+    if (newNotes.length > 0) show(noteLines(newNotes));
     if (isNews) show(newsLines(health, new Date()));
     line?.show(statusLineParts(health));
   };
@@ -79,8 +84,6 @@ export async function runWorker(
     });
     const display = { steps, onHealth, healthLogger };
     const service = await launch.launchWorker(config, { prover, logger, joined, display });
-    const hint = logsToTerminal && !logger.isLevelEnabled('info') ? launch.kernelHint(config, prover) : undefined;
-    show([...identityLines(service.health()), ...factLines({ Hint: hint })]);
     services.addClosable('status line', async () => {
       line?.stop();
       show(closingLines(service.health()));

@@ -8,7 +8,7 @@ import type {
   Statistics,
   Usage,
 } from '../client/index.ts';
-import { formatBytes, plural } from '../common/index.ts';
+import { formatBytes, plural, TUNING_NOTES } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
 /** The JSON result of the command. A part is absent if the API key lacks the scope for it, or if it cannot be read. */
@@ -155,6 +155,7 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
     ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
     ...releaseLines(workers, members.find((member) => member.is_leader)?.software_version),
     ...reasonLines(workers),
+    ...fleetNoteLines(workers),
   ];
 }
 
@@ -177,11 +178,21 @@ function reasonLines(workers: readonly ClusterWorker[]): string[] {
   }
   const lines = [...byReason]
     .slice(0, WORKERS_SHOWN_MAX)
-    .flatMap(([reason, { first, others }]) =>
-      wrapText(`${shorten(first)}${others > 0 ? ` and ${plural(others, 'other')}` : ''}: ${reason}`, COLUMNS),
-    );
+    .flatMap(([reason, { first, others }]) => wrapText(`${nameWorkers(first, others)}: ${reason}`, COLUMNS));
   return lines.length === 0 ? [] : ['', ...lines, 'For details and remedies, run zkraft admin workers show WORKER.'];
 }
+
+/** Gives each tuning note once, however many workers have it. */
+export function fleetNoteLines(workers: readonly ClusterWorker[]): string[] {
+  const lines = Object.entries(TUNING_NOTES).flatMap(([code, { reason, remedy }]) => {
+    const [first, ...others] = workers.filter(({ notes }) => notes.includes(code));
+    return first ? fact('Note', `${nameWorkers(first.worker_id, others.length)}: ${reason} ${remedy}`) : [];
+  });
+  return lines.length === 0 ? [] : ['', ...lines];
+}
+
+const nameWorkers = (firstId: string, others: number): string =>
+  `${shorten(firstId)}${others > 0 ? ` and ${plural(others, 'other')}` : ''}`;
 
 /** Shortens a long name in the middle, because generated worker IDs differ at the end. */
 const shorten = (name: string): string =>

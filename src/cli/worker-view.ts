@@ -3,6 +3,7 @@ import {
   BACKEND_ADVICE,
   describeBackend,
   describeFigures,
+  describeNotes,
   describeShares,
   formatBytes,
   plural,
@@ -25,6 +26,9 @@ export const conditionLines = ({
   ...(remedy === null ? [] : remedyLines(remedy, command)),
 ];
 
+export const noteLines = (notes: readonly string[]): string[] =>
+  describeNotes(notes).flatMap(({ reason, remedy }) => fact('Note', `${reason} ${remedy}`));
+
 function gpuFailureLines({ gpu_failure }: WorkerHealth): string[] {
   const { reason, remedy, command } = BACKEND_ADVICE.gpu_stopped;
   if (gpu_failure === undefined) return [];
@@ -45,6 +49,7 @@ export const healthLines = (health: WorkerHealth): string[] => [
     Version: health.version,
     Leader: health.coordinator,
   }),
+  ...noteLines(health.notes),
 ];
 
 /** Formats what a starting worker will offer the leader. */

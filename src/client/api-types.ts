@@ -583,8 +583,8 @@ export interface ClusterWorker {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
-   * that applies, and otherwise its liveness.
+   * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
+   * ejected that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
@@ -599,6 +599,11 @@ export interface ClusterWorker {
   backends: readonly string[];
   /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
   kernel?: string;
+  /**
+   * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
+   * unused_avx2; empty unless it is connected.
+   */
+  notes: readonly string[];
   /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
@@ -626,8 +631,8 @@ export interface ClusterWorker {
 }
 
 /**
- * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
- * that applies, and otherwise its liveness.
+ * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
+ * ejected that applies, and otherwise its liveness.
  */
 export type WorkerState =
   | 'active'
@@ -637,6 +642,7 @@ export type WorkerState =
   | 'ejected'
   | 'paused'
   | 'stopping'
+  | 'stopped'
   | 'drained'
   | 'incompatible'
   | 'quarantined';
@@ -2338,8 +2344,8 @@ export interface WorkerDetails {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
-   * that applies, and otherwise its liveness.
+   * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
+   * ejected that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
@@ -2354,6 +2360,11 @@ export interface WorkerDetails {
   backends: readonly string[];
   /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
   kernel?: string;
+  /**
+   * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
+   * unused_avx2; empty unless it is connected.
+   */
+  notes: readonly string[];
   /** Number of assignments that the worker can hold. */
   slots: number;
   /** The only owners whose tasks the worker receives; null for a shared worker. */
@@ -2393,6 +2404,13 @@ export interface WorkerDetails {
     threads: number;
     /** Threads that are computing. */
     busy_threads: number;
+    /** CPUs that the worker's affinity and quota allow, rounded up. */
+    cpus: number;
+    /**
+     * CPU time that the worker got, as a percentage of what it needed; the lowest measurement of the last
+     * minute, if there is one.
+     */
+    cpu_percent?: number;
     /** Memory reserved for loaded keys and running proofs. */
     memory_used_bytes: number;
     /** Proofs that were accepted since the worker's process started. */
@@ -2404,7 +2422,7 @@ export interface WorkerDetails {
     /** Time since the worker's process started. */
     uptime_seconds: number;
   };
-  /** The tasks that are assigned to the worker. */
+  /** Up to 10,000 tasks that are assigned to the worker or, if the ID names an identity, to its workers. */
   leases: {
     task_id: string;
     /** ID of the request that submitted the task. */

@@ -20,7 +20,45 @@ export interface WorkerFigures {
   readonly uptime_seconds: number;
   /** The kernel tier that computes the proofs. Absent if the backend has its own arithmetic. */
   readonly kernel?: string;
+  /** The CPUs that the worker's affinity and quota allow, rounded up. */
+  readonly cpus: number;
+  /** The CPU time that the worker got, as a percentage of what it needed: the lowest measurement of the last minute. */
+  readonly cpu_percent?: number;
+  readonly notes: TuningNote[];
 }
+
+/** The ways in which a worker that has no fault could prove faster. src/worker/tuning.ts decides which apply. */
+export const TUNING_NOTES = {
+  excess_threads: {
+    label: 'more threads than CPUs',
+    reason: 'The worker has more threads than CPUs, so each proof takes longer.',
+    remedy: 'Restart it without --threads and the setting worker.concurrency, or allow it more CPUs.',
+  },
+  short_of_cpu: {
+    label: 'short of CPU',
+    reason: 'The worker is short of CPU: its threads often wait for their turn.',
+    remedy: 'Stop or move the other busy programs on its host, or raise its CPU quota.',
+  },
+  memory_near_offer: {
+    label: 'memory near its offer',
+    reason: "The worker's tasks need most of the memory that it offers, which can leave threads idle.",
+    remedy:
+      'Restart it without --worker-memory-mb and the setting worker.memory_mb. If it has neither, give its host or container more memory.',
+  },
+  unused_avx2: {
+    label: 'AVX2 unused',
+    reason: 'The worker does not use AVX2, with which its CPU would prove faster.',
+    remedy: 'Restart it with --zkp-kernel avx2, or with ZKRAFT_KERNEL=avx2.',
+  },
+};
+export type TuningNote = keyof typeof TUNING_NOTES;
+export const TUNING_NOTE_CODES = Object.keys(TUNING_NOTES) as TuningNote[];
+
+/** Returns each known code once. A worker or a leader of a later release may send others. */
+export const knownNotes = (codes: readonly string[]): TuningNote[] =>
+  TUNING_NOTE_CODES.filter((code) => codes.includes(code));
+
+export const describeNotes = (codes: readonly string[]) => knownNotes(codes).map((code) => TUNING_NOTES[code]);
 
 /** The body of a worker's `GET /health`. */
 export interface WorkerHealth extends WorkerAdvice, WorkerFigures {
@@ -111,8 +149,9 @@ export const describeBackend = (backends: readonly string[], kernel: string | un
   `${backends.join(', ')}${kernel ? ` (${kernel})` : ''}`;
 
 /** Formats a worker's figures by label. `memoryBytes` is the memory that the worker offers. */
-export const describeFigures = (figures: WorkerFigures, memoryBytes: number) => ({
+export const describeFigures = (figures: Omit<WorkerFigures, 'notes'>, memoryBytes: number) => ({
   Threads: `${figures.busy_threads} of ${figures.threads} busy`,
+  CPUs: `${figures.cpus}${figures.cpu_percent === undefined ? '' : `; got ${figures.cpu_percent}% of the CPU time that it needed`}`,
   Proofs: `${figures.proofs_completed.toLocaleString('en')} completed, ${figures.proofs_failed.toLocaleString('en')} failed`,
   Rate: `${figures.proofs_per_minute.toLocaleString('en')} proofs/min`,
   Memory: `${formatBytes(figures.memory_used_bytes)} of ${formatBytes(memoryBytes)} for keys and proofs`,

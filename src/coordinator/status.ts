@@ -64,6 +64,8 @@ const PAUSE_MS_MAX = 10_000;
 const WINDOW_MS = 2_000;
 const WINDOWS = 60_000 / WINDOW_MS;
 
+const STOPPED_ADVICE = workerAdvice('The worker has shut down, and has no tasks.');
+
 interface Output {
   circuitDigest: string;
   lastProofMs: number;
@@ -261,6 +263,10 @@ export class StatusPublisher {
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     // The worker itself knows more about its backend.
     const problem = isCalling ? undefined : this.backendProblems.of(workerId);
+    // A stopping worker with tasks is also without a stream while it looks for a new leader.
+    const hasStopped = worker?.draining && !isConnected && loadOf(state, workerId) === 0;
+    if (hasStopped)
+      return { state: 'stopped', ...(problem === 'test_failed' ? BACKEND_ADVICE[problem] : STOPPED_ADVICE) };
     if (problem === 'test_failed') {
       const state = worker?.draining ? 'stopping' : 'paused';
       return { state: liveness === 'active' ? state : liveness, ...BACKEND_ADVICE[problem] };
@@ -299,6 +305,7 @@ export class StatusPublisher {
     const quarantined = isQuarantined(state, workerId);
     const joined = state.joined.get(workerId);
     const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const condition = this.conditionOf(workerId);
     const reasons = [
       quarantined && 'quarantined',
       drained && 'drained',
@@ -311,7 +318,7 @@ export class StatusPublisher {
         ),
       this.backendProblems.of(workerId) === 'test_failed'
         ? 'its backend failed a test proof'
-        : worker?.draining && 'stopping',
+        : worker?.draining && (condition.state === 'stopped' ? 'stopped' : 'stopping'),
       worker && policy.versionProblem(worker)?.join('; '),
     ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};
@@ -319,7 +326,6 @@ export class StatusPublisher {
     const circuitId = catalog.cached(circuitDigest)?.circuitId;
     const ms = speeds.of(workerId, circuitDigest);
     const expiresAtMs = joined?.expiresAtMs ?? this.#options.streams.certificateExpiryOf(workerId);
-    const condition = this.conditionOf(workerId);
     const kernel = worker && this.#usages.get(worker)?.kernel;
     return {
       worker_id: workerId,
@@ -331,6 +337,7 @@ export class StatusPublisher {
       software_version: worker?.softwareVersion ?? '',
       backends: [...(worker?.backends ?? [])],
       ...(kernel && { kernel }),
+      notes: this.usageOf(workerId)?.notes ?? [],
       slots: worker?.slots ?? 0,
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,

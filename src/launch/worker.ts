@@ -32,6 +32,7 @@ import {
   JoinedIdentity,
   offeredMemoryBytes,
   readBudget,
+  readCpuUse,
   requireAddressSpace,
   requireMemory,
   runTestProof,
@@ -82,8 +83,6 @@ export async function launchWorker(
     dependencies.logger.warn(
       `the adapter (${device}) only emulates a GPU; install the GPU's driver, or use --backend wasm`,
     );
-  const hint = kernelHint(config, dependencies.prover);
-  if (hint !== undefined) dependencies.logger.info(hint);
   if (config.get('zkp.kernel') === 'avx2' && dependencies.prover.kernel === undefined)
     dependencies.logger.warn(`zkp.kernel is avx2, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =
@@ -97,6 +96,9 @@ export async function launchWorker(
     ],
     concurrency: dependencies.prover.threads,
     memoryBytes: memoryBytesOf(config),
+    // The addon builds on fma2. An operator who has chosen a tier needs no advice.
+    hasUnusedAvx2: config.get('zkp.kernel') === 'auto' && dependencies.prover.kernel === 'fma2' && canUseAvx2(),
+    readCpuUse,
     prover: dependencies.prover,
     // Test without the GPU. The threads take over when it fails, so it cannot be the cause of a failed task.
     testBackend: (signal) => runTestProof(testConfigOf(config, dependencies.logger, false), signal),
@@ -125,12 +127,6 @@ export async function launchWorker(
     close: () => worker.close(),
   };
 }
-
-/** Returns the advice for a worker that could use the native tier, unless its operator has chosen a tier. */
-export const kernelHint = (config: Config, prover: Prover): string | undefined =>
-  config.get('zkp.kernel') === 'auto' && prover.kernel !== undefined && canUseAvx2()
-    ? 'this CPU can prove faster with the setting zkp.kernel: avx2 (--zkp-kernel avx2)'
-    : undefined;
 
 /**
  * Answers health probes on the worker's port while `prepare` runs. Joining can wait indefinitely for a place, and a

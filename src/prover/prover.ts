@@ -192,11 +192,12 @@ export class PooledProver implements Prover {
   }
 
   get usage(): ProverUsage {
-    const { waiting, usedBytes, threads } = this.#scheduler;
+    const { waiting, usedBytes, threads, memories } = this.#scheduler;
     return {
       busyThreads: Math.min(threads, this.#backend.busyThreads ?? this.#threads.running),
       waiting: waiting + (this.#backend.waiting ?? 0),
       memoryBytes: usedBytes,
+      idleKeyBytes: memories.idleBytes,
     };
   }
 

@@ -282,6 +282,8 @@ export interface ProverUsage {
   readonly waiting: number;
   /** Memory reserved for loaded keys and running proofs. */
   readonly memoryBytes: number;
+  /** The part of `memoryBytes` for keys that no proof is using, which the prover frees when it needs the room. */
+  readonly idleKeyBytes: number;
 }
 
 // Implemented by `PooledProver` in src/prover/prover.ts.

@@ -22,6 +22,7 @@ import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } f
 import {
   CacheSpaceError,
   collectChunks,
+  estimateCost,
   hasKeyChanged,
   MANIFEST_BYTES_MAX,
   parseManifest,
@@ -160,6 +161,14 @@ export class Circuits {
       return isComplete ? file.bytes : (this.#received.get(file.digest) ?? 0);
     };
     return provingFiles(manifest).reduce((sum, file) => sum + bytesOf(file), 0);
+  }
+
+  /** Returns the memory that the leader sets aside for concurrent proofs of a built-in circuit, and 0 for another circuit. */
+  estimatedBytes(digest: string, proofs: number): number {
+    const manifest = this.#described.get(digest)?.manifest;
+    if (manifest === undefined || manifest.circuitType === 'custom') return 0;
+    const { keyBytes, proofBytes } = estimateCost(manifest);
+    return keyBytes + proofs * proofBytes;
   }
 
   /** Returns a circuit's manifest without downloading its other files. */

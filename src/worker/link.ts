@@ -573,6 +573,9 @@ const toUsage = (figures: WorkerFigures): WorkerUsage => ({
   proofsPerMinute: figures.proofs_per_minute,
   uptimeSeconds: figures.uptime_seconds,
   kernel: figures.kernel,
+  cpus: figures.cpus,
+  cpuPercent: figures.cpu_percent,
+  notes: figures.notes,
 });
 
 const REDIRECTS_MAX = 3;

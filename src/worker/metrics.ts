@@ -4,6 +4,7 @@
  * Each label has a fixed set of values. Any circuit other than the built-in circuits is labelled `other`, so
  * that a coordinator cannot create an unbounded number of series.
  */
+import { TUNING_NOTE_CODES } from '../common/index.ts';
 import type { MetricRow, Metrics } from '../common/metrics/index.ts';
 
 /**
@@ -61,6 +62,24 @@ export const WORKER_METRICS = {
   worker_threads_busy: {
     type: 'gauge',
     help: 'Threads that are computing.',
+  },
+  worker_info: {
+    type: 'gauge',
+    labels: ['backend', 'kernel', 'version'],
+    help: "Always 1. The labels give the worker's backend, its kernel tier (empty if the backend has its own arithmetic) and its release.",
+  },
+  worker_memory_offered_bytes: {
+    type: 'gauge',
+    help: 'Bytes of memory that this worker offers for proving keys and running proofs.',
+  },
+  worker_memory_reserved_bytes: {
+    type: 'gauge',
+    help: 'Bytes of the offer that are reserved for running proofs and loaded keys, including keys that are only cached.',
+  },
+  worker_note: {
+    type: 'gauge',
+    labels: ['note'],
+    help: `1 for each tuning note that applies to this worker, and 0 for the others: ${TUNING_NOTE_CODES.join(', ')}. A note is not a fault.`,
   },
   worker_state: {
     type: 'gauge',

@@ -1,5 +1,5 @@
-/** Samples a worker's health to measure its rate, and logs each change of its state and a periodic summary. */
-import { describeShares, type Logger, type WorkerHealth } from '../common/index.ts';
+/** Samples a worker's health to measure its rate, and logs each change of its state, each new note and a periodic summary. */
+import { describeShares, type Logger, TUNING_NOTES, type TuningNote, type WorkerHealth } from '../common/index.ts';
 
 export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;
@@ -11,8 +11,8 @@ const RATE_WINDOW_MS = 300_000;
 /** Time without work after which the window starts again, so that the rate describes the current job. */
 const RATE_RESET_MS = 15_000;
 
-/** Receives each sample. `isNews` is true if the state or its reason has changed. */
-export type HealthListener = (health: WorkerHealth, isNews: boolean) => void;
+/** Receives each sample. `isNews` is true if the state or its reason has changed. `newNotes` have just appeared. */
+export type HealthListener = (health: WorkerHealth, isNews: boolean, newNotes: readonly TuningNote[]) => void;
 
 interface Sample {
   readonly atMs: number;
@@ -26,6 +26,7 @@ export class Monitor {
   /** The samples of the window, starting with the last one before any work. */
   readonly #samples: Sample[] = [];
   #announced: Pick<WorkerHealth, 'state' | 'reason'> | undefined;
+  #notes: readonly TuningNote[] = [];
   #workedMs = 0;
   #summaryMs: number | undefined;
 
@@ -53,7 +54,14 @@ export class Monitor {
       const needsOperator = state !== 'active' && remedy !== null;
       this.#logger[needsOperator ? 'warn' : 'info'](fields, `the worker is ${word}`);
     }
-    this.#listener?.(health, isNews);
+    const { notes, threads, cpus, cpu_percent } = health;
+    const newNotes = notes.filter((note) => !this.#notes.includes(note));
+    this.#notes = notes;
+    for (const note of newNotes) {
+      const { label, remedy } = TUNING_NOTES[note];
+      this.#logger.info({ note, threads, cpus, cpu_percent, remedy }, `tuning note: ${label}`);
+    }
+    this.#listener?.(health, isNews, newNotes);
     this.#summaryMs ??= nowMs;
     if (nowMs - this.#summaryMs < SUMMARY_MS) return;
     this.#summaryMs = nowMs;
@@ -75,6 +83,7 @@ export class Monitor {
         memory_used_bytes,
         uptime_seconds,
         busy_seconds,
+        ...(health.notes.length > 0 && { notes: health.notes }),
       },
       'worker summary',
     );

@@ -6,6 +6,7 @@ import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover
 import type { LoadOptions } from '../prover/internal.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
+import type { CpuUse } from './cpu-use.ts';
 import type { HealthListener } from './monitor.ts';
 import type { StartSteps } from './start-steps.ts';
 
@@ -49,6 +50,10 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly concurrency?: number;
   /** Memory that the worker offers for proving keys and proofs in progress. Default: see `provingMemoryBytes`. */
   readonly memoryBytes?: number;
+  /** Whether the worker shows the tuning note that recommends the `avx2` tier. */
+  readonly hasUnusedAvx2?: boolean;
+  /** Measures the process, which must have no other worker. Default: the worker never notes that it is short of CPU. */
+  readonly readCpuUse?: () => CpuUse | undefined;
   /** Directory for the worker key. Default: each process generates a key and keeps it in memory. */
   readonly keyDir?: string;
   /**

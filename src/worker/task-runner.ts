@@ -183,6 +183,16 @@ export class TaskRunner {
     return [...new Set(waiting.map(({ tasks }) => tasks[0].circuit.manifestDigest))];
   }
 
+  /** Counts the unfinished tasks by manifest digest. */
+  countByCircuit(): Map<string, number> {
+    const counts = new Map<string, number>();
+    for (const { tasks, unfinished } of this.#chunks) {
+      const digest = tasks[0].circuit.manifestDigest;
+      counts.set(digest, (counts.get(digest) ?? 0) + unfinished.size);
+    }
+    return counts;
+  }
+
   leases(): Lease[] {
     const tasks = [...this.#chunks].flatMap(({ unfinished }) => [...unfinished.values()]);
     return [...tasks, ...this.#withheld.values()].map(({ lease }) => lease);

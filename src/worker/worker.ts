@@ -11,6 +11,7 @@ import {
   OUT_OF_SERVICE,
   plural,
   SLOTS_MAX,
+  TUNING_NOTE_CODES,
   untilAborted,
   type WorkerHealth,
   ZkraftError,
@@ -33,6 +34,7 @@ import { preloadKeys } from './preload.ts';
 import { taskLogFields } from './report.ts';
 import { Reporter } from './reporter.ts';
 import { TaskRunner } from './task-runner.ts';
+import { Tuning } from './tuning.ts';
 import { openWorkerKey } from './worker-key.ts';
 
 /** Maximum number of circuits that coordinators accept in each list of a heartbeat. */
@@ -108,6 +110,7 @@ class RunningWorker implements Worker {
   readonly #slots: { now: number; readonly least: number; peak: number };
   readonly #registry: Registry;
   readonly #monitor: Monitor;
+  readonly #tuning: Tuning;
   readonly #startedMs: number;
   #sampler: NodeJS.Timeout | undefined;
   #listening: Listening | undefined;
@@ -154,6 +157,10 @@ class RunningWorker implements Worker {
       metrics.set('worker_connected', Number(health.connected));
       metrics.set('worker_threads', health.threads);
       metrics.set('worker_threads_busy', health.busy_threads);
+      metrics.set('worker_info', 1, { backend: health.backend, kernel: health.kernel ?? '', version: health.version });
+      metrics.set('worker_memory_offered_bytes', health.memory_bytes);
+      metrics.set('worker_memory_reserved_bytes', health.memory_used_bytes);
+      for (const note of TUNING_NOTE_CODES) metrics.set('worker_note', Number(health.notes.includes(note)), { note });
       for (const state of ['active', 'ejected', ...OUT_OF_SERVICE])
         metrics.set('worker_state', Number(state === health.state), { state });
     });
@@ -207,6 +214,12 @@ class RunningWorker implements Worker {
         },
       },
     );
+    this.#tuning = new Tuning({
+      threads: prover.threads,
+      offeredBytes: this.#link.memoryBytes,
+      readCpuUse: options.readCpuUse,
+      hasUnusedAvx2: options.hasUnusedAvx2 ?? false,
+    });
     const connected = (signal: AbortSignal): Promise<Connection> => this.#link.connected(signal);
     this.#circuits = new Circuits({
       ...shared,
@@ -343,6 +356,11 @@ class RunningWorker implements Worker {
 
   #sample(): void {
     this.#resize();
+    this.#tuning.sample({
+      atMs: this.#clock.nowMs(),
+      busyMs: this.#tasks.busyMs,
+      provingBytes: this.#provingBytes(),
+    });
     const health = this.state();
     this.#monitor.sample(health, this.#clock.nowMs());
     // A worker may wait for a leader for hours, and reminders would push the remedy off the screen.
@@ -350,6 +368,15 @@ class RunningWorker implements Worker {
     if (this.#isPreloaded || cannotConnect) this.#options.steps?.end();
     if (this.#isPreloaded && health.connected && !['incompatible', 'stopping'].includes(health.state))
       this.#resolveReady();
+  }
+
+  /** The leader assigns built-in circuits by an estimate, which can fill the offer before the prover does. */
+  #provingBytes(): number {
+    const { memoryBytes, idleKeyBytes } = this.#options.prover.usage;
+    let estimatedBytes = 0;
+    for (const [digest, tasks] of this.#tasks.countByCircuit())
+      estimatedBytes += this.#circuits.estimatedBytes(digest, Math.min(tasks, this.#slots.now));
+    return Math.max(estimatedBytes, memoryBytes - idleKeyBytes);
   }
 
   async #preload(): Promise<void> {
@@ -395,6 +422,7 @@ class RunningWorker implements Worker {
       slots: this.#slots.now,
       threads: prover.threads,
       busy_threads: usage.busyThreads,
+      ...this.#tuning.figures,
       memory_bytes: memoryBytes,
       memory_used_bytes: Math.round(usage.memoryBytes),
       proofs_completed: this.#reporter.totals.completed,
@@ -460,8 +488,8 @@ class RunningWorker implements Worker {
     await this.#withTimeout(this.#options.flushMs, async (signal) => {
       await this.#tasks.drain(signal);
       await this.#reporter.outbox.drained(signal);
-      // Only the heartbeat tells the leader of a failed test.
-      await untilAborted(Promise.all([testEnded, this.#backendError && announced]), signal).catch(() => {});
+      // Only the heartbeat tells the leader of a failed test, and that the worker has not crashed.
+      await untilAborted(Promise.all([testEnded, announced]), signal).catch(() => {});
     });
     this.#reporter.outbox.close();
     this.#circuits.close();

@@ -15,7 +15,7 @@ const RESPONSE = { success: true, request_id: 'r' } as const;
 const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
   ({
     ...{ worker_id, state: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
-    ...{ unschedulable_reason: null, reason: null },
+    ...{ unschedulable_reason: null, reason: null, notes: [] },
     ...fields,
   }) as ClusterWorker;
 
@@ -69,6 +69,11 @@ test('only the slots of workers that can receive tasks count as capacity', () =>
 test('a reason that a fleet shares is printed once', () => {
   const text = textOf(Array.from({ length: 1_000 }, (_, i) => worker(`w${i}`, { reason: 'No tasks are waiting.' })));
   assert.deepEqual(text.match(/.*waiting.*/g), ['w0 and 999 others: No tasks are waiting.']);
+});
+
+test('a note that a fleet shares is printed once with its remedy, and an unknown note is left out', () => {
+  const fleet = Array.from({ length: 500 }, (_, i) => worker(`w${i}`, { notes: [i < 100 ? 'later' : 'unused_avx2'] }));
+  assert.deepEqual(textOf(fleet).match(/(?<=^Note +)\w.*:|--zkp-kernel/gm), ['w100 and 399 others:', '--zkp-kernel']);
 });
 
 test("a worker's live line keeps its state, threads, total and rate within 80 columns", () => {

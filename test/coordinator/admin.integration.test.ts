@@ -71,6 +71,16 @@ describe('worker administration', () => {
     assert.equal((await send('show', 'w1')).unschedulable_reason, null);
   });
 
+  test('a worker that announces its shutdown and disconnects is stopped, also after a release', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const worker = await fixture.worker('w1', 2);
+    worker.stopHeartbeats();
+    assert.equal((await worker.heartbeat([], true)).condition?.state, 'stopping');
+    await send('drain', 'w1');
+    worker.disconnect();
+    await until(async () => (await send('release', 'w1')).state === 'stopped');
+  });
+
   test('a worker whose test proof fails gets no task until it reports that the test passes', async () => {
     fixture = await CoordinatorFixture.start(proofs);
     const worker = await fixture.worker('w1', 2);
@@ -190,15 +200,24 @@ describe('worker administration', () => {
     fixture = await CoordinatorFixture.start(proofs, { 'coordinator.cleanup_interval': 50 });
     const small = fixture.client('small');
     const totals = { proofsCompleted: 7n, proofsFailed: 2n ** 63n, proofsPerMinute: Number.NaN };
+    const tuning = { cpus: 2, cpuPercent: 900, notes: ['\u001b[2J', 'constructor', 'short_of_cpu', 'short_of_cpu'] };
     await small.register({
       memoryBytes: 1n,
-      usage: { threads: 4, busyThreads: 0, memoryUsedBytes: 0n, uptimeSeconds: 9, kernel: '\u001b[2J', ...totals },
+      usage: {
+        threads: 4,
+        busyThreads: 0,
+        memoryUsedBytes: 0n,
+        uptimeSeconds: 9,
+        kernel: '\u001b[2J',
+        ...totals,
+        ...tuning,
+      },
     });
     small.receive();
     small.stopHeartbeats();
     await until(async () => (await send('show', 'small')).reason === 'No tasks are waiting.');
-    const { usage, kernel } = await send('show', 'small');
-    assert.equal(kernel, undefined);
+    const { usage, kernel, notes } = await send('show', 'small');
+    assert.deepEqual([kernel, notes, usage?.cpu_percent], [undefined, ['short_of_cpu'], 100]);
     assert.deepEqual(
       [usage?.proofs_completed, usage?.proofs_failed, usage?.proofs_per_minute],
       [7, Number.MAX_SAFE_INTEGER, 0],

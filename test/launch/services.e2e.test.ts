@@ -114,7 +114,7 @@ describe('a task retried after its worker was killed', () => {
   it('each worker names its tier, and the one that could use avx2 says so once', { skip: AVX2_SKIP }, async () => {
     const mentions = (name: string) => readFileSync(logOf(name), 'utf8').match(/"kernel":"\w+"|--zkp-kernel avx2/g);
     assert.deepEqual(['first', 'second'].map(mentions), [
-      ['--zkp-kernel avx2', '"kernel":"fma2"'],
+      ['"kernel":"fma2"', '--zkp-kernel avx2'],
       ['"kernel":"avx2"'],
     ]);
     const listed = await zkraft(['admin', 'workers', 'ls', '--url', gateway.ready.http as string]);

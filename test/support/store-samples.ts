@@ -106,6 +106,7 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   identity: id,
   reason: 'An administrator drained the worker.',
   unschedulable_reason: 'drained',
+  notes: ['short_of_cpu'],
   bad_proofs: 0,
   cached_circuits: 0,
   session_id: 1,

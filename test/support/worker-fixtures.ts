@@ -59,7 +59,7 @@ export function fakeProver(threads = 2): FakeProver {
     backend: 'snarkjs',
     threads,
     slots: threads,
-    usage: { busyThreads: 0, waiting: 0, memoryBytes: 0 },
+    usage: { busyThreads: 0, waiting: 0, memoryBytes: 0, idleKeyBytes: 0 },
     statements: [],
     active: 0,
     activeMax: 0,

@@ -199,6 +199,14 @@ describe('worker HTTP endpoints', () => {
     await started.ready;
   });
 
+  it('an idle worker tells the leader of its notes, and that it stops', async () => {
+    const started = await worker({ hasUnusedAvx2: true });
+    await started.ready;
+    await started.close();
+    const last = leader.heartbeats.at(-1);
+    assert.deepEqual([last?.draining, last?.usage?.notes.at(-1)], [true, 'unused_avx2']);
+  });
+
   it('/ready returns 503 as soon as the worker starts draining, while /health still returns 200', async () => {
     const { prover, open } = gatedProver();
     const started = await worker({ prover, httpPort: 0, 'worker.drain_timeout': HOUR_MS });
@@ -232,6 +240,9 @@ describe('worker HTTP endpoints', () => {
       'worker_tasks_total{circuit="merkle-4",backend="snarkjs",outcome="failed"} 1',
       'worker_connected 1',
       'worker_slots 2',
+      `worker_info{backend="snarkjs",kernel="",version="${started.state().version}"} 1`,
+      `worker_memory_offered_bytes ${started.state().memory_bytes}`,
+      'worker_note{note="unused_avx2"} 0',
       'worker_state{state="active"} 1',
       'worker_reports_pending 0',
     ]) {

@@ -12,7 +12,15 @@ function monitored() {
   const monitor = new Monitor(pino({}, { write: (line) => log.push(JSON.parse(line).msg) }));
   let nowMs = 0;
   const run = (seconds: number, fields: Partial<WorkerHealth>): void => {
-    const health = { state: 'active', reason: null, remedy: null, running: 0, proofs_completed: 0, ...fields };
+    const health = {
+      state: 'active',
+      reason: null,
+      remedy: null,
+      running: 0,
+      proofs_completed: 0,
+      notes: [],
+      ...fields,
+    };
     for (let i = 0; i < seconds; i += 1, nowMs += 1_000) monitor.sample(health as WorkerHealth, nowMs);
   };
   return { monitor, log, run };
@@ -46,6 +54,13 @@ test('each change is logged once, and a summary every minute', () => {
     'worker summary',
     'the worker is active',
   ]);
+});
+
+test('a note is logged when it appears', () => {
+  const { log, run } = monitored();
+  run(5, { notes: ['unused_avx2'] });
+  run(5, { notes: ['short_of_cpu', 'unused_avx2'] });
+  assert.deepEqual(log.slice(1), ['tuning note: AVX2 unused', 'tuning note: short of CPU']);
 });
 
 test('connection faults are explained in plain words, whichever coordinator was tried last', () => {

@@ -3,7 +3,7 @@
 import { useContext, useState } from 'react';
 import { Link } from 'wouter';
 import type { ClusterMember, ClusterStatus, ClusterWorker } from '../../client/index.ts';
-import { backendNote, describeBackend } from '../../common/worker-facts.ts';
+import { backendNote, describeBackend, describeNotes } from '../../common/worker-facts.ts';
 import { POLL_MS, StaleContext, useIsLive, useReading } from '../api.ts';
 import { Badge, Bar, Card, Empty, Loaded, Stale, Status, Table } from '../components.tsx';
 import { formatCount, formatMs, labelOf, plural } from '../format.ts';
@@ -107,6 +107,9 @@ function WorkerStatus(worker: ClusterWorker) {
     <>
       <Status status={state} />
       {note && <small>{note}</small>}
+      {describeNotes(worker.notes).map(({ label }) => (
+        <small key={label}>{label}</small>
+      ))}
       {owners !== null && <small>only for {owners.join(', ')}</small>}
     </>
   );

@@ -1,6 +1,6 @@
 /** The page of one worker, which only administrators see. */
 import type { WorkerDetails } from '../../client/index.ts';
-import { describeBackend, describeFigures } from '../../common/worker-facts.ts';
+import { describeBackend, describeFigures, describeNotes } from '../../common/worker-facts.ts';
 import { POLL_MS, useIsLive, useReading } from '../api.ts';
 import { Card, Commands, Facts, Figures, Loaded, Notice, Page, Status, Table, Time } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs, plural } from '../format.ts';
@@ -23,6 +23,7 @@ export function WorkerView({ workerId }: { workerId: string }) {
         {(worker) => (
           <>
             {isLive && <Advice {...worker} />}
+            {isLive && <Notes {...worker} />}
             <Details {...worker} usage={isLive ? worker.usage : null} />
             {isLive && worker.leases.length > 0 && <Tasks {...worker} />}
           </>
@@ -42,6 +43,13 @@ const Advice = ({ reason, remedy, command }: WorkerDetails) =>
     </>
   );
 
+const Notes = ({ notes }: WorkerDetails) =>
+  describeNotes(notes).map(({ reason, remedy }) => (
+    <Notice key={reason} tone="neutral" title={reason}>
+      {remedy}
+    </Notice>
+  ));
+
 function Details(worker: WorkerDetails) {
   const { usage, speed, certificate_expires_at: expiresAt } = worker;
   const texts = usage && describeFigures(usage, worker.memory_bytes);
@@ -59,6 +67,7 @@ function Details(worker: WorkerDetails) {
         <Facts
           facts={{
             Uptime: texts?.Uptime,
+            CPUs: texts?.CPUs,
             Memory: texts?.Memory,
             Slots: usage ? `${worker.used} of ${worker.slots} in use` : undefined,
             Speed: speed ? `${formatMs(speed.ms_per_proof)} per proof` : undefined,

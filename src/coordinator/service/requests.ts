@@ -1,5 +1,13 @@
 /** Validation of worker requests. Each error names the invalid field and the rule that the field violates. */
-import { type ErrorCode, SLOTS_MAX, toHex, VERSION, type WorkerFigures, ZkraftError } from '../../common/index.ts';
+import {
+  type ErrorCode,
+  knownNotes,
+  SLOTS_MAX,
+  toHex,
+  VERSION,
+  type WorkerFigures,
+  ZkraftError,
+} from '../../common/index.ts';
 import {
   type CircuitPreparation,
   FIRST_WORKER_PROTOCOL,
@@ -194,5 +202,8 @@ export function readUsage(usage: WorkerUsage | undefined): WorkerFigures | undef
     proofs_per_minute: clamp(usage.proofsPerMinute),
     uptime_seconds: usage.uptimeSeconds,
     ...(KERNEL_NAME.test(kernel) && { kernel }),
+    cpus: usage.cpus,
+    ...(usage.cpuPercent !== undefined && { cpu_percent: Math.min(100, usage.cpuPercent) }),
+    notes: knownNotes(usage.notes),
   };
 }

@@ -36,6 +36,7 @@ export interface WorkerStatus {
   readonly state:
     | WorkerStatus['liveness']
     | 'stopping'
+    | 'stopped'
     | 'paused'
     | 'incompatible'
     | 'ejected'
@@ -46,6 +47,7 @@ export interface WorkerStatus {
   readonly software_version: string;
   readonly backends: string[];
   readonly kernel?: string;
+  readonly notes: string[];
   readonly slots: number;
   readonly owners: string[] | null;
   readonly slots_max: number | null;

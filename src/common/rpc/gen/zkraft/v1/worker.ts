@@ -87,7 +87,17 @@ export interface WorkerUsage {
   proofsPerMinute: number;
   uptimeSeconds: number;
   /** kernel tier that computes the proofs, such as fma2 or avx2 */
-  kernel?: string | undefined;
+  kernel?:
+    | string
+    | undefined;
+  /** CPUs that its affinity and quota allow, rounded up */
+  cpus: number;
+  /** CPU time that it recently got, as a percentage of what it needed */
+  cpuPercent?:
+    | number
+    | undefined;
+  /** codes of tuning notes, such as short_of_cpu; the leader ignores unknown codes */
+  notes: string[];
 }
 
 /** The leader's view of a worker, for the worker's operator. */
@@ -611,6 +621,9 @@ function createBaseWorkerUsage(): WorkerUsage {
     proofsPerMinute: 0,
     uptimeSeconds: 0,
     kernel: undefined,
+    cpus: 0,
+    cpuPercent: undefined,
+    notes: [],
   };
 }
 
@@ -648,6 +661,15 @@ export const WorkerUsage: MessageFns<WorkerUsage> = {
     }
     if (message.kernel !== undefined) {
       writer.uint32(66).string(message.kernel);
+    }
+    if (message.cpus !== 0) {
+      writer.uint32(72).uint32(message.cpus);
+    }
+    if (message.cpuPercent !== undefined) {
+      writer.uint32(80).uint32(message.cpuPercent);
+    }
+    for (const v of message.notes) {
+      writer.uint32(90).string(v!);
     }
     return writer;
   },
@@ -727,6 +749,30 @@ export const WorkerUsage: MessageFns<WorkerUsage> = {
             }
 
             message.kernel = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.cpus = reader.uint32();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.cpuPercent = reader.uint32();
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.notes.push(reader.string());
             continue;
           }
         }
