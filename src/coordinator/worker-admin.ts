@@ -54,6 +54,7 @@ export interface WorkerAdminOptions {
 
 /** Interval at which the leader looks for requests, in case a notification was lost. */
 const POLL_MS = 1_000;
+const LEASES_SHOWN_MAX = 10_000;
 
 export class WorkerAdmin {
   readonly #options: WorkerAdminOptions;
@@ -174,7 +175,10 @@ export class WorkerAdmin {
 
   #details(workerId: string): WorkerDetails {
     const { replica, status } = this.#options;
-    const leases = tasksOf(replica.state, workerId).map(({ spec, attempt, epoch, phase }) => ({
+    // Draining an identity drains all its workers, so it is idle only when they all are.
+    const ids = new Set([workerId, ...(replica.state.identities.get(workerId) ?? [])]);
+    const tasks = [...ids].flatMap((id) => tasksOf(replica.state, id)).slice(0, LEASES_SHOWN_MAX);
+    const leases = tasks.map(({ spec, attempt, epoch, phase }) => ({
       task_id: spec.id,
       request_id: spec.requestId,
       attempt,

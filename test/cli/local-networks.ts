@@ -87,7 +87,7 @@ export function describeLocalNetwork(
 
     it('a worker is drained, and a waiting task is cancelled', async () => {
       const [worker] = (await json<{ workers: { worker_id: string }[] }>('admin workers ls')).workers;
-      await json(`admin workers drain ${worker?.worker_id}`);
+      await json(`admin workers drain ${worker?.worker_id} --wait`);
       await json('submit --leaves leaves.json --index 0 --depth 4 --no-wait');
       const [task_id] = await taskIds();
       await json(`tasks cancel ${task_id}`);

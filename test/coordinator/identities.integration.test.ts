@@ -83,6 +83,15 @@ describe('a certificate', () => {
     return 'no limit';
   }
 
+  test('that is drained shows the tasks of its workers', async (t) => {
+    const fixture = await start(t, tls);
+    const worker = client(fixture, 'gpu-1');
+    await worker.join(1);
+    const { id } = fixture.submit();
+    await worker.assignment();
+    assert.equal((await admin(fixture, 'drain', 'gpu')).leases[0]?.task_id, id);
+  });
+
   test('quarantine applies to every ID of the certificate, and drain to one [mutant:identity-is-id]', async (t) => {
     const fixture = await start(t, tls);
     const [a, b] = [await client(fixture, 'gpu-a').join(1), await client(fixture, 'gpu-b').join(1)];

@@ -514,6 +514,14 @@ export const ERROR_TABLE = {
     'The worker is quarantined and receives no tasks.',
     'run zkraft admin workers release WORKER to return it to service',
   ),
+  worker_released: row(
+    409,
+    'ABORTED',
+    false,
+    1,
+    'An administrator released the worker while a command waited for it to drain, so it can receive tasks again.',
+    'drain the worker again before you stop it',
+  ),
   worker_revoked: row(
     403,
     'PERMISSION_DENIED',

@@ -6,18 +6,22 @@ import {
   backendNote,
   describeBackend,
   describeFigures,
+  describeNotes,
   diskFailure,
   hideFromGit,
   invitationName,
+  parseDurationMs,
   plural,
   systemCodeOf,
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { argument, stringOption } from '../../options.ts';
+import { argument, stringOption, usageError } from '../../options.ts';
+import { fleetNoteLines } from '../../status-view.ts';
 import { table } from '../../terminal.ts';
-import { conditionLines, factLines } from '../../worker-view.ts';
+import { drainAndWait } from '../../worker-drain.ts';
+import { conditionLines, factLines, noteLines } from '../../worker-view.ts';
 
 const PAGE_WORKERS = 1_000;
 
@@ -185,7 +189,11 @@ const ls = gatewayCommand(
       worker.software_version,
       describeBackend(worker.backends, worker.kernel),
       worker.host,
-      [noteOf(worker) || (backendNote(worker) ?? ''), limitsText(worker.owners, worker.slots_max)]
+      [
+        noteOf(worker) || (backendNote(worker) ?? ''),
+        limitsText(worker.owners, worker.slots_max),
+        ...describeNotes(worker.notes).map(({ label }) => label),
+      ]
         .filter(Boolean)
         .join('; '),
     ]);
@@ -193,6 +201,7 @@ const ls = gatewayCommand(
       { success: true, workers: all },
       table(['WORKER', 'STATE', 'SLOTS', 'VERSION', 'BACKENDS', 'HOST', 'NOTE'], rows),
     );
+    for (const line of fleetNoteLines(all)) terminal.note(line);
   },
 );
 
@@ -203,7 +212,7 @@ const noteOf = ({ state, unschedulable_reason: reason }: ClusterWorker): string 
 /** Defines a command that prints one worker after calling the client's `method`. */
 const workerCommand = (
   name: string,
-  method: `${'get' | 'drain' | 'quarantine' | 'release'}Worker`,
+  method: `${'get' | 'quarantine' | 'release'}Worker`,
   describe: string,
   example: string,
 ) =>
@@ -230,12 +239,13 @@ function linesOf(worker: WorkerDetails): string[] {
       Backend: describeBackend(worker.backends, worker.kernel),
       Version: worker.software_version,
       Host: worker.host,
-      Liveness: liveness === state || liveness === 'active' ? undefined : liveness,
+      Liveness: liveness === state || liveness === 'active' || state === 'stopped' ? undefined : liveness,
       Identity: worker.identity,
       Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
       Limits: limitsText(worker.owners, worker.slots_max),
       Invalid: plural(worker.bad_proofs, 'proof'),
     }),
+    ...noteLines(worker.notes),
     ...worker.leases.flatMap(({ task_id, attempt, started, request_id }) =>
       factLines({ Task: `${task_id}, attempt ${attempt}, ${started ? 'started' : 'assigned'}, request ${request_id}` }),
     ),
@@ -248,11 +258,31 @@ const show = workerCommand(
   "Show a worker's state, totals, speed, memory and tasks",
   'See what worker-1 is proving',
 );
-const drain = workerCommand(
-  'drain',
-  'drainWorker',
+const drain = gatewayCommand(
+  'drain <id>',
   'Stop assigning tasks to a worker and let its current tasks finish',
-  'Prepare worker-1 for maintenance',
+  (yargs) =>
+    withId(yargs)
+      .option('wait', { type: 'boolean', describe: 'Return only when the worker has no task' })
+      .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
+      .example('$0 admin workers drain worker-1 --wait', 'Wait until worker-1 is safe to stop'),
+  async ({ id, wait, timeout }, context) => {
+    const { client, terminal, signal } = context;
+    if (wait) {
+      const worker = await drainAndWait(id, { timeoutMs: parseDurationMs(timeout ?? '1h', 'timeout') }, context);
+      const lines = worker
+        ? [
+            `Worker ${id} has no task, and is safe to stop.`,
+            `To return it to service, run zkraft admin workers release ${id}`,
+          ]
+        : [`Worker ${id} has left the network, and has no task.`];
+      terminal.result({ success: true, worker }, lines);
+      return;
+    }
+    if (timeout !== undefined) throw usageError('--timeout needs --wait', 'timeout');
+    const worker = await client.drainWorker(id, { signal });
+    terminal.result({ success: true, worker }, linesOf(worker));
+  },
 );
 const quarantine = workerCommand(
   'quarantine',
