@@ -150,8 +150,8 @@ export const describeBackend = (backends: readonly string[], kernel: string | un
 
 /** Formats a worker's figures by label. `memoryBytes` is the memory that the worker offers. */
 export const describeFigures = (figures: Omit<WorkerFigures, 'notes'>, memoryBytes: number) => ({
-  Threads: `${figures.busy_threads} of ${figures.threads} busy`,
   CPUs: `${figures.cpus}${figures.cpu_percent === undefined ? '' : `; got ${figures.cpu_percent}% of the CPU time that it needed`}`,
+  Threads: `${figures.busy_threads} of ${figures.threads} busy`,
   Proofs: `${figures.proofs_completed.toLocaleString('en')} completed, ${figures.proofs_failed.toLocaleString('en')} failed`,
   Rate: `${figures.proofs_per_minute.toLocaleString('en')} proofs/min`,
   Memory: `${formatBytes(figures.memory_used_bytes)} of ${formatBytes(memoryBytes)} for keys and proofs`,
