@@ -11,7 +11,7 @@ import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { it } from 'node:test';
+import { it, type TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import type { DriverFault } from './faulty-driver.ts';
@@ -59,7 +59,7 @@ function selectAdapters(names: string | undefined): readonly GpuAdapter[] {
  */
 export function onEachGpuAdapter(
   title: string,
-  test: (run: RunOnAdapter, adapter: GpuAdapter) => Promise<void>,
+  test: (run: RunOnAdapter, adapter: GpuAdapter, t: TestContext) => Promise<void>,
   { timeoutMs = 600_000, tooSlow = [] }: { readonly timeoutMs?: number; readonly tooSlow?: readonly string[] } = {},
 ): void {
   if (gpuAdapters.length < (isRequired ? REQUIRED_COUNT : 1)) {
@@ -70,8 +70,8 @@ export function onEachGpuAdapter(
   }
   for (const adapter of gpuAdapters) {
     if (tooSlow.includes(adapter.name)) continue;
-    it(`${title}, on ${adapter.name}`, { timeout: timeoutMs + 5_000 }, () =>
-      test((module, input) => runOnGpuAdapter(adapter, module, input, timeoutMs), adapter),
+    it(`${title}, on ${adapter.name}`, { timeout: timeoutMs + 5_000 }, (t) =>
+      test((module, input) => runOnGpuAdapter(adapter, module, input, timeoutMs), adapter, t),
     );
   }
 }

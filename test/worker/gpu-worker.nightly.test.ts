@@ -67,7 +67,7 @@ test('the leader fills the slots that a GPU needs, and no task is retried when a
 
 onEachGpuAdapter(
   'a worker names its adapter while it starts, and then proves a task',
-  async (t, adapter) => {
+  async (_, adapter, t) => {
     const cluster = await ClusterUnderTest.start(4, '--workers', '0');
     t.after(() => cluster.remove());
     const client = createClient({ url: cluster.gatewayUrl });
