@@ -75,6 +75,7 @@ export async function runWorker(
     // A worker that cannot run or cannot prove must not use its invitation.
     launch.checkWorkerSettings(config);
     show(offerLines(launch.threadsOf(config), launch.memoryBytesOf(config)));
+    await launch.testCircuitCache(config, logger);
     const { joined, prover } = await launch.whileStarting(config, async () => {
       const prover = await launch.createWorkerProver(config, logger, signal, { steps });
       services.addClosable('prover', () => prover.close());

@@ -149,7 +149,6 @@ export async function whileStarting<Result>(config: Config, prepare: () => Promi
 /**
  * Joins the cluster if `worker.token` is a new join token, and returns the identity from this or an earlier join.
  * Returns undefined if the worker has never joined, or if it has a certificate from another CA in its settings.
- * Rejects without using the token if the worker could not store circuits.
  */
 export async function openJoinedIdentity(
   config: Config,
@@ -158,7 +157,6 @@ export async function openJoinedIdentity(
   steps?: StartSteps,
 ): Promise<JoinedIdentity | undefined> {
   const token = joinTokenOf(config);
-  await testCircuitCache(config, logger);
   if (config.get('tls.cert_file') !== '') return undefined;
   const hasAddresses = config.sourceOf('worker.coordinator_address') !== 'default';
   return await JoinedIdentity.open({
@@ -174,16 +172,16 @@ export async function openJoinedIdentity(
 }
 
 /** Stores and removes a file. A full disk is only a warning, because the worker can prove small and cached circuits. */
-async function testCircuitCache(config: Config, logger: Logger): Promise<void> {
+export async function testCircuitCache(config: Config, logger: Logger): Promise<void> {
   const dir = join(await workerDirectory(config), 'artifacts');
-  const { blobs } = await openDirectoryArtifacts(dir);
   try {
+    const { blobs } = await openDirectoryArtifacts(dir);
     await blobs.remove(await blobs.put(randomBytes(32)));
   } catch (cause) {
-    const { code, message } = diskFailure(cause, dir, 'storage_unavailable');
+    const { code, message, problem } = diskFailure(cause, dir, 'storage_unavailable');
     if (code === 'disk_full') return logger.warn({ code }, message);
     const remedy = "let the worker's user write to that directory and its contents, or choose another data.dir";
-    throw new ZkraftError(code, `the worker cannot store circuits in ${message}`, { field: 'data.dir', cause, remedy });
+    throw new ZkraftError(code, `the worker cannot store circuits: ${problem}`, { field: 'data.dir', cause, remedy });
   }
 }
 

@@ -97,7 +97,14 @@ export function requireMemory(
  * Throws `backend_unavailable` if the process has an address-space limit that a fully loaded worker could reach. The test
  * proof does not show that, because it has one thread.
  */
-export function requireAddressSpace(threads: number, offeredBytes: number, read: ReadTextFile = tryReadFile): void {
+export function requireAddressSpace(
+  threads: number,
+  offeredBytes: number,
+  read: ReadTextFile = tryReadFile,
+  nodeFlags = `${process.execArgv} ${process.env.NODE_OPTIONS}`,
+): void {
+  const reservesAddressSpace = !nodeFlags.includes('--disable-wasm-trap-handler');
+  if (!reservesAddressSpace) return;
   const [, limit] = /^Max address space +(\d+)/m.exec(read('/proc/self/limits') ?? '') ?? [];
   const memories = THREAD_MEMORIES * (threads + OTHER_THREADS) + Math.ceil(offeredBytes / WASM_MEMORY.bytesMax);
   const neededBytes = memories * WASM_MEMORY.reservedBytes;
@@ -107,7 +114,7 @@ export function requireAddressSpace(threads: number, offeredBytes: number, read:
     `the process has an address-space limit of ${Math.round(Number(limit) / GIB)} GiB, but this worker can need ${neededBytes / GIB} GiB, because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`,
     {
       remedy:
-        'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead',
+        'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead; if you cannot, set NODE_OPTIONS=--disable-wasm-trap-handler',
     },
   );
 }

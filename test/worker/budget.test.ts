@@ -122,4 +122,5 @@ it('a worker refuses an address-space limit that suffices for one thread, but no
   assert.throws(() => requireAddressSpace(16, GIB, limitOf(256 * GIB)), /limit of 256 GiB.*ulimit -v unlimited/);
   requireAddressSpace(16, GIB, limitOf('unlimited'));
   requireAddressSpace(16, GIB, files({}));
+  requireAddressSpace(16, GIB, limitOf(256 * GIB), '--disable-wasm-trap-handler');
 });

@@ -65,6 +65,6 @@ test('the CPU use of a process includes its children', { skip: !readCpuUse() && 
   const { pid } = spawn('sh', ['-c', 'while :; do :; done & wait'], { detached: true, stdio: 'ignore' });
   assert.ok(pid);
   t.after(() => process.kill(-pid, 'SIGKILL'));
-  await until(() => (readCpuUse(String(pid))?.cpuMs ?? 0) >= 50, 'the child has computed');
-  await until(() => readCpuUse(String(pid))?.runnableThreads === 1, 'only the child is runnable');
+  await until(() => (readCpuUse(pid)?.cpuMs ?? 0) >= 50, 'the child has computed');
+  await until(() => readCpuUse(pid)?.runnableThreads === 1, 'only the child is runnable');
 });

@@ -690,7 +690,7 @@ export const ERROR_TABLE = {
     'INTERNAL',
     true,
     1,
-    'The program of zkp.command crashed, could not start or gave no valid proof.',
+    'The program of zkp.command crashed, could not start or gave no valid proof. Rarely, the cause is instead a witness calculator that does not fit the key.',
   ),
   witness_or_prover_failed: failure(
     'An external prover gave no valid proof for a supplied witness. Either the witness violates a constraint, or the prover does not work for this circuit.',

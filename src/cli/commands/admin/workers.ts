@@ -275,7 +275,7 @@ const drain = gatewayCommand(
             `Worker ${id} has no task, and is safe to stop.`,
             `To return it to service, run zkraft admin workers release ${id}`,
           ]
-        : [`Worker ${id} has left the network, and has no task.`];
+        : [`Worker ${id} has left the network, and has no task.`, 'If it joins again, it will not be drained.'];
       terminal.result({ success: true, worker }, lines);
       return;
     }

@@ -322,7 +322,7 @@ class ProgramFailure extends Error {
   }
 }
 
-/** A calculator checks the constraints, so only a supplied witness is a suspect. */
+/** circom's calculators check the constraints, so a calculated witness is rarely the cause, and its task is retried. */
 function programError(
   failure: ProgramFailure,
   program: string,
