@@ -1,5 +1,5 @@
 /** The benchmarks for authors of kernels, which `npm run bench:kernels` runs. They are not part of the package. */
-import { GpuHost, softwareWarning } from '../../src/prover/backends/webgpu/index.ts';
+import { GpuHost, substituteWarning } from '../../src/prover/backends/webgpu/index.ts';
 import { type BenchContext, type Benchmark, benchmark } from '../harness/benchmark.ts';
 import { count, list, optional, type ValuesOf } from '../harness/flags.ts';
 import type { Findings, Params } from '../harness/report.ts';
@@ -66,7 +66,7 @@ function field(options: Options<'kernel'>, context: BenchContext): Promise<Findi
  */
 async function gpu(options: ValuesOf<typeof GPU_OPTIONS>, context: BenchContext): Promise<Findings> {
   const adapter = await describeAdapter();
-  const warning = await softwareWarning(adapter);
+  const warning = await substituteWarning(adapter);
   const defaults = GPU_DEFAULTS[adapter.software ? 'software' : 'hardware'];
   const { depth = defaults.depth, trees = defaults.trees, batch: batchMax = defaults.batch, threads } = options;
   const { runs = defaults.runs, launches = defaults.launches } = options;

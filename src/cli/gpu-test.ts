@@ -9,7 +9,6 @@ import type { CommandContext } from './run.ts';
 export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
   const { checkGpu, surveyGpus } = await import('../prover/internal.ts');
   const note = (line: string): void => terminal.note(line);
-  // Print driver warnings, because they can explain a failure to find a GPU.
   const options = { signal, onWarning: note, onStep: note, adapter: adapter || undefined };
   const survey = await surveyGpus(options);
   const checked = await checkGpu(survey.tuning, options);

@@ -280,11 +280,21 @@ export async function createWorkerProver(
   }
   // Create the directory with its .gitignore before the test proof stores a file in it.
   await makePrivateDirectory(config.get('data.dir')).catch(() => {});
-  await runTestProof(testConfigOf(config, logger, gpu === undefined), signal, steps);
+  // Both provers open the same GPU, and would give the same warnings about it.
+  const testWarnings = new Set<string>();
+  const onWarning = (message: string): void => {
+    testWarnings.add(message);
+    logger.warn(message);
+  };
+  await runTestProof({ ...testConfigOf(config, logger, gpu === undefined), onWarning }, signal, steps);
   steps?.begin('creating the prover');
   return await createProver({
     ...backendConfigOf(config, logger),
     ...gpu,
+    gpuOpenSignal: signal,
+    onWarning: (message) => {
+      if (!testWarnings.has(message)) logger.warn(message);
+    },
     circuitsMax: config.get('zkp.compile_cache_size'),
     threads: threadsOf(config),
     hasSpareThread: config.get('zkp.backend') !== 'command',

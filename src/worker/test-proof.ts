@@ -54,7 +54,14 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
   const onGpuFailure = (message: string): void => {
     gpuFailure ??= message;
   };
-  await using prover = await createProver({ ...config, threads: 1, forceGpu: true, onGpuStep, onGpuFailure });
+  await using prover = await createProver({
+    ...config,
+    threads: 1,
+    forceGpu: true,
+    onGpuStep,
+    onGpuFailure,
+    gpuOpenSignal: signal,
+  });
   signal.throwIfAborted();
   if (usesGpu) steps?.begin(`making a test proof on ${prover.device}`);
   signal.addEventListener('abort', abort);

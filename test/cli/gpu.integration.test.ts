@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { callCli } from '../support/cli.ts';
+import { callCli, zkraft } from '../support/cli.ts';
+import { withDriverFault } from '../support/gpu-adapters.ts';
 
 const UNKNOWN_ADAPTER = ['--zkp-gpu-adapter', 'missing-gpu'];
 
@@ -15,6 +16,14 @@ describe('zkraft info', () => {
     assert.equal(code, 4);
     assert.equal((json().error as { code: string }).code, 'backend_unavailable');
   });
+
+  for (const compiler of ['rejects', 'crashes'] as const) {
+    it(`zkraft info --gpu-test names the adapter, the shader and a remedy once if the compiler ${compiler}`, async () => {
+      const { code, stderr } = await zkraft(['info', '--gpu-test'], withDriverFault({ pretend: 'hardware', compiler }));
+      assert.notEqual(code, 0);
+      assert.equal(stderr.match(/stand-in.* the shader products-13.*update .* driver/g)?.length, 1, stderr);
+    });
+  }
 
   it('zkraft info succeeds and reports webgpu as unavailable if the GPU does not exist', async () => {
     const { code, json } = await callCli(['info', '--json', ...UNKNOWN_ADAPTER]);

@@ -6,12 +6,13 @@ export interface DriverFault {
   /** Uses Dawn's null backend, which compiles shaders and runs nothing, as a hardware or a software adapter. */
   readonly pretend?: 'hardware' | 'software';
   /** Where the driver stops for ever, after it has printed `stuck`. */
-  readonly hang?: 'compilation' | 'blocking compilation' | 'first dispatch' | 'second dispatch';
+  readonly hang?: 'opening' | 'compilation' | 'blocking compilation' | 'first dispatch' | 'second dispatch';
+  readonly compiler?: 'rejects' | 'crashes';
   /** Replaces `from` with `to` in each shader whose source contains `within`. */
   readonly miscompile?: { readonly within: string; readonly from: string; readonly to: string };
 }
 
-function install({ pretend, hang, miscompile }: DriverFault): void {
+function install({ pretend, hang, compiler, miscompile }: DriverFault): void {
   const { create, globals } = createRequire(import.meta.url)('webgpu') as typeof import('webgpu');
   Object.assign(globalThis, globals);
   const stuck = (): Promise<never> => {
@@ -27,6 +28,13 @@ function install({ pretend, hang, miscompile }: DriverFault): void {
     GPU.prototype.requestAdapter = async () =>
       Object.defineProperty(await requestAdapter.call(nullBackend), 'info', { value });
   }
+  if (compiler) {
+    GPUDevice.prototype.createComputePipelineAsync = async () => {
+      if (compiler === 'crashes') process.kill(process.pid, 'SIGKILL');
+      throw new Error('VK_ERROR_UNKNOWN');
+    };
+  }
+  if (hang === 'opening') GPU.prototype.requestAdapter = stuck;
   if (hang?.endsWith('compilation')) GPUDevice.prototype.createComputePipelineAsync = stuck;
   if (hang?.endsWith('dispatch')) {
     let left = hang === 'first dispatch' ? 1 : 2;

@@ -41,13 +41,15 @@ export const info = defineCommand(
       ...setupStatusOf(c.manifest),
       constraints: c.manifest.constraints,
     }));
+    const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
     const backends = await describeBackends({
+      gpuOpenSignal: context.signal,
       kernel: config.get('zkp.kernel'),
       gpuAdapter: config.get('zkp.gpu_adapter'),
       command: config.get('zkp.command'),
       onWarning: (message) => context.terminal.warn(message),
     });
-    const gpu = argv['gpu-test'] ? await testGpu(config.get('zkp.gpu_adapter'), context) : undefined;
+    context.signal.throwIfAborted();
     const postgres = await describePostgresBinaries();
     const machine = {
       platform: `${process.platform}-${process.arch}`,

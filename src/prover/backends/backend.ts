@@ -133,6 +133,11 @@ export interface ProverSettings {
    */
   readonly onGpuStep?: (step: string) => void;
   /**
+   * Cancels the opening of the GPU, which takes over a minute if its driver hangs.
+   * @internal
+   */
+  readonly gpuOpenSignal?: AbortSignal;
+  /**
    * Memory budget in bytes for one key's points and their precomputed multiples in the `wasm` backend. If the points
    * alone exceed the budget, each proof reads the points from the key file instead. Default: 1 GiB.
    */

@@ -20,7 +20,7 @@ import type { ProofInput } from '../proof-steps.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { create as createWasmBackend, type WasmBackend } from '../wasm/backend.ts';
 import type { AssistedCalls } from './assist-calls.ts';
-import { softwareWarning } from './device/adapter.ts';
+import { explainFailedOpen, substituteWarning } from './device/adapter.ts';
 import { deviceOf, type MsmDevice } from './gpu-proving.ts';
 import { GpuHost } from './host/index.ts';
 import { type QueueContext, SharedQueue } from './shared-queue.ts';
@@ -36,6 +36,7 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
   const { settings } = context;
   const cpu = await createWasmBackend(context);
   const gpu = await openGpu(settings).catch((cause: unknown) => {
+    settings.gpuOpenSignal?.throwIfAborted();
     const text = `backend webgpu cannot run here: ${messageOf(cause)}`;
     throw new ZkraftError('backend_unavailable', text, {
       field: 'backend',
@@ -47,11 +48,17 @@ export async function create(context: BackendContext<AssistedCalls>): Promise<Ba
 }
 
 /** Starts the GPU process and waits until it has opened a device. */
-async function openGpu({ gpuAdapter, onWarning, onGpuFailure, onGpuStep }: ProverSettings): Promise<GpuHost> {
+async function openGpu({
+  gpuAdapter,
+  onWarning,
+  onGpuFailure,
+  onGpuStep,
+  gpuOpenSignal: signal,
+}: ProverSettings): Promise<GpuHost> {
   const gpu = new GpuHost({ adapter: gpuAdapter || undefined, onWarning, onFailure: onGpuFailure, onStep: onGpuStep });
   try {
-    const report = await gpu.run('report', null);
-    const warning = onWarning && (await softwareWarning(report));
+    const report = await gpu.run('report', null, { signal }).catch((error) => explainFailedOpen(error, signal));
+    const warning = onWarning && (await substituteWarning(report));
     if (warning !== undefined) onWarning?.(warning);
     return gpu;
   } catch (error) {

@@ -33,6 +33,15 @@ function useDriver(t: TestContext, fault: DriverFault) {
 }
 
 describe('deadlines of the GPU process', () => {
+  it('a test proof can be cancelled while the GPU does not open', { timeout: 50_000 }, async (t) => {
+    useDriver(t, { hang: 'opening' });
+    const stop = new AbortController();
+    const proving = runTestProof({ backend: 'webgpu' }, stop.signal);
+    await letHeartbeatArrive();
+    stop.abort(new Error('interrupted'));
+    await assert.rejects(proving, /^Error: interrupted$/);
+  });
+
   for (const hang of ['compilation', 'blocking compilation', 'first dispatch'] as const) {
     it(`a ${hang} that never ends fails at the deadline of its shader, and is not tried again`, async (t) => {
       const { onWarning, stuck, pass } = useDriver(t, { hang });

@@ -55,6 +55,19 @@ const CASES: Readonly<Record<string, readonly [Partial<GpuFacts>, RegExp]>> = {
     { log: driver('lvp', 'x.so: wrong ELF class: ELFCLASS32') + driver('radeon', `libXext.so.6: ${ABSENT}`) },
     /radeon_icd.json cannot be loaded.*directory of libXext.so.6/,
   ],
+  'a driver that crashes while it loads': [
+    { log: driver('lvp') + driver('old'), failure: 'crashed with SIGSEGV' },
+    /SIGSEGV .*is old_icd.json\).*DISABLE=old_icd.json/,
+  ],
+  'a driver that fails later': [{ failure: 'crashed with SIGSEGV' }, /radeon_icd.json or lvp_icd.json.*=MANIFEST/],
+  "an integrated GPU and a stale manifest beside NVIDIA's card": [
+    { log: driver('old', `x.so: ${ABSENT}`) + MESA, accepted: ['Intel', LLVMPIPE], devices: NVIDIA },
+    /^this host has NVIDIA's devices/,
+  ],
+  "a variable that names NVIDIA's driver": [
+    { log: driver('nvidia'), devices: NVIDIA, env: { VK_ICD_FILENAMES: 'nvidia_icd.json' } },
+    /MIG/,
+  ],
   WSL: [{ devices: [device('dxg')], accepted: [LLVMPIPE] }, /^WSL 2.*--backend command/],
   'a missing group': [{ devices: [device(RENDER, DENIED)] }, /renderD128.*usermod -aG render/],
   'a group without a name': [

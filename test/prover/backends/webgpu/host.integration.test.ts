@@ -142,10 +142,10 @@ describe('GPU process supervision', { concurrency: 3 }, () => {
   it('GPU driver output is filtered, deduplicated and included in the crash error', async () => {
     const received: string[] = [];
     await using host = fakeHost({ onWarning: (message) => received.push(message) });
-    await assert.rejects(host.run('misbehave', 'chatter'), /SIGSEGV; last output: "the driver is old"/);
+    await assert.rejects(host.run('misbehave', 'chatter'), /SIGSEGV \(fake\); last output: "the driver is old"/);
     assert.deepEqual(received, [
       'GPU process: the driver is old',
-      'the GPU process died: it exited with SIGSEGV; last output: "the driver is old"',
+      `the GPU process died: it exited with SIGSEGV (${host.device}); last output: "the driver is old"; if this repeats, update the GPU driver, or prove on the CPU with --backend wasm`,
     ]);
   });
 });
@@ -156,7 +156,7 @@ describe('GPU process restart backoff', () => {
     t.mock.method(performance, 'now', () => nowMs);
     await using host = fakeHost({ backoff: { initialMs: 400, capMs: 100_000 } });
     const crashAndWait = async (delayMs: number): Promise<void> => {
-      await assert.rejects(host.run('misbehave', 'exit'), /exited with code 7$/);
+      await assert.rejects(host.run('misbehave', 'exit'), /exited with code 7 .*--backend wasm$/);
       nowMs += delayMs - 1;
       await assert.rejects(host.run('echo', 1), isCodedError('prover_crashed', /retried in 1 s/));
       nowMs += 1;

@@ -85,7 +85,7 @@ describe('identical cards', { skip }, () => {
 
   it('three digits are part of a name, and an index out of range is an error that lists the adapters', async () => {
     const { detail } = await open('3');
-    assert.match(detail, /no GPU has the index 3; available adapters: 0: llvmpipe.*; 2: llvmpipe/);
+    assert.match(detail, /no GPU has the index 3; .*available adapters: 0: llvmpipe.*; 2: llvmpipe/);
     assert.deepEqual((await open(/(\d{3}) bits/.exec(detail)?.[1] ?? 'none')).opened, [0x03]);
   });
 

@@ -1,9 +1,10 @@
 /** Loads Dawn, Google's WebGPU implementation, and finds and opens GPU adapters in Node. */
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
 import { findDeviceFiles } from './device-files.ts';
-import { type Cause, diagnose } from './diagnosis.ts';
+import { diagnose, type GpuFacts } from './diagnosis.ts';
 import { type AdapterReport, Gpu } from './gpu.ts';
 
 /** Strong references to Dawn instances. Dawn aborts if an instance is garbage-collected while it has a live device. */
@@ -42,7 +43,7 @@ function load(): typeof import('webgpu') {
  */
 export async function openDawn(options: readonly string[] = []): Promise<Gpu> {
   return await Gpu.open(startDawn(options)).catch(async (error: unknown) => {
-    if (error instanceof ZkraftError) throw await noGpuError();
+    if (error instanceof ZkraftError) throw noGpuError(await findFacts());
     const [reason] = messageOf(error).split('\n');
     const remedy = 'check that the card has free memory, update its driver, or use --backend wasm';
     throw new ZkraftError('backend_unavailable', `Dawn cannot open the GPU ("${reason}")`, {
@@ -83,43 +84,52 @@ const adaptersIn = (text: string): FoundAdapter[] =>
 
 const LISTING_TIMEOUT_MS = 30_000;
 
-/** Lists the adapters in a new process with further environment variables, and returns its standard error. */
-function logOfListing(variables: NodeJS.ProcessEnv): Promise<string> {
+/** Lists the adapters in a new process with further environment variables. */
+function runListing(variables: NodeJS.ProcessEnv, signal?: AbortSignal): Promise<Pick<GpuFacts, 'log' | 'failure'>> {
   const program = `const gpu = require(process.argv[1]).create(['${NO_MATCH}']);
     (async () => gpu.requestAdapter())().catch((error) => console.error(error.message))`;
   const args = ['--eval', program, require.resolve('webgpu')];
   const env = { ...process.env, ...variables };
-  return new Promise((resolve, reject) => {
-    execFile(
-      process.execPath,
-      args,
-      { env, timeout: LISTING_TIMEOUT_MS, killSignal: 'SIGKILL' },
-      (error, _, stderr) => {
-        if (!error?.killed) resolve(stderr);
-        else reject(unavailable(`the GPU drivers did not list their devices within ${LISTING_TIMEOUT_MS} ms`));
-      },
-    );
+  const options = { env, signal, timeout: LISTING_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
+  return new Promise((resolve) => {
+    execFile(process.execPath, args, options, (error, _, log) => {
+      if (error?.killed) resolve({ log, failure: `did not respond within ${LISTING_TIMEOUT_MS / 1_000} s` });
+      // Some drivers crash when the process exits, which does no harm.
+      else if (error?.signal && adaptersIn(log).length === 0) resolve({ log, failure: `crashed with ${error.signal}` });
+      else resolve({ log });
+    });
   });
 }
 
 /** Observes why a card is missing. Loads no driver into this process. */
-async function findCause(): Promise<Cause | undefined> {
-  const [log, devices] = await Promise.all([logOfListing({ VK_LOADER_DEBUG: 'all' }), findDeviceFiles()]);
-  const accepted = adaptersIn(log).map(({ name }) => name);
-  return diagnose({ platform: process.platform, log, accepted, devices, env: process.env });
+async function findFacts(signal?: AbortSignal): Promise<GpuFacts> {
+  const [listing, devices] = await Promise.all([runListing({ VK_LOADER_DEBUG: 'all' }, signal), findDeviceFiles()]);
+  signal?.throwIfAborted();
+  const accepted = adaptersIn(listing.log).map(({ name }) => name);
+  return { ...listing, platform: process.platform, accepted, devices, env: process.env };
 }
 
 /** Returns a `backend_unavailable` error that adds the cause and its remedy to `symptom`. */
-export async function noGpuError(symptom = 'no GPU is usable', field = 'backend'): Promise<ZkraftError> {
-  const cause = await findCause();
+function noGpuError(facts: GpuFacts, symptom = 'no GPU is usable', field = 'backend'): ZkraftError {
+  const cause = diagnose(facts);
   const text = cause === undefined ? symptom : `${symptom}: ${cause.problem}`;
   return new ZkraftError('backend_unavailable', text, { field, remedy: cause?.remedy });
 }
 
-/** Returns a warning with the cause if the opened adapter is a software adapter that takes the place of a card. */
-export async function softwareWarning({ software }: AdapterReport): Promise<string | undefined> {
-  const cause = software ? await findCause().catch(() => undefined) : undefined;
-  return cause && `the GPU is emulated in software, which is slow: ${cause.problem}; ${cause.remedy}`;
+/** Rejects with the error of opening a GPU. A process that died could not name the driver, so this looks for it. */
+export async function explainFailedOpen(error: unknown, signal?: AbortSignal): Promise<never> {
+  if (ZkraftError.from(error).code !== 'prover_crashed') throw error;
+  const facts = await findFacts(signal);
+  throw facts.failure === undefined ? error : noGpuError(facts);
+}
+
+/** Returns a warning with the cause if a software adapter or an integrated GPU takes the place of an unusable card. */
+export async function substituteWarning({ software, vendor }: AdapterReport): Promise<string | undefined> {
+  const isNvidiaUnused = vendor !== 'nvidia' && existsSync('/dev/nvidiactl');
+  if (!software && !isNvidiaUnused) return undefined;
+  const cause = diagnose(await findFacts());
+  const effect = software ? 'the GPU is emulated in software, which is slow' : "NVIDIA's card is not used";
+  return cause && `${effect}: ${cause.problem}; ${cause.remedy}`;
 }
 
 const LAYER_LISTED = /^ {2}GPU \d+: \S+ "(.*)" \D*?(?: ([\da-f]{4,}:[\da-f]{2}:[\da-f]{2}\.\d))?$/gm;
@@ -131,7 +141,10 @@ const NO_ADDRESS = '0000:00:00.0';
  * layer prints its list to standard error and then exits, so it needs a process of its own.
  */
 async function layerDevices(): Promise<readonly FoundAdapter[]> {
-  const log = await logOfListing({ MESA_VK_DEVICE_SELECT: 'list' });
+  const { log, failure } = await runListing({ MESA_VK_DEVICE_SELECT: 'list' });
+  // Without the list, an index could select another card than usual.
+  if (failure !== undefined && log.search(LAYER_LISTED) < 0)
+    throw unavailable(`a GPU driver ${failure} while it listed its devices`);
   return [...log.matchAll(LAYER_LISTED)].map(([, name = '', pci]) => ({
     name,
     backend: 'vulkan',
@@ -168,9 +181,12 @@ export async function selectAdapter(selector: string): Promise<readonly string[]
     : found.find(({ name }) => name.toLowerCase().includes(selector.toLowerCase()));
   if (wanted === undefined) {
     const listed = found.map(({ name }, index) => (isIndex ? `${index}: ${name}` : name)).join('; ');
-    const others = found.length === 0 ? 'no GPU is usable' : `available adapters: ${listed}`;
+    const others =
+      found.length === 0 ? 'no GPU is usable' : `set zkp.gpu_adapter to one of the available adapters: ${listed}`;
     const symptom = `no GPU has ${isIndex ? `the index ${selector}` : `"${selector}" in its name`}; ${others}`;
-    throw await noGpuError(symptom, 'zkp.gpu_adapter');
+    const facts = await findFacts();
+    const mayMissCard = found.length > 0 && diagnose(facts) !== undefined;
+    throw noGpuError(facts, mayMissCard ? `${symptom}. If a card is missing` : symptom, 'zkp.gpu_adapter');
   }
   // Dawn takes the first adapter whose name contains the given one, and has no other filter.
   const matching = found.flatMap(({ name }, index) => (name.includes(wanted.name) ? [index] : []));

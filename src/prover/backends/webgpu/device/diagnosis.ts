@@ -10,13 +10,15 @@ export interface GpuFacts {
   readonly platform: NodeJS.Platform;
   /** Standard error of a process that listed the adapters with `VK_LOADER_DEBUG=all`. */
   readonly log: string;
+  /** How that process failed, if it did, such as "crashed with SIGSEGV". */
+  readonly failure?: string;
   /** Names of the adapters that Dawn accepted. */
   readonly accepted: readonly string[];
   readonly devices: readonly DeviceFile[];
   readonly env: NodeJS.ProcessEnv;
 }
 
-export interface Cause {
+interface Cause {
   readonly problem: string;
   readonly remedy: string;
 }
@@ -26,6 +28,7 @@ const USE_CPU = 'use --backend wasm';
 
 /** Returns the cause to correct first. Returns undefined only if Dawn has an adapter, and no card seems to be missing. */
 export function diagnose(facts: GpuFacts): Cause | undefined {
+  if (facts.failure !== undefined) return failedDriver(facts);
   if (facts.platform !== 'linux') return rejectedAdapter(facts) ?? noSystemAdapter(facts);
   const denial = deniedDevice(facts);
   const cause = wsl(facts) ?? denial ?? noLoader(facts) ?? driverFault(facts);
@@ -48,6 +51,7 @@ const captures = (log: string, pattern: RegExp): string[] => [
 const isCard = (adapterName: string): boolean => !SOFTWARE.test(adapterName);
 const isNvidia = ({ path }: DeviceFile): boolean => path.startsWith('/dev/nvidia');
 const hasNvidiaCard = ({ devices }: GpuFacts): boolean => devices.some(isNvidia);
+const hasNvidiaManifest = (facts: GpuFacts): boolean => manifestsOf(facts).some((name) => /nvidia/i.test(name));
 const isWsl = ({ devices }: GpuFacts): boolean => devices.some(({ path }) => path === '/dev/dxg');
 /** The file names of the drivers' manifests that the loader read. */
 const manifestsOf = ({ log }: GpuFacts): string[] =>
@@ -64,6 +68,19 @@ const newerMesa = (facts: GpuFacts): string =>
   rejectedNames(facts).some((name) => name.startsWith('llvmpipe')) && !hasNvidiaCard(facts)
     ? ' (on Debian 12, enable bookworm-backports and run "sudo apt-get install -t bookworm-backports mesa-vulkan-drivers")'
     : '';
+
+function failedDriver(facts: GpuFacts): Cause {
+  // If the log ends with the search for a library, that library is the cause. A later fault can be any driver's.
+  const wasLoading = /Searching for ICD.*\s*$/.test(facts.log);
+  const suspects = wasLoading ? manifestsOf(facts).slice(-1) : manifestsOf(facts);
+  const problem = `a GPU driver ${facts.failure} while it started`;
+  if (suspects.length === 0) return { problem, remedy: `update the card's driver, or ${USE_CPU}` };
+  const name = suspects.length === 1 ? suspects[0] : 'MANIFEST';
+  return {
+    problem: `${problem} (its manifest is ${suspects.join(' or ')})`,
+    remedy: `update that driver, or skip it with VK_LOADER_DRIVERS_DISABLE=${name} if it is not the card's, or ${USE_CPU}`,
+  };
+}
 
 function noSystemAdapter({ platform, accepted }: GpuFacts): Cause | undefined {
   if (accepted.some(isCard)) return undefined;
@@ -129,7 +146,8 @@ function unloadableDriver(facts: GpuFacts): Cause | undefined {
     return /wrong ELF class|loader_get_json/.test(reason) ? [] : [{ manifest, reason }];
   });
   const nvidia = failures.find(({ manifest }) => /nvidia/i.test(manifest));
-  const failure = nvidia ?? failures[0];
+  // Another maker's broken driver does not explain a missing NVIDIA card.
+  const failure = hasNvidiaCard(facts) ? nvidia : (nvidia ?? failures[0]);
   if (failure === undefined) return invalidManifest(facts);
   const problem = `the Vulkan driver of ${failure.manifest} cannot be loaded ("${failure.reason}")`;
   const missing = /^(.*): cannot open shared object file: No such file/.exec(failure.reason)?.[1];
@@ -155,7 +173,8 @@ function invalidManifest({ log }: GpuFacts): Cause | undefined {
 
 function hiddenDriver(facts: GpuFacts): Cause | undefined {
   const { log, accepted, devices } = facts;
-  if (accepted.some(isCard)) return undefined;
+  const isCardDriverRead = hasNvidiaCard(facts) && hasNvidiaManifest(facts);
+  if (accepted.some(isCard) || isCardDriverRead) return undefined;
   // The chart, the Compose file and the systemd drop-in hide lavapipe on purpose.
   const filters = captures(log, /Driver "(?!lvp_).*" ignored because .* env var '(\w+)'/g);
   const mayOmitDriver = devices.length > 0 || manifestsOf(facts).length === 0;
@@ -172,7 +191,7 @@ function noDriver(facts: GpuFacts): Cause | undefined {
   // A log that is cut short, or has an unknown format, does not show that a driver is absent.
   const hasSearched = manifests.length > 0 || facts.log.includes('VK_ERROR_INCOMPATIBLE_DRIVER');
   if (!hasSearched) return undefined;
-  if (hasNvidiaCard(facts) && !manifests.some((name) => /nvidia/i.test(name))) {
+  if (hasNvidiaCard(facts) && !hasNvidiaManifest(facts)) {
     return {
       problem: "this host has NVIDIA's devices, but no Vulkan driver for them",
       remedy:
@@ -203,7 +222,7 @@ function rejectedAdapter(facts: GpuFacts): Cause | undefined {
 
 function noCard(facts: GpuFacts): Cause | undefined {
   const { accepted, devices, log } = facts;
-  const isSoftwareRequested = accepted.length > 0 && driverLists(facts).length > 0;
+  const isSoftwareRequested = accepted.length > 0 && devices.length === 0 && driverLists(facts).length > 0;
   if (accepted.some(isCard) || isSoftwareRequested) return undefined;
   if (devices.length === 0) {
     return {
@@ -213,11 +232,11 @@ function noCard(facts: GpuFacts): Cause | undefined {
     };
   }
   const [said] = captures(log, /^(?:Error|Warning): (?!.*artificially reduced)(.*)\n(?! - While)/gm);
-  const paths = devices.map(({ path }) => path).join(', ');
+  const paths = devices.map(({ path, error }) => (error ? `${path} (${error})` : path)).join(', ');
   return {
     problem: `no installed Vulkan driver offers an adapter for ${paths}${said ? ` ("${said}")` : ''}`,
     remedy: hasNvidiaCard(facts)
-      ? 'check with nvidia-smi that the card works and is not partitioned (MIG)'
+      ? 'check with nvidia-smi that the card is visible, works and is not partitioned (MIG)'
       : `get a newer driver or one from the card's maker${newerMesa(facts)}`,
   };
 }

@@ -4,7 +4,7 @@
  * A driver fault can kill the process, so production code opens a device only in the child process (../host). Submitted
  * work cannot be cancelled, so callers must keep each `run` below about 200 ms.
  */
-import { ZkraftError } from '../../../../common/core/index.ts';
+import { messageOf, ZkraftError } from '../../../../common/core/index.ts';
 import type { Shader } from '../wgsl/index.ts';
 
 /** WebGPU's limit on workgroups per dimension. Larger dispatches use a second dimension. */
@@ -123,6 +123,11 @@ export class Gpu {
       // Some drivers, such as lavapipe, generate the code at the first dispatch. With all numbers 0, it has no work.
       await this.#submit([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
       return kernel;
+    } catch (cause) {
+      const [reason] = messageOf(cause).split('\n');
+      const problem = `the GPU (${this.report.device || this.report.vendor}) cannot compile the shader ${shader.name} ("${reason}")`;
+      const remedy = 'update its driver or use the wasm backend';
+      throw new ZkraftError('backend_unavailable', problem, { field: 'backend', cause, remedy });
     } finally {
       for (const buffer of buffers) buffer.destroy();
       await this.onCompiling?.(undefined);

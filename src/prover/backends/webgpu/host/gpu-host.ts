@@ -292,7 +292,8 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
 
   /** Rejects all calls and starts the backoff period after the child has died or failed to start. */
   #fail(reason: ZkraftError): void {
-    const defaultBackoff = reason.code === 'backend_unavailable' ? NO_GPU_BACKOFF : CRASH_BACKOFF;
+    const hasNoGpu = reason.code === 'backend_unavailable' && this.#report === undefined;
+    const defaultBackoff = hasNoGpu ? NO_GPU_BACKOFF : CRASH_BACKOFF;
     const isPermanent = this.#process?.hasCompileTimedOut === true;
     const delayMs = isPermanent ? Infinity : backoffMs(this.#crashes, this.#options.backoff ?? defaultBackoff);
     this.#crashes += 1;

@@ -75,11 +75,7 @@ export class SupervisedProcess {
     this.exited = new Promise((resolve) => {
       this.#child.on('close', (code, signal) => {
         this.#stderr.end();
-        const reason = this.#broken ?? crashed(`it exited with ${signal ?? `code ${code}`}`);
-        const isDiagnosed = reason.code === 'backend_unavailable';
-        const lastOutput =
-          isDiagnosed || this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
-        this.#end(ZkraftError.fromJSON({ ...reason.toJSON(), message: reason.message + lastOutput }));
+        this.#end(this.#exitError(signal ?? `code ${code}`));
         resolve();
       });
     });
@@ -141,6 +137,17 @@ export class SupervisedProcess {
       this.#resetWatchdog();
     } else this.#noteActivity();
     this.#options.onMessage(message);
+  }
+
+  #exitError(status: string): ZkraftError {
+    const reason = this.#broken ?? crashed(`it exited with ${status}`);
+    const isDiagnosed = reason.code === 'backend_unavailable';
+    if (isDiagnosed) return reason;
+    const compiling = this.#shader === undefined ? '' : `, compiling the shader ${this.#shader}`;
+    const context = this.#report === undefined ? '' : ` (${adapterName(this.#report)}${compiling})`;
+    const lastOutput = this.#stderr.last === undefined ? '' : `; last output: "${this.#stderr.last}"`;
+    const remedy = 'if this repeats, update the GPU driver, or prove on the CPU with --backend wasm';
+    return new ZkraftError(reason.code, reason.message + context + lastOutput, { remedy });
   }
 
   /** Postpones the watchdog, except during a compilation, because heartbeats can continue beside one that is stuck. */

@@ -2,7 +2,7 @@
 import { ZkraftError } from '../../../../common/core/index.ts';
 import type { FoundAdapter } from '../device/adapter.ts';
 // Import from adapter.ts directly, because device/index.ts would also load the shader generators.
-import { isAdapterIndex, noGpuError } from '../device/adapter.ts';
+import { explainFailedOpen, isAdapterIndex } from '../device/adapter.ts';
 import type { AdapterReport, Tuning } from '../device/index.ts';
 import { GpuHost, type GpuHostOptions } from './gpu-host.ts';
 
@@ -20,15 +20,17 @@ export interface SurveyOptions extends Pick<GpuHostOptions, 'adapter' | 'onWarni
   readonly signal?: AbortSignal;
 }
 
+/** A failure of the GPU process rejects the running call, so a warning would print it twice. */
+const onFailure = (): void => {};
+
 /** Lists the adapters and measures the selected one. Rejects with `backend_unavailable` if none is usable. */
 export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyOptions = {}): Promise<GpuSurvey> {
-  // List the adapters with Dawn's null backend, which needs no GPU. This distinguishes a missing adapter from one that
-  // crashes when opened. Its warnings would repeat the diagnosis.
+  await using host = new GpuHost({ adapter, onWarning, onStep, onFailure });
+  onStep?.('opening the GPU');
+  const chosen = await host.run('report', null, { signal }).catch((error) => explainFailedOpen(error, signal));
+  // Selecting an adapter can hide the others from that process. Another one lists them, with Dawn's null backend.
   await using lister = new GpuHost({ dawn: ['backend=null'] });
   const adapters = await lister.run('adapters', null, { signal });
-  if (adapters.length === 0) throw await noGpuError();
-  await using host = new GpuHost({ adapter, onWarning, onStep });
-  const chosen = await host.run('report', null, { signal });
   const tuning = await host.run('tune', null, { signal });
   return { adapters, chosen, chosenBecause: selectionReason(adapters.length, adapter), tuning };
 }
@@ -38,7 +40,7 @@ export async function surveyGpus({ adapter, signal, onWarning, onStep }: SurveyO
  * use the limb size of `tuning`. Rejects with `self_check_failed` if a result is incorrect.
  */
 export async function checkGpu(tuning: Tuning, { signal, ...options }: SurveyOptions = {}): Promise<number> {
-  await using host = new GpuHost(options);
+  await using host = new GpuHost({ ...options, onFailure });
   const checks = {
     'field arithmetic': () => host.run('check-fields', null, { signal }),
     'the MSM in G1': () => host.run('check-msm', { ...tuning, group: 'g1' }, { signal }),
