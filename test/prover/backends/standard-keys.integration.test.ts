@@ -64,6 +64,17 @@ it('a folded key loses its folded points, and is written once under its digest, 
   assert.deepEqual(new Uint8Array(readFileSync(await pathIn(keys, circuit))), standard());
 });
 
+it('a copy of the wrong size is replaced at once, and any damaged copy after a restart', async () => {
+  const dir = temporaryDirectory('keys');
+  const keys = open(dir);
+  const circuit = circuitOf(folded);
+  const path = await pathIn(keys, circuit);
+  writeFileSync(path, standard().subarray(0, 100));
+  assert.deepEqual(new Uint8Array(readFileSync(await pathIn(keys, circuit))), standard());
+  writeFileSync(path, standard().reverse());
+  assert.deepEqual(new Uint8Array(readFileSync(await pathIn(open(dir), circuit))), standard());
+});
+
 it('a blob of a store is linked, but a file that can be overwritten is copied', async () => {
   const dir = temporaryDirectory('keys');
   const [keys, blob, file] = [open(dir), join(dir, sha256Hex(standard(1))), join(dir, 'circuit.zkey')];

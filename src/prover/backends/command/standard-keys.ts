@@ -8,12 +8,13 @@
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { constants, existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
-import { access, lstat, lutimes, rename, symlink } from 'node:fs/promises';
+import { access, lstat, lutimes, rename, stat, symlink } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { messageOf, ZkraftError } from '../../../common/core/index.ts';
 import {
   diskFailure,
+  fileDigest,
   lockDir,
   lockHolder,
   makePrivateDirectory,
@@ -44,11 +45,16 @@ const LOCK = { field: 'data.dir', code: 'storage_unavailable' } as const;
 /** Matches the lock of a use and its partly written key. The groups are the names of the lock and of the key. */
 const FILE_OF_USE = /^((.+\.zkey)\.[\w-]+\.lock)/;
 
+interface StandardFile {
+  readonly name: string;
+  readonly bytes: number;
+}
+
 export class StandardKeys {
   readonly #settings: BackendContext['settings'];
   readonly #temporaryDirectory: () => Promise<string>;
-  /** The file name of each circuit's key, by the circuit's digest, least recently used first. */
-  readonly #names = new Map<string, string>();
+  /** The file of each circuit's key, by the circuit's digest, least recently used first. */
+  readonly #files = new Map<string, StandardFile>();
   /** For each circuit whose key is being prepared, a promise that resolves when that has ended. */
   readonly #preparations = new Map<string, Promise<unknown>>();
   #cacheDir: string | undefined;
@@ -62,7 +68,7 @@ export class StandardKeys {
 
   /** Digests of the circuits whose keys were used recently, least recently used first. */
   get circuits(): readonly string[] {
-    return [...this.#names.keys()];
+    return [...this.#files.keys()];
   }
 
   /** Calls `work` with the path of the circuit's standard key. No process evicts the key until `work` has ended. */
@@ -77,10 +83,10 @@ export class StandardKeys {
     return await work(path).finally(release);
   }
 
-  /** Locks the circuit's key, and creates it if it is missing. */
+  /** Locks the circuit's key, and creates it if it is missing or damaged. */
   async #prepare({ digest, key }: SharedCircuit, options: WarmOptions): Promise<{ path: string; release(): void }> {
     const directory = await this.#directory();
-    const name = this.#names.get(digest) ?? `${await digestOf(key, options)}.zkey`;
+    const { name, bytes } = this.#files.get(digest) ?? (await describeStandard(key, options));
     // A blob of an artifact store never changes, and its store keeps it while the circuit is in use. Any other file can
     // be overwritten, so it is copied. A link is named after its target too, because another store may remove its blob.
     const blob = isOnDisk(key.file) && `${basename(key.file.path)}.zkey` === name ? key.file.path : undefined;
@@ -91,7 +97,16 @@ export class StandardKeys {
       while (lockHolder(directory, EVICTION_LOCK) !== undefined) {
         await unlessAborted(sleep(EVICTION_POLL_MS), options.signal);
       }
-      if (!existsSync(path)) {
+      // The program's failure with a damaged key would look like a fault of the witness.
+      const isFirstUse = !this.#files.has(digest);
+      const isMissing = !existsSync(path);
+      const isDamaged = !isMissing && !(await isIntact(path, bytes, isFirstUse && !blob, options));
+      if (isDamaged && blob) {
+        const remedy = 'check the disk, delete that file and restart';
+        throw new ZkraftError(LOCK.code, `the key ${blob} was damaged after it was loaded`, { remedy });
+      }
+      if (isDamaged) this.#settings.onWarning?.(`the copy of a key in ${path} is damaged, and is written again`);
+      if (isMissing || isDamaged) {
         await evict(directory, this.#settings.circuitsMax);
         const partial = join(directory, `${lock}.partial`);
         await (blob ? symlink(blob, partial) : replaceFile(partial, standardChunks(key, options, 0.5)));
@@ -102,9 +117,9 @@ export class StandardKeys {
       release();
       throw diskFailure(error, path, LOCK.code);
     }
-    this.#names.delete(digest);
-    this.#names.set(digest, name);
-    for (const oldest of this.circuits.slice(0, -this.#settings.circuitsMax)) this.#names.delete(oldest);
+    this.#files.delete(digest);
+    this.#files.set(digest, { name, bytes });
+    for (const oldest of this.circuits.slice(0, -this.#settings.circuitsMax)) this.#files.delete(oldest);
     return { path, release };
   }
 
@@ -152,10 +167,22 @@ async function* standardChunks(
   }
 }
 
-async function digestOf(key: ZkeyFile, options: WarmOptions): Promise<string> {
+/** Checks the size of a stored key, and with `checksDigest`, also that its content matches its name. */
+async function isIntact(path: string, bytes: number, checksDigest: boolean, { signal }: WarmOptions): Promise<boolean> {
+  if ((await stat(path)).size !== bytes) return false;
+  if (!checksDigest) return true;
+  const digest = await fileDigest(path, signal).finally(() => throwIfAborted(signal));
+  return basename(path) === `${digest}.zkey`;
+}
+
+async function describeStandard(key: ZkeyFile, options: WarmOptions): Promise<StandardFile> {
   const hash = createHash('sha256');
-  for await (const chunk of standardChunks(key, options, 0)) hash.update(chunk);
-  return hash.digest('hex');
+  let bytes = 0;
+  for await (const chunk of standardChunks(key, options, 0)) {
+    hash.update(chunk);
+    bytes += chunk.length;
+  }
+  return { name: `${hash.digest('hex')}.zkey`, bytes };
 }
 
 /** Removes all but the `idleMax` most recently used idle keys, and the files that killed processes have left. */
