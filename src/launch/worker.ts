@@ -30,6 +30,7 @@ import {
   checkOptions,
   createStartingHttp,
   JoinedIdentity,
+  limitWarnings,
   offeredMemoryBytes,
   readBudget,
   readCpuUse,
@@ -272,6 +273,7 @@ export async function createWorkerProver(
   const configuredMb = config.get('worker.memory_mb');
   requireMemory(configuredMb * 2 ** 20, threadsOf(config));
   requireAddressSpace(threadsOf(config), memoryBytesOf(config));
+  for (const warning of limitWarnings(threadsOf(config), memoryBytesOf(config))) logger.warn(warning);
   const offeredMb = Math.floor(memoryBytesOf(config) / 2 ** 20);
   if (offeredMb < configuredMb) {
     logger.warn(

@@ -105,16 +105,57 @@ export function requireAddressSpace(
 ): void {
   const reservesAddressSpace = !nodeFlags.includes('--disable-wasm-trap-handler');
   if (!reservesAddressSpace) return;
-  const [, limit] = /^Max address space +(\d+)/m.exec(read('/proc/self/limits') ?? '') ?? [];
+  const limit = softLimit('address space', read);
   const memories = THREAD_MEMORIES * (threads + OTHER_THREADS) + Math.ceil(offeredBytes / WASM_MEMORY.bytesMax);
   const neededBytes = memories * WASM_MEMORY.reservedBytes;
-  if (limit === undefined || Number(limit) >= neededBytes) return;
+  if (limit >= neededBytes) return;
   throw new ZkraftError(
     'backend_unavailable',
-    `the process has an address-space limit of ${Math.round(Number(limit) / GIB)} GiB, but this worker can need ${neededBytes / GIB} GiB, because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`,
+    `the process has an address-space limit of ${Math.round(limit / GIB)} GiB, but this worker can need ${neededBytes / GIB} GiB, because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`,
     {
       remedy:
         'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead; if you cannot, set NODE_OPTIONS=--disable-wasm-trap-handler',
     },
   );
+}
+
+/**
+ * Returns a warning for each further limit that a loaded worker could reach. At such a limit, Node aborts or gives only an
+ * error such as EAGAIN, so the limit must be named beforehand. The needs are generous estimates, and stop no worker.
+ */
+export function limitWarnings(threads: number, offeredBytes: number, read: ReadTextFile = tryReadFile): string[] {
+  // A proving thread has a second thread that keeps its calculator's deadline, and several files for its event loop.
+  const threadsNeeded = 48 + 2 * threads;
+  const filesNeeded = 128 + 8 * threads;
+  const rlimit = (name: string, unit: string, needed: number, flag: string, directive: string) => ({
+    limit: softLimit(name, read),
+    unit,
+    needed,
+    where: `ulimit ${flag}, or ${directive} in systemd`,
+  });
+  const limits = [
+    rlimit('processes', 'processes and threads', threadsNeeded, '-u', 'LimitNPROC'),
+    rlimit('open files', 'open files', filesNeeded, '-n', 'LimitNOFILE'),
+    rlimit('file size', 'bytes in a file', offeredBytes, '-f', 'LimitFSIZE'),
+    rlimit('data size', 'bytes of data', offeredBytes + RESERVED_BYTES, '-d', 'LimitDATA'),
+    rlimit('cpu time', 'seconds of CPU time', Number.POSITIVE_INFINITY, '-t', 'LimitCPU'),
+    {
+      limit: readCgroupLimits(read).pids,
+      unit: 'processes and threads',
+      needed: threadsNeeded,
+      where: '--pids-limit in Docker, or TasksMax in systemd',
+    },
+  ];
+  return limits
+    .filter(({ limit, needed }) => limit < needed)
+    .map(({ limit, unit, needed, where }) => {
+      const remedy = Number.isFinite(needed) ? `raise the limit to ${needed} ${unit}` : 'remove the limit';
+      return `the worker is limited to ${limit} ${unit}, which can make it fail or crash; ${remedy} (${where})`;
+    });
+}
+
+/** Returns a limit of getrlimit(2) by its name in /proc, or Infinity if there is none. */
+function softLimit(name: string, read: ReadTextFile): number {
+  const [, limit] = new RegExp(`^Max ${name} +(\\d+)`, 'm').exec(read('/proc/self/limits') ?? '') ?? [];
+  return Number(limit ?? Number.POSITIVE_INFINITY);
 }

@@ -1,5 +1,12 @@
 /** The worker: receives tasks from the coordinator, proves them and reports the results. See README.md. */
-export { offeredMemoryBytes, provingMemoryBytes, readBudget, requireAddressSpace, requireMemory } from './budget.ts';
+export {
+  limitWarnings,
+  offeredMemoryBytes,
+  provingMemoryBytes,
+  readBudget,
+  requireAddressSpace,
+  requireMemory,
+} from './budget.ts';
 export { type Clock, systemClock } from './clock.ts';
 export { readCpuUse } from './cpu-use.ts';
 export { createStartingHttp } from './http.ts';

@@ -1,6 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { offeredMemoryBytes, readBudget, requireAddressSpace, requireMemory } from '../../src/worker/budget.ts';
+import {
+  limitWarnings,
+  offeredMemoryBytes,
+  readBudget,
+  requireAddressSpace,
+  requireMemory,
+} from '../../src/worker/budget.ts';
 
 const GIB = 1024 ** 3;
 const machine = { memoryBytes: 64 * GIB, cpus: 32 };
@@ -123,4 +129,17 @@ it('a worker refuses an address-space limit that suffices for one thread, but no
   requireAddressSpace(16, GIB, limitOf('unlimited'));
   requireAddressSpace(16, GIB, files({}));
   requireAddressSpace(16, GIB, limitOf(256 * GIB), '--disable-wasm-trap-handler');
+});
+
+it('a worker names each limit that its threads could reach', () => {
+  const read = files({
+    '/proc/self/limits': 'Max cpu time   unlimited   unlimited\nMax processes   100   200\nMax open files   256   256',
+    '/proc/self/cgroup': '0::/pod',
+    '/sys/fs/cgroup/pod/pids.max': '64\n',
+  });
+  assert.deepEqual(limitWarnings(2, GIB, read), []);
+  assert.match(
+    String(limitWarnings(32, GIB, read)),
+    /100 processes.*ulimit -u.*256 open files.*64 processes.*TasksMax/,
+  );
 });

@@ -24,6 +24,10 @@ describe('a worker does not join', { skip: process.platform !== 'linux' }, () =>
     assert.match(outcomeAfter(`ulimit -v ${32 * 2 ** 20}`, 'limited'), /^4 .*address-space limit of 32 GiB/s);
   });
 
+  it('without WebAssembly', () => {
+    assert.match(outcomeAfter('export NODE_OPTIONS=--jitless', 'jitless'), /^4 .*remove --jitless/s);
+  });
+
   it('if no circuit fits in its memory', () => {
     assert.match(outcomeAfter('export ZKRAFT_WORKER_MEMORY_MB=8', 'small'), /^2 .*worker\.memory_mb is 8/s);
   });

@@ -16,6 +16,8 @@ export interface CgroupLimits {
   readonly cpus: number;
   /** Memory limit. Infinity if there is no limit. */
   readonly memoryBytes: number;
+  /** Limit on processes and threads. Infinity if there is no limit. */
+  readonly pids: number;
 }
 
 const MOUNT = '/sys/fs/cgroup';
@@ -26,6 +28,7 @@ const UNLIMITED_BYTES = 2 ** 60;
 export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits {
   let cpus = Number.POSITIVE_INFINITY;
   let memoryBytes = Number.POSITIVE_INFINITY;
+  let pids = Number.POSITIVE_INFINITY;
   for (const { version, path } of groupsAndAncestors(read('/proc/self/cgroup') ?? '')) {
     const [quota, period] =
       version === 2
@@ -37,8 +40,10 @@ export function readCgroupLimits(read: ReadTextFile = tryReadFile): CgroupLimits
       read(version === 2 ? `${MOUNT}${path}/memory.max` : `${MOUNT}/memory${path}/memory.limit_in_bytes`),
     );
     if (bytes > 0 && bytes < UNLIMITED_BYTES) memoryBytes = Math.min(memoryBytes, bytes);
+    const pidsMax = parseLimit(read(`${MOUNT}${version === 2 ? '' : '/pids'}${path}/pids.max`));
+    if (pidsMax < pids) pids = pidsMax;
   }
-  return { cpus, memoryBytes };
+  return { cpus, memoryBytes, pids };
 }
 
 /** Returns the memory of this process's container, or of the machine if that is less. */

@@ -78,6 +78,7 @@ function createExclusively(path: string, text: string, options: DirLockOptions):
     throw new ZkraftError(options.code, `the lock file ${path} cannot be written: ${(error as Error).message}`, {
       field: options.field,
       cause: error,
+      remedy: "check the directory's owner, mode and free space, and this process's umask",
     });
   }
 }

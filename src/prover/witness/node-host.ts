@@ -10,8 +10,12 @@ const STARVED = { share: 0.05, marginMs: 50 };
 /** Returns this thread's CPU time, or 0 if the system does not report it. */
 const threadCpuMs = (): number => Number.parseInt(tryReadFile('/proc/thread-self/schedstat') ?? '0', 10) / 1e6;
 
-/** Throws `backend_unavailable` if this runtime cannot interrupt WebAssembly. */
+/** Throws `backend_unavailable` if this runtime cannot run or interrupt WebAssembly. */
 export function requireDeadlines(): void {
+  if (typeof WebAssembly === 'undefined') {
+    const remedy = 'remove --jitless and --no-expose-wasm from NODE_OPTIONS and the command line';
+    throw new ZkraftError('backend_unavailable', 'WebAssembly is turned off in this process', { remedy });
+  }
   if (process.versions.bun === undefined) return;
   const message = 'Bun cannot stop a witness calculator at its time limit';
   const remedy = 'run workers, and proofs with witnessLimits, on Node';

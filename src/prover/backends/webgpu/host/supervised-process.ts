@@ -157,7 +157,8 @@ export class SupervisedProcess {
 
   /** Returns the time limit of what the process is doing, and the error for exceeding it. An idle process has none. */
   #limit(): { readonly ms: number; readonly error: () => ZkraftError } | undefined {
-    const [report, shader] = [this.#report, this.#shader];
+    const report = this.#report;
+    const shader = this.#shader;
     const killed = (detail: string) => crashed(`it was killed ${detail}`, TIMEOUT_REMEDY);
     if (report === undefined)
       return {
