@@ -162,7 +162,8 @@ test("a calculator that grows gets at most half of the client's memory, and is t
   const paths = { zkey: at('c.zkey'), wasm: at('growing.wasm') };
   precheckCircuit({ circuitId: 'new', paths, sampleInput: TRIGGER_INPUT }, 128 * MIB);
   const memory = instances.mock.calls.at(-1)?.result?.exports.memory as WebAssembly.Memory;
-  assert.equal(Math.floor(memory.buffer.byteLength / (16 * MIB)), 3);
+  // The prover grows the memory of a failed calculator to its limit, to learn whether the host was the cause.
+  assert.equal(Math.round(memory.buffer.byteLength / MIB), 64);
 });
 
 test('every form of circuits add, and set-key, makes the checks', async () => {
