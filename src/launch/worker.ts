@@ -81,9 +81,7 @@ export async function launchWorker(
   const dir = await workerDirectory(config);
   const { device } = dependencies.prover;
   if (device?.endsWith(', software'))
-    dependencies.logger.warn(
-      `the adapter (${device}) only emulates a GPU; install the GPU's driver, or use --backend wasm`,
-    );
+    dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
   if (config.get('zkp.kernel') === 'avx2' && dependencies.prover.kernel === undefined)
     dependencies.logger.warn(`zkp.kernel is avx2, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =
