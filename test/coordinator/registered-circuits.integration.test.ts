@@ -249,6 +249,9 @@ describe('fault attribution', () => {
           for (const _ of rows) await worker.fail(code);
         }
         await fixture.until(() => rows.every(({ status }) => status === 'failed'));
+        // The leader stores a suspension independently of the results.
+        await addWorker(fixture, 'idle');
+        await fullPass(fixture);
         assert.equal(circuit.isSuspended(), isSuspended);
       },
       { maxAttempts: 2 },
