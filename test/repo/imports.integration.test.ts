@@ -283,12 +283,13 @@ describe('imports', () => {
       .map((file) => file.path);
     assert.deepEqual(
       readers.filter((path) => !/^src\/(cli|dev|kubernetes|prover\/drop-in)\//.test(path)),
-      // The first reads the proxy variables, and the others only pass variables to a program or a driver.
+      // The first reads the proxy variables, and budget.ts Node's own flags. The others only pass variables to a program or a driver.
       [
         'src/common/proxy.ts',
         'src/prover/backends/command/backend.ts',
         'src/prover/backends/webgpu/device/adapter.ts',
         'src/testing/index.ts',
+        'src/worker/budget.ts',
         'bench/browser/launch.ts',
       ],
     );

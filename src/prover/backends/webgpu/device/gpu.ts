@@ -124,8 +124,7 @@ export class Gpu {
       await this.#submit([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
       return kernel;
     } catch (cause) {
-      const [reason] = messageOf(cause).split('\n');
-      const problem = `the GPU (${this.report.device || this.report.vendor}) cannot compile the shader ${shader.name} ("${reason}")`;
+      const problem = `the GPU (${this.report.device || this.report.vendor}) cannot compile the shader ${shader.name} ("${messageOf(cause)}")`;
       const remedy = 'update its driver or use the wasm backend';
       throw new ZkraftError('backend_unavailable', problem, { field: 'backend', cause, remedy });
     } finally {
