@@ -1,16 +1,10 @@
 /**
- * Generates `msm_collect`, the inner loop of `BucketMsm`, which turns the digits of scalars into a batch of additions.
- * `KernelExports` describes its parameters. The same loop over typed arrays needs about 170 machine instructions for
- * each digit, and took a sixth of a proof in the `avx2` tier.
+ * Generates the inner loops of an MSM. `KernelExports` describes their parameters. The same loops over typed arrays took
+ * a sixth of a proof in the `avx2` tier.
  */
-import { BATCH, RECODED_WORDS } from '../../src/prover/kernels/layout-constants.ts';
+import { R } from '../../src/common/index.ts';
+import { BATCH, HASH_MULTIPLIER, RECODED_WORDS, WORDS_BYTES } from '../../src/prover/kernels/layout-constants.ts';
 import { get, plus, step } from './control.ts';
-
-const PARAMETERS = [
-  ...['point', 'points', 'recoded', 'references', 'lastBits', 'bitOffset', 'width', 'spacingBits', 'stored'],
-  ...['stamps', 'now', 'targets', 'operands', 'adds', 'firstReference', 'referenceStep', 'output'],
-];
-const LOCALS = ['deferred', 'half', 'top', 'last', 'bit', 'reference', 'digit', 'sign', 'slot', 'operand', 'at'];
 
 /** An expression, the name of a variable, or a constant. */
 type Operand = string | number;
@@ -19,14 +13,23 @@ const i32 = (code: string, ...operands: Operand[]): string => `(i32.${code} ${op
 const set = (name: string, value: Operand): string => `(local.set $${name} ${text(value)})`;
 const element = (array: string, index: Operand, bytes = 4): string => i32('add', array, i32('mul', index, bytes));
 
-export function msmKernels(): string[] {
+const declare = (kind: string, names: readonly string[], type = 'i32'): string =>
+  names.map((name) => `(${kind} $${name} ${type})`).join(' ');
+
+export const msmKernels = (): string[] => [collectKernel(), linkKernel()];
+
+/** Generates `msm_collect`, which turns the digits of scalars into a batch of additions. */
+function collectKernel(): string {
+  const parameters = [
+    ...['point', 'points', 'recoded', 'references', 'lastBits', 'bitOffset', 'width', 'spacingBits', 'stored'],
+    ...['stamps', 'now', 'targets', 'operands', 'adds', 'firstReference', 'referenceStep', 'output'],
+  ];
+  const locals = ['deferred', 'half', 'top', 'last', 'bit', 'reference', 'digit', 'sign', 'slot', 'operand', 'at'];
   const mayOverflow = (count: string): string => i32('gt_u', i32('add', count, 'stored'), BATCH);
   // A digit can span two words.
   const words = `(i64.load ${element('recoded', i32('add', i32('mul', 'point', RECODED_WORDS), i32('shr_u', 'bit', 5)))})`;
   const window = `(i32.wrap_i64 (i64.shr_u ${words} (i64.extend_i32_u ${i32('and', 'bit', 31)})))`;
-  const declare = (kind: string, names: readonly string[]): string => names.map((n) => `(${kind} $${n} i32)`).join(' ');
-  return [
-    `(func $msm_collect (export "msm_collect") ${declare('param', PARAMETERS)} (result i32) ${declare('local', LOCALS)}
+  return `(func $msm_collect (export "msm_collect") ${declare('param', parameters)} (result i32) ${declare('local', locals)}
   ${set('half', i32('shl', 1, plus(get('width'), -1)))}
   ${set('top', plus(i32('mul', 'spacingBits', 'stored'), -1))}
   (block $done (loop $points
@@ -61,6 +64,57 @@ export function msmKernels(): string[] {
     (br $points)))
   ${i32('store', 'output', 'adds')}
   ${i32('store offset=4', 'output', 'deferred')}
-  ${get('point')})`,
-  ];
+  ${get('point')})`;
+}
+
+/** Generates `msm_link`, which finds repeated scalars with a hash table. */
+function linkKernel(): string {
+  const parameters = ['indices', 'count', 'stride', 'scalars', 'links', 'cells', 'cellBits', 'probesMax'];
+  const locals = ['i', 'at', 'hash', 'probe', 'cell', 'first', 'repeats'];
+  const words = ['w0', 'w1', 'w2', 'w3'];
+  const scalarAt = (position: string): string =>
+    element('scalars', i32('load', element('indices', i32('mul', position, 'stride'))), WORDS_BYTES);
+  const load = (word: number): string => `(i64.load offset=${8 * word} ${get('at')})`;
+  /** Tests whether the words from `from` upwards equal the values that `other` gives. */
+  const wordsAre = (from: number, other: (word: number) => string): string => {
+    const differences = words.map((name, word) => `(i64.xor ${get(name)} ${other(word)})`).slice(from);
+    return `(i64.eqz ${differences.reduce((all, next) => `(i64.or ${all} ${next})`)})`;
+  };
+  const isNear = (value: bigint): string =>
+    wordsAre(1, (word) => `(i64.const ${BigInt.asIntN(64, value >> BigInt(64 * word))})`);
+  const multiplier = `(i64.const ${BigInt.asIntN(64, HASH_MULTIPLIER)})`;
+  const hash = words.reduce((hash, name) => `(i64.mul (i64.xor ${hash} ${get(name)}) ${multiplier})`, '(i64.const 0)');
+  const home = i32('shr_u', 'hash', i32('sub', 32, 'cellBits'));
+  const cellMask = plus(i32('shl', 1, 'cellBits'), -1);
+  return `(func $msm_link (export "msm_link") ${declare('param', parameters)} (result i32)
+  ${declare('local', locals)} ${declare('local', words, 'i64')}
+  (block $done (loop $scalars
+    (br_if $done ${i32('eq', 'i', 'count')})
+    ${i32('store', element('links', 'i'), 1)}
+    ${set('at', scalarAt('i'))}
+    ${words.map((name, word) => set(name, load(word))).join(' ')}
+    (block $next
+      (br_if $next ${i32('or', isNear(0n), isNear(R))})
+      ${set('hash', `(i32.wrap_i64 (i64.shr_u ${hash} (i64.const 32)))`)}
+      ${set('probe', 0)}
+      (loop $probes
+        ;; A cell has a scalar's hash and 1 + its position, or zeros.
+        ${set('cell', element('cells', i32('and', i32('add', home, 'probe'), cellMask), 8))}
+        ${set('first', plus(i32('load offset=4', 'cell'), -1))}
+        (if ${i32('lt_s', 'first', 0)} (then
+          ${i32('store', 'cell', 'hash')}
+          ${i32('store offset=4', 'cell', plus(get('i'), 1))}
+          (br $next)))
+        (if ${i32('eq', i32('load', 'cell'), 'hash')} (then
+          ${set('at', scalarAt('first'))}
+          (if ${wordsAre(0, load)} (then
+            ${i32('store', element('links', 'i'), i32('xor', 'first', -1))}
+            ${i32('store', element('links', 'first'), plus(i32('load', element('links', 'first')), 1))}
+            ${step('repeats', 1)}
+            (br $next)))))
+        ${step('probe', 1)}
+        (br_if $probes ${i32('lt_u', 'probe', 'probesMax')})))
+    ${step('i', 1)}
+    (br $scalars)))
+  ${get('repeats')})`;
 }

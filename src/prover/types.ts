@@ -237,8 +237,8 @@ export interface Sharing {
   /** Number of wires whose values differ from those in the previous witness. */
   readonly wiresChanged: number;
   /**
-   * Number of curve point additions for this proof. For comparison, `additionsAlone` is the number of additions that
-   * the proof would need if it reused no work.
+   * Number of curve point additions for this proof. For comparison, `additionsAlone` estimates the number of additions
+   * that the proof would need if it reused no work.
    */
   readonly additions: number;
   readonly additionsAlone: number;

@@ -10,6 +10,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
   ...CEREMONY_MUTANTS,
   {
+    id: 'grouping-search-unbounded',
+    description: 'Scalars with equal hashes make the search for repeats take quadratic time.',
+    edits: [{ file: 'src/prover/msm/equal-scalars.ts', find: 'cellBits, PROBES_MAX)', replace: 'cellBits, count)' }],
+  },
+  {
     id: 'unversioned-rule',
     description: 'A rule of the replicated state changes without a new state version.',
     edits: [{ file: 'src/coordinator/state/apply.ts', find: 'BAD_PROOFS_MAX = 3', replace: 'BAD_PROOFS_MAX = 4' }],

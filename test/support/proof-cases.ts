@@ -1,6 +1,6 @@
 /** Cached proving keys with matching witnesses, for tests of complete proofs. */
-import { sha256Hex } from '../../src/common/index.ts';
-import { poseidon2Reference } from '../../src/prover/bn254/index.ts';
+import { R, sha256Hex } from '../../src/common/index.ts';
+import { Fr, poseidon2Reference } from '../../src/prover/bn254/index.ts';
 import { merkleInput } from '../../src/prover/circuits/merkle/index.ts';
 import { encodeWtns, type VerificationKey } from '../../src/prover/formats/index.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
@@ -69,4 +69,28 @@ export async function noPublicSignalsCase(): Promise<ProofCase> {
     wtns: writeWtns([1n, 7n]),
     ...(await cachedSetup(r1cs)),
   };
+}
+
+/**
+ * Returns a case for the single constraint (sum of c_i w_i)^2 = output, in which 2,000 wires w_i take turns among four
+ * values. A wire's points in the key are proportional to c_i. The points of the first value are all equal. Those of the
+ * second are opposite in pairs, and those of the third are different but sum to infinity.
+ */
+export async function repeatsCase(): Promise<ProofCase> {
+  const turns = 500;
+  const coefficientsOf = (turn: number): number[] => [
+    3,
+    turn % 2 === 0 ? 5 : -5,
+    turn === 0 ? (-turns * (turns - 1)) / 2 : turn,
+    turn + 1,
+  ];
+  const terms = Array.from({ length: turns }, (_, turn) => coefficientsOf(turn))
+    .flat()
+    .map((coefficient, i) => [2 + i, Fr.create(BigInt(coefficient))] as const);
+  const values = terms.map((_, i) => R / BigInt(3 + (i % 4)));
+  const sum = terms.reduce((total, [, coefficient], i) => total + coefficient * (values[i] as bigint), 0n);
+  const rows = [[terms, terms, [[1, 1n]]]] as const;
+  const r1cs = writeR1cs({ wires: 2 + terms.length, outputs: 1, publicInputs: 0, privateInputs: terms.length, rows });
+  const wtns = writeWtns([1n, Fr.create(sum * sum), ...values]);
+  return { name: 'a circuit with repeated values', wtns, ...(await cachedSetup(r1cs)) };
 }

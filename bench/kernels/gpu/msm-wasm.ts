@@ -41,7 +41,7 @@ export async function makeOurs(spec: ContenderSpec): Promise<Contender> {
     run: async (_, operations) => {
       for (let i = 0; i < operations; i++) {
         sum.clear();
-        sum.add(table, scalarsAt);
+        sum.add([table], scalarsAt);
         total = sum.total();
       }
       return undefined;

@@ -278,6 +278,26 @@ export interface KernelExports extends PairingExports {
     referenceStep: number,
     output: number,
   ) => number;
+
+  /**
+   * Finds the repeats among `count` scalars, and returns their number. Ignores scalars that differ from 0 or from the
+   * group order only in their lowest 64 bits, because multiplying by them takes few additions.
+   * - `indices`, `stride`, `scalars`: scalar i is `scalars[indices[i * stride]]`. An index has 4 bytes, and a scalar 32.
+   * - `links`: receives a signed 32-bit word for each scalar. For a repeat, that is the bitwise complement of the position
+   *   of its first occurrence, and so negative. For any other scalar, it is the number of occurrences.
+   * - `cells`: a hash table of 8 * 2^`cellBits` bytes, which must be zeros.
+   * - `probesMax`: the number of cells after which the search for a scalar ends, as if that scalar had no repeats.
+   */
+  readonly msm_link: (
+    indices: number,
+    count: number,
+    stride: number,
+    scalars: number,
+    links: number,
+    cells: number,
+    cellBits: number,
+    probesMax: number,
+  ) => number;
 }
 
 /** Number of SIMD lanes, and so of field elements in a pack. */

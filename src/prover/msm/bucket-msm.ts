@@ -21,16 +21,24 @@ import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
 import type { PointTable } from './table.ts';
 
 /**
- * Index of the point slot that accumulates the weighted sum of the buckets. Slot d holds the bucket for digit d, and
- * slot 0 is available because zero digits are skipped.
+ * Index of the point slot that accumulates the weighted sum of the buckets. Slot d holds the first set's bucket for
+ * digit d, and slot 0 is available because zero digits are skipped.
  */
 const RESULT = 0;
+
+/** The position of one pass's digit in each block of a scalar. The bucket for digit d is in slot `base` + d. */
+interface Pass {
+  readonly bitOffset: number;
+  readonly width: number;
+  readonly base: number;
+}
 
 export class BucketMsm {
   readonly #kernels: Kernels;
   readonly #shape: MsmShape;
   readonly #pointsMax: number;
-  readonly #widths: readonly number[];
+  /** The passes from the most significant digit downwards, in rounds of those that run side by side. */
+  readonly #rounds: Pass[][] = [];
   readonly #recoder: Recoder;
   readonly #recoded: Uint32Array;
   /** For each recoded scalar, the reference (address / 16) of the first precomputed multiple of its point. */
@@ -54,9 +62,16 @@ export class BucketMsm {
     this.#kernels = kernels;
     this.#shape = shape;
     this.#pointsMax = pointsMax;
-    this.#widths = digitWidths(shape);
-    this.#recoder = new Recoder({ ...shape, widths: this.#widths });
+    const widths = digitWidths(shape);
+    this.#recoder = new Recoder({ ...shape, widths });
     const { buckets, total } = slotsOf(shape);
+    const { sets = 1 } = shape;
+    let bitOffset = shape.spacingBits;
+    for (const [i, width] of widths.toReversed().entries()) {
+      bitOffset -= width;
+      if (i % sets === 0) this.#rounds.push([]);
+      this.#rounds.at(-1)?.push({ bitOffset, width, base: ((i % sets) * buckets) / sets });
+    }
     let next = at;
     const allocate = (bytes: number): number => {
       const address = next;
@@ -86,12 +101,17 @@ export class BucketMsm {
   }
 
   /**
-   * Multiplies each point of `table` by its scalar, and adds the products to the running total. `scalarsAt` is the
-   * address of an array of canonical 32-byte little-endian scalars, which the table's scalar indices refer to.
+   * Multiplies each point of `tables` by its scalar, and adds the products to the running total. `scalarsAt` is the
+   * address of an array of canonical 32-byte little-endian scalars, which the tables' scalar indices refer to.
+   * An MSM with a plain shape also accepts a precomputed table, and ignores its multiples.
    */
-  add(table: PointTable, scalarsAt: number): void {
-    this.#requireFit(table);
-    this.#accumulate(this.#recode(table, scalarsAt));
+  add(tables: readonly PointTable[], scalarsAt: number): void {
+    let recoded = 0;
+    for (const table of tables) {
+      this.#requireFit({ ...table, points: recoded + table.points });
+      recoded = this.#recode(table, scalarsAt, recoded);
+    }
+    this.#accumulate(recoded);
   }
 
   /**
@@ -111,7 +131,8 @@ export class BucketMsm {
 
   #requireFit(table: Omit<PointTable, 'at' | 'indicesAt'>): void {
     const { group, spacingBits, stored } = this.#shape;
-    if (table.group !== group || table.spacingBits !== spacingBits || table.stored !== stored) {
+    const hasMultiples = stored === 1 || (table.spacingBits === spacingBits && table.stored === stored);
+    if (table.group !== group || !hasMultiples) {
       throw new RangeError('the table must have the same group, spacing and number of multiples as the MSM');
     }
     if (table.points > this.#pointsMax) {
@@ -123,14 +144,15 @@ export class BucketMsm {
   #accumulate(points: number): void {
     const batch = this.#batch;
     batch.restart(this.#total);
-    let bitOffset = this.#shape.spacingBits;
-    for (let pass = this.#widths.length - 1; pass >= 0; pass--) {
-      const width = this.#widths[pass] as number;
-      bitOffset -= width;
-      batch.clear(1, bucketsOf(width) + 1);
-      this.#collect(points, bitOffset, width);
+    for (const passes of this.#rounds) {
+      batch.clear(1, this.#total);
+      // The passes take turns, so that each batch is spread over all sets of buckets.
+      const turn = passes.length === 1 ? points : Math.ceil(BATCH / (passes.length * this.#shape.stored));
+      for (let from = 0; from < points; from += turn) {
+        for (const pass of passes) this.#collect(from, Math.min(points, from + turn), pass);
+      }
       this.#queue.drain();
-      this.#reduceBuckets(width);
+      this.#reduceBuckets(passes);
     }
     if (!batch.isEmpty(RESULT)) {
       this.#queue.schedule(this.#total, batch.reference(RESULT));
@@ -163,17 +185,17 @@ export class BucketMsm {
 
   /**
    * Converts the nonzero scalars to signed digits in `#recoded`, and records the locations of their points in
-   * `#references`. Returns the number of nonzero scalars.
+   * `#references`. Both arrays already have `recoded` scalars. Returns their new number.
    */
-  #recode(table: PointTable, scalarsAt: number): number {
+  #recode(table: PointTable, scalarsAt: number, recoded: number): number {
     const { buffer } = this.#kernels.memory;
     const step = table.stored * this.#batch.referenceStep;
-    const indices = new Uint32Array(buffer, table.indicesAt, table.points);
+    const indices = new Int32Array(buffer, table.indicesAt, table.points);
     const scalars = new Uint32Array(buffer, scalarsAt);
-    let points = 0;
+    let points = recoded;
     for (let entry = 0; entry < indices.length; entry++) {
       const first = 8 * (indices[entry] as number);
-      const bits = magnitudeBits(scalars, first);
+      const bits = first < 0 ? 0 : magnitudeBits(scalars, first);
       if (bits === 0) continue;
       this.#recoder.recode(scalars, first, this.#recoded, points * RECODED_WORDS);
       // Signed digits can carry into a window that starts at bit position `bits` or `bits + 1`, but no higher.
@@ -185,22 +207,22 @@ export class BucketMsm {
   }
 
   /**
-   * Processes the first `points` recoded scalars. Each scalar consists of blocks of `spacingBits` bits, with one table
-   * point per block. Reads the signed digit of `width` bits at `bitOffset` in each block. For each nonzero digit d,
-   * schedules the addition of the block's table point to bucket |d|. The point is negated if d is negative.
+   * Processes the recoded scalars [from, to). Each scalar consists of blocks of `spacingBits` bits, with one table
+   * point per block. Reads the pass's signed digit in each block. For each nonzero digit d, schedules the addition of the
+   * block's table point to the pass's bucket |d|. The point is negated if d is negative.
    */
-  #collect(points: number, bitOffset: number, width: number): void {
+  #collect(from: number, to: number, { bitOffset, width, base }: Pass): void {
     const { spacingBits, stored } = this.#shape;
     const batch = this.#batch;
     const queue = this.#queue;
     const output = this.#collected;
-    for (let point = 0; point < points; ) {
+    for (let point = from; point < to; ) {
       // Generated by `msmKernels` in scripts/kernels/msm-kernels.ts.
       // biome-ignore format: The lines group the arguments as the kernel's documentation does.
       point = this.#kernels.exports.msm_collect(
-        point, points,
+        point, to,
         this.#recoded.byteOffset, this.#references.byteOffset, this.#lastBits.byteOffset, bitOffset, width, spacingBits, stored,
-        batch.stamps.byteOffset, batch.now, batch.targets.byteOffset, batch.operands.byteOffset, batch.adds, batch.firstReference, batch.referenceStep,
+        batch.stamps.byteOffset + 4 * base, batch.now, batch.targets.byteOffset, batch.operands.byteOffset, batch.adds, batch.reference(base), batch.referenceStep,
         output.byteOffset,
       );
       batch.adds = output[0] as number;
@@ -208,37 +230,42 @@ export class BucketMsm {
       if (!hasRoomForScalar) queue.flushAndRetry();
       // The kernel leaves to the queue each addition whose bucket is empty or already in the batch.
       const deferred = output[1] as number;
-      for (let i = 1; i <= deferred; i++) queue.schedule(output[2 * i] as number, output[2 * i + 1] as number);
+      for (let i = 1; i <= deferred; i++) queue.schedule(base + (output[2 * i] as number), output[2 * i + 1] as number);
     }
   }
 
   /**
-   * Multiplies the point in slot RESULT by 2^width, where `width` is the digit width in bits, and adds d * bucket[d] to
-   * that slot for every bucket index d. Overwrites the buckets.
+   * For each pass in turn, multiplies the point in slot RESULT by 2^width, and adds d * bucket[d] to that slot for every
+   * bucket index d. Overwrites the buckets.
    */
-  #reduceBuckets(width: number): void {
+  #reduceBuckets(passes: readonly Pass[]): void {
     const batch = this.#batch;
-    const buckets = bucketsOf(width);
-    for (let distance = 1; distance < buckets; distance *= 2) {
-      this.#join(2 * distance, distance, buckets);
-      for (let first = 1; first < distance; first *= 2) this.#join(first, distance, buckets);
+    const bucketsMax = bucketsOf(Math.max(...passes.map(({ width }) => width)));
+    for (let distance = 1; distance < bucketsMax; distance *= 2) {
+      for (const pass of passes) {
+        this.#join(2 * distance, distance, pass);
+        for (let first = 1; first < distance; first *= 2) this.#join(first, distance, pass);
+      }
       batch.flush();
     }
-    for (let weight = buckets; weight >= 1; weight /= 2) {
-      if (!batch.isEmpty(RESULT)) batch.double(RESULT);
-      if (batch.isEmpty(weight)) continue;
-      this.#queue.schedule(RESULT, batch.reference(weight));
-      batch.flush();
+    for (const { width, base } of passes) {
+      for (let weight = bucketsOf(width); weight >= 1; weight /= 2) {
+        if (!batch.isEmpty(RESULT)) batch.double(RESULT);
+        if (batch.isEmpty(base + weight)) continue;
+        this.#queue.schedule(RESULT, batch.reference(base + weight));
+        batch.flush();
+      }
     }
   }
 
   /**
-   * Schedules the addition of bucket p + distance to bucket p, for p = first, first + 2 * distance, and so on while
-   * p + distance is less than `buckets`.
+   * Schedules the addition of a pass's bucket p + distance to its bucket p, for p = first, first + 2 * distance, and so
+   * on while p + distance is less than its number of buckets.
    */
-  #join(first: number, distance: number, buckets: number): void {
+  #join(first: number, distance: number, { width, base }: Pass): void {
     const batch = this.#batch;
-    for (let slot = first; slot + distance < buckets; slot += 2 * distance) {
+    const end = base + bucketsOf(width);
+    for (let slot = base + first; slot + distance < end; slot += 2 * distance) {
       if (!batch.isEmpty(slot + distance)) this.#queue.schedule(slot, batch.reference(slot + distance));
     }
   }

@@ -24,16 +24,25 @@ export interface TableShape {
 /** A table shape, and the number of digits into which an MSM splits each block of `spacingBits` bits. */
 export interface MsmShape extends TableShape {
   readonly passes: number;
+  /** Number of passes that run side by side, each with its own set of buckets. Default: 1. */
+  readonly sets?: number;
 }
 
 /** Minimum window width in bits. Narrower signed digits cannot represent scalars up to half the group order. */
 const WIDTH_MIN = 3;
 /** Maximum window width in bits. Wider windows need so many buckets that cache misses outweigh the saved additions. */
 const WIDTH_MAX = 16;
+/**
+ * A batch adds at most one point to each bucket, so with few buckets most additions wait in a queue, where they cost
+ * nearly twice as much. Passes with narrow windows therefore run side by side, on up to this many buckets in total.
+ */
+const SIDE_BY_SIDE_BUCKETS = 8 * BATCH;
 /** Cost of one doubling in Horner's rule, relative to a batched addition. Each doubling needs its own inversion. */
 const SINGLE_DOUBLING_COST = 30;
 /** Overhead per bucket and pass, relative to a batched addition. */
 const BUCKET_COST = 1;
+/** Cost of examining one scalar, whatever its value, relative to a batched addition. */
+export const SCAN_COST = 0.1;
 
 /** Returns the bit widths of the digits that make up a block of `spacingBits` scalar bits, least significant first. */
 export function digitWidths({ spacingBits, passes }: MsmShape): number[] {
@@ -82,6 +91,12 @@ export function tableBytes(kernels: KernelSizes, shape: TableShape, points: numb
 /** Returns the shape of a table that stores only the points themselves. */
 export const plainShape = (group: GroupName): TableShape => ({ group, spacingBits: SCALAR_BITS, stored: 1 });
 
+/** Returns a table's description with the plain shape, to plan an MSM that ignores the table's precomputed multiples. */
+export const withoutMultiples = <Table extends TableShape>(table: Table): Table => ({
+  ...table,
+  ...plainShape(table.group),
+});
+
 /**
  * Returns the widest window allowed for a table of `points` entries. The limit reduces the memory that a small table
  * needs for buckets.
@@ -89,7 +104,7 @@ export const plainShape = (group: GroupName): TableShape => ({ group, spacingBit
 const widthMaxOf = (points: number): number => Math.min(WIDTH_MAX, Math.ceil(Math.log2(points + 1) / 2) + 8);
 
 /** Returns the estimate of `additionsOf` plus the cost of initializing the buckets and of their cache misses. */
-export const costOf = (shape: MsmShape, points: number): number =>
+const costOf = (shape: MsmShape, points: number): number =>
   additionsOf(shape, points) + BUCKET_COST * sumOverDigits(shape, bucketsOf);
 
 /** Chooses the cheapest number of passes over `table` for an MSM with about `scalars` full-size scalars. */
@@ -107,8 +122,14 @@ export function planMsm(table: TableShape & { readonly points: number }, scalars
   }
   if (best === undefined)
     throw new RangeError(`the MSM table spacing must be at least ${WIDTH_MIN} bits, got ${spacingBits}`);
-  return best;
+  const bucketsMax = Math.min(SIDE_BY_SIDE_BUCKETS, bucketsOf(widthMaxOf(table.points)));
+  const sets = Math.floor(bucketsMax / bucketsOf(Math.ceil(spacingBits / best.passes)));
+  return { sets: Math.max(1, Math.min(sets, best.passes)), ...best };
 }
+
+/** Returns the `costOf` the MSM that `planMsm` chooses. */
+export const plannedCost = (table: TableShape & { readonly points: number }, scalars: number): number =>
+  costOf(planMsm(table, scalars), scalars);
 
 /**
  * Chooses the shape with the lowest estimated MSM cost for a table of `points` entries that fits in `budgetBytes`. If
@@ -136,11 +157,11 @@ export const widestShape = (group: GroupName, points: number): MsmShape => ({
 });
 
 /**
- * Returns an MSM's number of `buckets` and its `total` number of point slots. Besides the buckets, the slots hold the
+ * Returns an MSM's number of `buckets` in all sets, and its `total` number of point slots. Besides the buckets, the slots hold the
  * result of the current `BucketMsm.add` call, the running total, and temporary sums of queued points.
  */
 export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly total: number } => {
-  const buckets = bucketsOf(Math.max(...digitWidths(shape)));
+  const buckets = (shape.sets ?? 1) * bucketsOf(Math.max(...digitWidths(shape)));
   return { buckets, total: 2 + buckets + QUEUE_SLOTS };
 };
 

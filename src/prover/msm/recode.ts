@@ -12,26 +12,39 @@ import { RECODED_WORDS } from '../kernels/index.ts';
 
 /** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;
-const SCALAR_WORDS = 8;
+export const SCALAR_WORDS = 8;
 
 const wordsOf = (x: bigint): Uint32Array =>
   Uint32Array.from({ length: RECODED_WORDS }, (_, i) => Number((x >> BigInt(32 * i)) & 0xffff_ffffn));
 
 const HALF_R = wordsOf(R / 2n);
 const ORDER = wordsOf(R);
+const ORDER_TOP_WORD = ORDER[SCALAR_WORDS - 1] as number;
 
 /**
  * Returns an upper bound on the bit length of the smaller of s and r - s, where r is the group order and s is the
  * canonical scalar in the eight words that start at `scalars[from]`. The result is 0 only if s is 0.
  */
 export function magnitudeBits(scalars: Uint32Array, from: number): number {
+  // An MSM calls this function several times for each scalar, so the two usual cases need no loop.
+  const topWord = scalars[from + SCALAR_WORDS - 1] as number;
+  if (topWord !== 0 && topWord !== ORDER_TOP_WORD) return 32 * SCALAR_WORDS - Math.clz32(topWord);
+  const lower = (scalars[from + 1] as number) | (scalars[from + 2] as number) | (scalars[from + 3] as number);
+  const upper = (scalars[from + 4] as number) | (scalars[from + 5] as number) | (scalars[from + 6] as number);
+  if ((lower | upper | topWord) === 0) return 32 - Math.clz32(scalars[from] as number);
+  return topWord === 0 ? bitsOf(scalars, from) : bitsBelowOrder(scalars, from);
+}
+
+function bitsOf(scalars: Uint32Array, from: number): number {
   let top = SCALAR_WORDS - 1;
-  if (scalars[from + top] === ORDER[top]) {
-    while (top > 0 && scalars[from + top] === ORDER[top]) top--;
-    return 32 * top + 32 - Math.clz32((ORDER[top] as number) - (scalars[from + top] as number));
-  }
   while (top > 0 && scalars[from + top] === 0) top--;
   return 32 * top + 32 - Math.clz32(scalars[from + top] as number);
+}
+
+function bitsBelowOrder(scalars: Uint32Array, from: number): number {
+  let top = SCALAR_WORDS - 1;
+  while (top > 0 && scalars[from + top] === ORDER[top]) top--;
+  return 32 * top + 32 - Math.clz32((ORDER[top] as number) - (scalars[from + top] as number));
 }
 
 /**

@@ -11,7 +11,7 @@ import { invariant } from '../../common/core/index.ts';
 import { BATCH, type Kernels } from '../kernels/index.ts';
 import { align, batchFunctions, GROUPS, type GroupName, pointBytes, referenceTo } from './groups.ts';
 import type { TableShape } from './plan.ts';
-import { magnitudeBits, SCALAR_BITS } from './recode.ts';
+import { magnitudeBits, SCALAR_BITS, SCALAR_WORDS } from './recode.ts';
 import { kernelWorkBytes } from './slot-batch.ts';
 
 export interface PointTable extends TableShape {
@@ -19,9 +19,14 @@ export interface PointTable extends TableShape {
   readonly points: number;
   /** Address of the entries. It must be 16-byte aligned. */
   readonly at: number;
-  /** Address of an array with one 32-bit scalar index per entry. The indices are in ascending order. */
+  /**
+   * Address of an array with one signed 32-bit scalar index per entry. The indices are in ascending order, except that
+   * any negative index omits its entry from an MSM.
+   */
   readonly indicesAt: number;
 }
+
+export const OMITTED = -1;
 
 /** Returns a descriptor for the entries [from, to) of `table`. No data is copied. */
 export function sliceTable({ cellBytes }: Kernels, table: PointTable, from: number, to: number): PointTable {
@@ -29,26 +34,26 @@ export function sliceTable({ cellBytes }: Kernels, table: PointTable, from: numb
   return { ...table, points: to - from, at: table.at + from * entryBytes, indicesAt: table.indicesAt + 4 * from };
 }
 
-/**
- * `countFullScalars` treats every nonzero scalar as having at least this many bits, because even the shortest scalar
- * needs a point addition.
- */
+/** Even the shortest nonzero scalar needs a point addition, which is the work of about this many bits of a long one. */
 const SHORT_SCALAR_BITS = 20;
 
+/** Returns the work for a scalar whose `magnitudeBits` are `bits`, as a fraction of the work for a full-size scalar. */
+export const fullScalarsOf = (bits: number): number =>
+  bits === 0 ? 0 : Math.max(bits, SHORT_SCALAR_BITS) * (1 / SCALAR_BITS);
+
 /**
- * Estimates the work of an MSM over `table`, as an equivalent number of full-size scalars. `scalarsAt` is the address
- * of the scalar array. A zero scalar is not counted, and a short scalar counts as a fraction of a full-size scalar.
- * The estimate examines every `stride`th entry.
+ * Returns the work of a `BucketMsm` over `table`, as an equivalent number of full-size scalars. `scalarsAt` is the
+ * address of the scalar array. The result is 0 only if all scalars are zero.
  */
-export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number, stride = 1): number {
-  const indices = new Uint32Array(memory.buffer, table.indicesAt, table.points);
+export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number): number {
+  const indices = new Int32Array(memory.buffer, table.indicesAt, table.points);
   const scalars = new Uint32Array(memory.buffer, scalarsAt);
   let total = 0;
-  for (let entry = 0; entry < indices.length; entry += stride) {
-    const bits = magnitudeBits(scalars, 8 * (indices[entry] as number));
-    if (bits > 0) total += Math.max(bits, SHORT_SCALAR_BITS);
+  for (let entry = 0; entry < indices.length; entry++) {
+    const index = indices[entry] as number;
+    if (index >= 0) total += fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * index));
   }
-  return (stride * total) / SCALAR_BITS;
+  return total;
 }
 
 /** Returns the size in bytes of the scratch space that `precomputeMultiples` needs. */

@@ -38,7 +38,7 @@ function computeMsms(
   return lists.map((scalars) => {
     writeScalars(kernels, scalarsAt, scalars);
     msm.clear();
-    msm.add(table, scalarsAt);
+    msm.add([table], scalarsAt);
     return msm.total();
   });
 }
@@ -145,6 +145,9 @@ describe('BucketMsm', () => {
       ...[16, 23, 32, 84].map((passes) => ({ ...plainShape('g1'), passes })),
       { group: 'g1', spacingBits: 13, stored: 20, passes: 1 },
       { group: 'g1', spacingBits: 32, stored: 8, passes: 5 },
+      // The last round of passes that run side by side is shorter than the others.
+      { ...plainShape('g1'), passes: 32, sets: 7 },
+      { group: 'g1', spacingBits: 32, stored: 8, passes: 5, sets: 3 },
     ];
     for (const shape of shapes)
       assert.deepEqual(computeMsms(kernels, shape, logarithms, lists), expected, JSON.stringify(shape));
@@ -177,10 +180,10 @@ describe('BucketMsm', () => {
     const msm = new BucketMsm(kernels, shape, 271, bump.allocate(msmWorkBytes(kernels, shape, 271)));
     for (let again = 0; again < 2; again++) {
       msm.clear();
-      for (const { table, scalarsAt } of terms) msm.add(table, scalarsAt);
+      for (const { table, scalarsAt } of terms) msm.add([table], scalarsAt);
       assert.deepEqual(msm.total(), expectedMsm('g1', lists.flat(), scalars.flat()));
     }
-    for (const { table, scalarsAt } of terms) msm.add(table, scalarsAt);
+    for (const { table, scalarsAt } of terms) msm.add([table], scalarsAt);
     assert.deepEqual(
       msm.total(),
       expectedMsm('g1', [...lists.flat(), ...lists.flat()], [...scalars.flat(), ...scalars.flat()]),
@@ -198,9 +201,9 @@ describe('BucketMsm', () => {
       const scalarsAt = bump.allocate(32 * 99);
       writeScalars(kernels, scalarsAt, scalars);
       const msm = new BucketMsm(kernels, shape, 60, bump.allocate(msmWorkBytes(kernels, shape, 60)));
-      msm.add(sliceTable(kernels, table, 0, 31), scalarsAt);
-      msm.add(sliceTable(kernels, table, 31, 31), scalarsAt);
-      msm.add(sliceTable(kernels, table, 31, table.points), scalarsAt);
+      msm.add([sliceTable(kernels, table, 0, 31)], scalarsAt);
+      msm.add([sliceTable(kernels, table, 31, 31)], scalarsAt);
+      msm.add([sliceTable(kernels, table, 31, table.points)], scalarsAt);
       assert.deepEqual(msm.total(), expectedMsm(group, logarithms, scalars));
     }
   });
@@ -220,8 +223,8 @@ describe('BucketMsm', () => {
     const table = tableOf(kernels, bump, shape, smallLogarithms(10));
     const scalarsAt = bump.allocate(320);
     const msm = new BucketMsm(kernels, shape, 5, bump.allocate(msmWorkBytes(kernels, shape, 5)));
-    assert.throws(() => msm.add(sliceTable(kernels, table, 0, 6), scalarsAt), RangeError);
-    assert.throws(() => msm.add({ ...table, stored: 1, points: 1 }, scalarsAt), RangeError);
+    assert.throws(() => msm.add([sliceTable(kernels, table, 0, 6)], scalarsAt), RangeError);
+    assert.throws(() => msm.add([{ ...table, stored: 1, points: 1 }], scalarsAt), RangeError);
   });
 
   it('an MSM with identical scalars needs fewer than 1.2 times as many point additions as an MSM with random scalars', () => {
@@ -232,7 +235,7 @@ describe('BucketMsm', () => {
       const scalarsAt = bump.allocate(32 * 1000);
       writeScalars(kernels, scalarsAt, scalars);
       const msm = new BucketMsm(kernels, shape, 1000, bump.allocate(msmWorkBytes(kernels, shape, 1000)));
-      msm.add(table, scalarsAt);
+      msm.add([table], scalarsAt);
       return msm.additions;
     };
     const usual = additions(smallLogarithms(1000), randomScalars(1000));

@@ -111,7 +111,7 @@ for (const kernels of await allKernels()) {
             table.points,
             memory.allocate(msmWorkBytes(kernels, shape, table.points)),
           );
-          msm.add(table, scalarsAt);
+          msm.add([table], scalarsAt);
           assert.deepEqual(msm.total(), expectedMsm(group, logarithms, scalars), `${inRange.length} points`);
         }
       });

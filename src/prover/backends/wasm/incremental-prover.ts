@@ -11,7 +11,7 @@ import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts
 import { type Groth16Proof, R_WORDS, type Witness } from '../../formats/index.ts';
 import { type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { aligned } from '../../kernels/memory-regions.ts';
-import { additionsOf, addPoints, countFullScalars, type PlainPoint, planMsm } from '../../msm/index.ts';
+import { additionsOf, addPoints, estimateMsm, type PlainPoint, type PointTable, planMsm } from '../../msm/index.ts';
 import type { Sharing } from '../../types.ts';
 import {
   type BlindingContext,
@@ -20,7 +20,6 @@ import {
   computeQuotient,
   entireTable,
   type KeyPlan,
-  MSM_NAMES,
   type MsmName,
   type PreparedCircuit,
   scalarsOffset,
@@ -65,14 +64,13 @@ export class IncrementalProver {
     const cache = this.#cache;
     this.#additions = 0;
     writeWitness(kernels, circuit, witness, at);
-    const wiresChanged = this.#updateMsms();
+    const alone = { a: this.#estimate('a', at), b2: this.#estimate('b2', at), c: this.#estimate('c', at) };
+    const wiresChanged = this.#updateMsms(alone);
     computeQuotient(kernels, circuit, at);
     const c = addPoints(cache.read('c'), this.#msm('h', at));
     const msms = { a: cache.read('a'), b2: cache.read('b2'), c };
-    const additionsAlone = MSM_NAMES.reduce((sum, name) => {
-      const scalars = this.#countScalars(name, at);
-      return sum + Math.round(additionsOf(planMsm(circuit.tables[name], scalars), scalars));
-    }, 0);
+    const { h } = circuit.tables;
+    const additionsAlone = Object.values(alone).reduce((sum, each) => sum + each, plannedAdditions(h, h.points));
     return {
       proof: blindMsms(circuit, msms, blinding),
       sharing: { wiresChanged, wires: circuit.wires, additions: this.#additions, additionsAlone },
@@ -81,9 +79,9 @@ export class IncrementalProver {
 
   /**
    * Updates the cached MSM results for the newly written witness, and returns the number of changed wires. If there is
-   * no valid cached witness, all wires count as changed.
+   * no valid cached witness, all wires count as changed. `alone` has the additions for recomputing each result.
    */
-  #updateMsms(): number {
+  #updateMsms(alone: Readonly<Record<CachedMsm, number>>): number {
     const { wires } = this.#circuit;
     const at = this.#at;
     const cache = this.#cache;
@@ -95,7 +93,7 @@ export class IncrementalProver {
     const differencesAt = cache.witnessAt;
     const changed = wasValid ? replaceWithDifferences(buffer, differencesAt, at, wires) : wires;
     for (const name of CACHED_MSMS) {
-      const isIncremental = wasValid && this.#countScalars(name, differencesAt) < this.#countScalars(name, at);
+      const isIncremental = wasValid && this.#estimate(name, differencesAt) < alone[name];
       cache.write(
         name,
         isIncremental ? addPoints(cache.read(name), this.#msm(name, differencesAt)) : this.#msm(name, at),
@@ -106,8 +104,13 @@ export class IncrementalProver {
     return changed;
   }
 
-  #countScalars(name: MsmName, valuesAt: number): number {
-    return countFullScalars(this.#kernels, this.#circuit.tables[name], valuesAt + scalarsOffset(this.#circuit, name));
+  /** Estimates the number of additions in an MSM. `valuesAt` is as in `#msm`. */
+  #estimate(name: CachedMsm, valuesAt: number): number {
+    const circuit = this.#circuit;
+    const scalarsAt = valuesAt + scalarsOffset(circuit, name);
+    const workAt = this.#at + circuit.proof.sample;
+    const { table, scalars } = estimateMsm(this.#kernels, circuit.tables[name], scalarsAt, workAt);
+    return plannedAdditions(table, scalars);
   }
 
   /** Computes a complete MSM. `valuesAt` is the address of the proof area, or of the differences between witnesses. */
@@ -125,6 +128,9 @@ export class IncrementalProver {
     return point;
   }
 }
+
+const plannedAdditions = (table: PointTable, scalars: number): number =>
+  Math.round(additionsOf(planMsm(table, scalars), scalars));
 
 /** The MSMs that are linear in the witness and can be updated. The H MSM is recomputed for every proof. */
 const CACHED_MSMS = ['a', 'b2', 'c'] as const;

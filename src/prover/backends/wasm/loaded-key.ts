@@ -28,6 +28,7 @@ import {
   type PreparedCircuit,
   pointSource,
   SECTION_NAMES,
+  TABLE_SAVING,
 } from './groth16/index.ts';
 import { planWorkBytes, type QuotientPlan } from './quotient.ts';
 
@@ -38,8 +39,6 @@ const PRECOMPUTE_SLICE_POINTS = 1024;
  * the widest window without one, and was measured to be no faster with it.
  */
 const PRECOMPUTED_DOMAIN_MAX = 2 ** 16;
-/** Approximate fraction of an MSM's cost that a precomputed table saves. */
-const SAVING = 0.25;
 
 /**
  * The threads on which key preparation runs. The `kind` of a call selects a handler of
@@ -208,7 +207,7 @@ export class LoadedKey {
     if (this.#building) return;
     const usage = MSM_NAMES.map((_, i) => Number(Atomics.load(this.#circuit.usage, i)));
     const due = MSM_NAMES.filter((name, i) => {
-      const saved = SAVING * (usage[i] as number);
+      const saved = TABLE_SAVING * (usage[i] as number);
       return saved > 0 && saved >= this.#upgradeOf(name).entryCost * this.#circuit.tables[name].points;
     });
     const total = usage.reduce((sum, additions) => sum + additions);

@@ -188,7 +188,7 @@ export class SplitProof {
     let plannedThreads = 0;
     for (;;) {
       if (this.#failure) throw this.#failure;
-      const name = MSM_NAMES.find((each) => started[each] < costs[each].points);
+      const name = planned[0]?.name ?? MSM_NAMES.find((each) => started[each] < costs[each].points);
       const threads = this.#threads;
       const hasQuotient = this.#quotientThreads === 0;
       const isFinished = name === undefined && hasQuotient && this.#msmThreads === 0;
@@ -202,6 +202,7 @@ export class SplitProof {
           const loads = Array.from({ length: threads }, (_, i) => (i < this.#quotientThreads ? this.#quotientCost : 0));
           planned = partitionMsms(costs, started, loads);
           plannedThreads = threads;
+          continue;
         }
         const part = planned[0] as ScheduledPart;
         const bytes = partWorkBytes(host.kernels, prepared, prepared.tables[name], part.to - part.from);

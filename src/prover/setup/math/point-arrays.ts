@@ -142,7 +142,7 @@ export function weightedSum(
   }
   const table = { ...plainShape(group), points: count, at: 16 * slots.reference(0), indicesAt: indices.byteOffset };
   const msm = new BucketMsm(kernels, planMsm(table, count), count, scalarsAt + align(count * (WORDS_BYTES + 4)));
-  msm.add(table, scalarsAt);
+  msm.add([table], scalarsAt);
   return msm.total();
 }
 

@@ -251,13 +251,14 @@ describe('precomputed tables', () => {
     const key = await use('key', zkey).ready;
     const { circuit } = key;
     const { at } = host.allocate(circuit.proof.bytes);
-    for (const [name, byte] of [
-      ['a', 0x17],
-      ['c', 0],
-    ] as const) {
-      new Uint8Array(host.kernels.memory.buffer, at, 32 * circuit.wires).fill(byte);
+    const scalars = new Uint8Array(host.kernels.memory.buffer, at, 32 * circuit.wires).fill(0);
+    const multiply = (name: 'a' | 'c') =>
       computeMsm(host.kernels, circuit, entireTable(circuit, name), at, at + circuit.proof.work);
-    }
+    multiply('c');
+    // The scalars are different, because equal ones would form a group, which needs no table.
+    scalars.fill(0x17);
+    for (let wire = 0; wire < circuit.wires; wire++) scalars[32 * wire] = wire;
+    multiply('a');
     await repeatUsage(key, PROOFS_MAX);
     assert.deepEqual(precomputed(key), ['a']);
   });

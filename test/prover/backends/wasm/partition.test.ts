@@ -9,7 +9,7 @@ import {
   partitionMsms,
   type ScheduledPart,
 } from '../../../../src/prover/backends/wasm/index.ts';
-import { plainShape } from '../../../../src/prover/msm/index.ts';
+import { plainShape, sampleWorkBytes } from '../../../../src/prover/msm/index.ts';
 import { fc } from '../../../support/fast-check.ts';
 import { TestMemory, testKernels } from '../../../support/kernels.ts';
 import { allParts } from '../../../support/msm-parts.ts';
@@ -20,13 +20,22 @@ const memory = new TestMemory(kernels);
 const indicesAt = memory.allocate(4 * WIRES);
 new Uint32Array(kernels.memory.buffer, indicesAt, WIRES).set(Array.from({ length: WIRES }, (_, i) => i));
 
-const putWitness = (value: (wire: number) => bigint): number =>
-  memory.put(Array.from({ length: WIRES }, (_, i) => value(i)));
-/** Addresses of witnesses. In `skewed`, only the last quarter of the wires is nonzero. */
+/** Allocates the beginning of a proof area, and returns its address. */
+function putWitness(value: (wire: number) => bigint): number {
+  const at = memory.put(Array.from({ length: WIRES }, (_, i) => value(i)));
+  memory.allocate(sampleWorkBytes(WIRES));
+  return at;
+}
+const large = (i: number): bigint => R / 3n + BigInt(i);
+/**
+ * Addresses of witnesses. In `skewed`, only the last quarter of the wires is nonzero. In `repeating`, the first three
+ * quarters repeat 243 values, as the unused levels of a sparse tree do.
+ */
 const WITNESSES = {
-  dense: putWitness(() => R / 3n),
+  dense: putWitness(large),
   bits: putWitness((wire) => [0n, 1n, 0n, R - 1n][wire % 4] as bigint),
-  skewed: putWitness((wire) => (wire < 0.75 * WIRES ? 0n : R / 3n)),
+  skewed: putWitness((wire) => (wire < 0.75 * WIRES ? 0n : large(wire))),
+  repeating: putWitness((wire) => large(wire < 0.75 * WIRES ? wire % 243 : wire)),
   zero: putWitness(() => 0n),
 };
 
@@ -36,7 +45,8 @@ function circuitOf(points: Partial<Record<MsmName, number>>, isStreamed = false)
     name,
     { ...plainShape(name === 'b2' ? 'g2' : 'g1'), points: points[name] ?? 0, at: 0, indicesAt },
   ]);
-  return { key: { isFolded: true }, isStreamed, tables: Object.fromEntries(tables) } as PreparedCircuit;
+  const proof = { sample: 32 * WIRES };
+  return { key: { isFolded: true }, isStreamed, proof, tables: Object.fromEntries(tables) } as PreparedCircuit;
 }
 
 const FULL = circuitOf({ a: WIRES, b2: WIRES, c: WIRES, h: WIRES });
@@ -95,10 +105,6 @@ describe('partitionMsms', () => {
         for (const threads of [...counts, 1]) {
           const parts = partitionMsms(costs, started, idle(threads));
           for (const { name, from, to, cost } of threads === 1 ? parts : parts.slice(0, parts.length / 2)) {
-            assert.equal(
-              name,
-              MSM_NAMES.find((each) => started[each] < costs[each].points),
-            );
             assert.ok(from === started[name] && to > from && Number.isInteger(to));
             started[name] = to;
             spent[name] += cost;
@@ -120,6 +126,14 @@ describe('partitionMsms', () => {
     );
   });
 
+  it('two threads begin with H only if the quotient is finished, and then need not split it', () => {
+    const circuit = circuitOf({ a: WIRES / 2, c: WIRES / 2, h: WIRES });
+    const namesOf = (initialCosts: number[]) => partsOf(circuit, WITNESSES.dense, initialCosts).map(({ name }) => name);
+    assert.deepEqual(namesOf([0, 0]).slice(0, 2), ['h', 'a']);
+    assert.equal(namesOf([0, 0]).lastIndexOf('h'), 0);
+    assert.deepEqual(namesOf([1000, 0]), ['a', 'c', 'h', 'h']);
+  });
+
   it('partitionMsms keeps the estimated load of the busiest thread within 35% of the mean', () => {
     for (const [kind, at] of Object.entries(WITNESSES)) {
       for (const threads of [2, 3, 8, 32]) {
@@ -139,6 +153,11 @@ describe('partitionMsms', () => {
   it('partitionMsms splits an MSM for two threads in the middle of its nonzero scalars', () => {
     const [first] = partsOf(circuitOf({ a: WIRES }), WITNESSES.skewed, idle(2));
     assert.ok(first && Math.abs(first.to / WIRES - 0.875) < 0.03, JSON.stringify(first));
+  });
+
+  it('partitionMsms counts a repeated scalar as cheap, and splits an MSM near the middle of its distinct scalars', () => {
+    const [first] = partsOf(circuitOf({ a: WIRES }), WITNESSES.repeating, idle(2));
+    assert.ok(first && Math.abs(first.to / WIRES - 0.84) < 0.03, JSON.stringify(first));
   });
 
   it('partitionMsms gives a smaller part to a thread that has other work', () => {

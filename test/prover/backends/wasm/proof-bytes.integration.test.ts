@@ -15,13 +15,14 @@ import {
   merkleCase,
   noPublicSignalsCase,
   type ProofCase,
+  repeatsCase,
 } from '../../../support/proof-cases.ts';
 import { type Blinding, proveGroth16Reference } from '../../../support/reference-prover.ts';
 import { SEED, scaled } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { snarkjsProveWith } from '../../../support/snarkjs-blinding.ts';
 import { closeSnarkjs } from '../../../support/snarkjs-oracle.ts';
-import { ProofHarness } from '../../../support/wasm-proofs.ts';
+import { ProofHarness, type TableKind } from '../../../support/wasm-proofs.ts';
 
 const random = new SeededRandom(SEED);
 const scalar = (): bigint => random.bigintBelow(R);
@@ -156,3 +157,33 @@ for (const [m, name] of TIER_NAMES.entries()) {
     });
   }
 }
+
+describe('proofs of a witness with repeated values', () => {
+  const blinding = { r: scalar(), s: scalar() };
+  let folded: ProofCase;
+  let expected: string;
+  before(async () => {
+    folded = await repeatsCase();
+    expected = json((await snarkjsProveWith(folded.zkey, folded.wtns, blinding)).proof);
+  });
+
+  for (const [m, name] of TIER_NAMES.entries()) {
+    for (const tables of scaled<readonly TableKind[]>(TABLE_KINDS.slice(m, m + 1), TABLE_KINDS)) {
+      it(`with ${name} kernels and ${tables} tables, the proof is byte-identical to that of snarkjs, for either kind of key and 1, 2 or 8 threads`, async () => {
+        for (const { zkey, wtns } of [folded, withStandardPoints(folded)]) {
+          const harness = await ProofHarness.create(name, zkey, wtns, tables);
+          for (const threads of [1, 2, 8]) assert.equal(json(harness.proveInParts(blinding, threads)), expected);
+          const prover = harness.incremental();
+          const { proof, sharing } = prover.prove(wtns, blinding);
+          prover.end();
+          assert.equal(json(proof), expected);
+          // Without groups, each of the three MSMs over the witness takes about twenty additions per wire.
+          assert.ok(
+            sharing.additions < 4 * sharing.wires && sharing.additionsAlone < 35 * sharing.wires,
+            json(sharing),
+          );
+        }
+      });
+    }
+  }
+});

@@ -13,11 +13,13 @@ import { aligned } from '../../../kernels/memory-regions.ts';
 import {
   GROUPS,
   type GroupName,
+  groupingWork,
   msmWorkBytes,
   type PointSource,
   type PointTable,
   plainShape,
   readWorkBytes,
+  sampleWorkBytes,
   subgroupWorkBytes,
   tableBytes,
   widestShape,
@@ -39,6 +41,9 @@ const PART_POINTS = { resident: 2 ** 20, streamed: 2 ** 19 };
 
 /** Number of source points per loading call. The subgroup cache has one entry for each such slice of B2. */
 export const LOAD_SLICE_POINTS = 2 ** 16;
+
+/** Approximate fraction of an MSM's cost that a precomputed table saves. */
+export const TABLE_SAVING = 0.25;
 
 /** The plan for a key's memory use. `planKey` derives the plan from the key's header before the key is loaded. */
 export interface KeyPlan {
@@ -73,11 +78,13 @@ export interface PreparedCircuit extends KeyPlan {
 /**
  * Byte offsets within a proof area, the working memory of one proof. The area starts with the wire values.
  *
+ * - `sample`: scratch space for estimating the costs of the MSMs, which can happen while the quotient is computed.
  * - `quotient`: the quotient uses the rest of the area, and leaves the scalars of the key's H points here.
  * - `work`: the end of those scalars. The rest is scratch space for the MSMs, except while the quotient is computed.
  * - `bytes`: the size of the whole area.
  */
 export interface ProofArea {
+  readonly sample: number;
   readonly quotient: number;
   readonly work: number;
   readonly bytes: number;
@@ -132,7 +139,9 @@ export function partWorkBytes(
   entries = table.points,
 ): number {
   const points = Math.min(entries, partPoints);
-  const bytes = msmWorkBytes(kernels, widestShape(table.group, table.points), points);
+  const grouping = groupingWork(kernels, table.group, points);
+  const bucketBytes = msmWorkBytes(kernels, widestShape(table.group, table.points), points + grouping.sumsMax);
+  const bytes = Math.max(grouping.bytes, grouping.resultBytes + bucketBytes);
   if (!isStreamed) return bytes;
   return (
     tableBytes(kernels, plainShape(table.group), points) + aligned(4 * points) + Math.max(bytes, readWorkBytes(kernels))
@@ -164,7 +173,8 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
   const fixedBytes = tables.reduce((sum, { points }) => sum + 4 * points, estimateQuotientBytes(kernels, key));
   const plan = (isStreamed: boolean): KeyPlan => {
     const parts = { isStreamed, partPoints: isStreamed ? PART_POINTS.streamed : PART_POINTS.resident };
-    const quotient = aligned(wires * WORDS_BYTES);
+    const sample = aligned(wires * WORDS_BYTES);
+    const quotient = sample + aligned(sampleWorkBytes(wires));
     const work = quotient + aligned(domainSize * WORDS_BYTES);
     // The steps of a single-threaded proof run in sequence, so they share one scratch area.
     const workBytes = Math.max(
@@ -182,7 +192,7 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
       ...parts,
       keyBytes: aligned(fixedBytes + (isStreamed ? 0 : pointBytes)),
       loadBytes: aligned(Math.max(planWorkBytes(kernels), ...loadSteps)),
-      proof: { quotient, work, bytes: work + aligned(workBytes) },
+      proof: { sample, quotient, work, bytes: work + aligned(workBytes) },
     };
   };
   const resident = plan(false);

@@ -1,12 +1,12 @@
 /**
- * Divides the MSMs of one proof among threads, according to the actual sizes of the scalars. In a circuit whose wires
- * are mostly 0 or 1, such as SHA-256, nearly all of the work is in the MSM over H.
+ * Divides the MSMs of one proof among threads, according to the sizes and repeats of the scalars. In a circuit whose
+ * wires are mostly 0 or 1, such as SHA-256, nearly all of the work is in the MSM over H.
  *
  * Each part of a split MSM needs its own bucket reduction, so an MSM is split only where a thread's share of the work is
  * full. All costs in this file are in units of one G1 addition.
  */
 import type { Kernels } from '../../../kernels/index.ts';
-import { costOf, countFullScalars, planMsm, sliceTable } from '../../../msm/index.ts';
+import { estimateMsm, plannedCost, SCAN_COST } from '../../../msm/index.ts';
 import { MSM_NAMES, type MsmName, type PreparedCircuit, scalarsOffset } from './circuit.ts';
 import type { MsmPart } from './prove.ts';
 
@@ -14,12 +14,8 @@ import type { MsmPart } from './prove.ts';
 const G2_COST = 2.4;
 /** Cost of reading and validating one G1 point of a streamed key. */
 const READ_COST = 1.2;
-/** Cost of examining one scalar, whatever its value. */
-const SCAN_COST = 0.1;
 /** Maximum number of blocks of a table whose costs are estimated separately. */
 const BLOCKS = 128;
-/** Approximate number of a block's scalars from which its cost is estimated. */
-const SAMPLES = 128;
 /** Fraction by which a thread's work may exceed its share in order to avoid a split. */
 const OVERHANG = 0.03;
 /** A smaller part would spend most of its time in the call and the bucket reduction. */
@@ -51,31 +47,32 @@ export function estimateMsms(kernels: Kernels, circuit: PreparedCircuit, at: num
   const estimate = (name: MsmName): MsmCost => {
     const table = circuit.tables[name];
     const blockPoints = Math.ceil(table.points / BLOCKS);
-    // Circuits repeat patterns whose lengths are powers of two, which an odd stride does not follow.
-    const stride = Math.floor(blockPoints / SAMPLES) | 1;
-    const blocks: { readonly scalars: number; readonly points: number }[] = [];
-    for (let from = 0; from < table.points; from += blockPoints) {
-      const block = sliceTable(kernels, table, from, Math.min(table.points, from + blockPoints));
-      // The H scalars may not have been computed yet. Assume that they are full-size, as they are in practice.
-      const scalars =
-        name === 'h' ? block.points : countFullScalars(kernels, block, at + scalarsOffset(circuit, name), stride);
-      blocks.push({ scalars, points: block.points });
-    }
-    const scalars = Math.max(1, sum(blocks.map((block) => block.scalars)));
-    const scalarCost = (additionCost(name) * costOf(planMsm(table, scalars), scalars)) / scalars;
+    const sizes: number[] = [];
+    for (let from = 0; from < table.points; from += blockPoints) sizes.push(Math.min(blockPoints, table.points - from));
+    const scalarsAt = at + scalarsOffset(circuit, name);
+    // The H scalars may not have been computed yet. Assume that they are full-size, as they are in practice.
+    const work =
+      name === 'h'
+        ? { table, scalars: table.points, blocks: sizes }
+        : estimateMsm(kernels, table, scalarsAt, at + circuit.proof.sample, blockPoints);
+    const scalars = Math.max(1, work.scalars);
+    const scalarCost = (additionCost(name) * plannedCost(work.table, scalars)) / scalars;
     const pointCost = SCAN_COST + (circuit.isStreamed ? additionCost(name) * READ_COST : 0);
     const cumulative = [0];
-    for (const block of blocks)
-      cumulative.push((cumulative.at(-1) as number) + block.scalars * scalarCost + block.points * pointCost);
+    for (const [i, size] of sizes.entries())
+      cumulative.push((cumulative[i] as number) + (work.blocks[i] as number) * scalarCost + size * pointCost);
     return { points: table.points, blockPoints, cumulative };
   };
   return { b2: estimate('b2'), a: estimate('a'), c: estimate('c'), h: estimate('h') };
 }
 
 /**
- * Returns the next parts of the MSMs, in the order of `MSM_NAMES`, after the first `started` entries of each. The threads
+ * Returns the next parts of the MSMs, after the first `started` entries of each. The threads
  * finish at about the same time if each takes the next part whenever it is free. `initialCosts` has one entry per
- * thread: the cost of any other work that the thread does first.
+ * thread: the cost of the work on the quotient that the thread does first.
+ *
+ * The parts follow the order of `MSM_NAMES`, except that two threads begin with H if the quotient is finished. H is
+ * usually the largest MSM, so one thread can often compute all of it while the other computes the rest.
  *
  * For more than two threads, the parts of H are left to a later call, so that every thread gets a part of H and of the
  * other MSMs. Otherwise, some threads would only wait for the quotient, and a poor estimate would delay the whole proof.
@@ -87,6 +84,8 @@ export function partitionMsms(
 ): ScheduledPart[] {
   let names = MSM_NAMES.filter((name) => started[name] < costs[name].points);
   if (initialCosts.length > 2 && names.length > 1) names = names.filter((name) => name !== 'h');
+  const beginsWithH = initialCosts.length === 2 && sum(initialCosts) === 0 && names.includes('h');
+  if (beginsWithH) names = ['h', ...names.slice(0, -1)];
   const costFrom = (name: MsmName, from: number): number =>
     (costs[name].cumulative.at(-1) as number) - costBefore(costs[name], from);
   const loads = initialCosts.toSorted((a, b) => a - b);

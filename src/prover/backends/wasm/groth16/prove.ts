@@ -13,20 +13,31 @@ import { aligned, wipeMemory } from '../../../kernels/memory-regions.ts';
 import {
   addPoints,
   BucketMsm,
-  costOf,
   countFullScalars,
   g1Of,
   g2Of,
+  groupEqualScalars,
+  groupingWork,
   type PlainPoint,
   planMsm,
+  plannedCost,
   readPoints,
   sliceTable,
   tableBytes,
+  withoutMultiples,
 } from '../../../msm/index.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
 import { computeHScalars } from '../quotient.ts';
 import { type RandomSource, sampleScalar } from '../scalars.ts';
-import { type KeyPlan, MSM_NAMES, type MsmName, type PreparedCircuit, pointSource, scalarsOffset } from './circuit.ts';
+import {
+  type KeyPlan,
+  MSM_NAMES,
+  type MsmName,
+  type PreparedCircuit,
+  pointSource,
+  scalarsOffset,
+  TABLE_SAVING,
+} from './circuit.ts';
 
 /** A part of an MSM: the entries [from, to) of its table. */
 export interface MsmPart {
@@ -84,7 +95,7 @@ export function computeMsm(
     let chunk = sliceTable(kernels, table, first, Math.min(to, first + chunkPoints));
     const scalars = countFullScalars(kernels, chunk, scalarsAt);
     if (scalars === 0) continue;
-    let bucketsAt = workAt;
+    let freeAt = workAt;
     if (circuit.isStreamed) {
       const indices = new Uint32Array(kernels.memory.buffer, chunk.indicesAt, chunk.points);
       const source = {
@@ -93,15 +104,23 @@ export function computeMsm(
         to: (indices.at(-1) as number) + 1,
       };
       chunk = { ...chunk, at: workAt, indicesAt: workAt + tableBytes(kernels, chunk, chunk.points) };
-      bucketsAt = chunk.indicesAt + aligned(4 * chunk.points);
-      readPoints(kernels, source, chunk, bucketsAt);
+      freeAt = chunk.indicesAt + aligned(4 * chunk.points);
+      readPoints(kernels, source, chunk, freeAt);
     }
-    const shape = planMsm(table, scalars);
-    const msm = new BucketMsm(kernels, shape, chunk.points, bucketsAt);
-    msm.add(chunk, scalarsAt);
+    // The scalars of H are values of a polynomial, which do not repeat.
+    const grouped = name === 'h' ? undefined : groupEqualScalars(kernels, chunk, scalarsAt, scalars, freeAt);
+    const terms = grouped ?? { tables: [chunk], fullScalars: scalars, additions: 0 };
+    const used = grouped ? withoutMultiples(table) : table;
+    const { resultBytes, sumsMax } = groupingWork(kernels, table.group, chunk.points);
+    const msm = new BucketMsm(kernels, planMsm(used, terms.fullScalars), chunk.points + sumsMax, freeAt + resultBytes);
+    msm.add(terms.tables, scalarsAt);
     point = addPoints(point, msm.total());
-    additions += msm.additions;
-    Atomics.add(circuit.usage, MSM_NAMES.indexOf(name), BigInt(Math.ceil(costOf(shape, scalars))));
+    additions += terms.additions + msm.additions;
+    // An MSM uses either groups or precomputed multiples. It counts as use of the table only as far as the multiples
+    // would have saved more than the groups did.
+    const groupSaving = 1 - terms.fullScalars / scalars;
+    const use = Math.max(0, 1 - groupSaving / TABLE_SAVING) * plannedCost(table, scalars);
+    Atomics.add(circuit.usage, MSM_NAMES.indexOf(name), BigInt(Math.ceil(use)));
   }
   return { point, additions };
 }
