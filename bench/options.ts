@@ -22,15 +22,17 @@ export const CIRCUIT_NAMES = [
   'sha256',
   'rsa',
   'email',
+  'authv2',
   'dense-16',
   'dense-17',
   'dense-18',
   'dense-19',
   'dense-20',
 ] as const;
+export type SparseCircuitName = `merkle-sparse-${number}`;
 /** The circuits that have a source, and one that consists mostly of Poseidon hashes. */
 export const CEREMONY_CIRCUITS = [
-  ...CIRCUIT_NAMES.filter((name) => name !== 'semaphore-20'),
+  ...CIRCUIT_NAMES.filter((name) => name !== 'semaphore-20' && name !== 'authv2'),
   'merkle-append-20-256',
 ] as const;
 /** In the order of a run. The beacon precedes the contribution, so that both tools apply it to the same key. */
@@ -98,10 +100,16 @@ const ownCircuit = (input: string) => ({
   'cache-dir': cacheDir,
 });
 
+const SPARSE_CIRCUITS = Array.from(
+  { length: SPARSE_DEPTH_MAX - 1 },
+  (_, i): SparseCircuitName => `merkle-sparse-${i + 2}`,
+);
+const CIRCUITS_TEXT = `merkle-20, semaphore-20, sha256, rsa, email, authv2, dense-16 to dense-20 and merkle-sparse-2 to merkle-sparse-${SPARSE_DEPTH_MAX}`;
+
 const circuitSelection = (fallback: string) => ({
   circuits: optional(
-    `List of merkle-20, semaphore-20, sha256, rsa, email and dense-16 to dense-20 [default: ${fallback}, unless --zkey is set]`,
-    names(CIRCUIT_NAMES),
+    `List of ${CIRCUITS_TEXT} [default: ${fallback}, unless --zkey is set]`,
+    names([...CIRCUIT_NAMES, ...SPARSE_CIRCUITS], CIRCUITS_TEXT),
   ),
   ...ownCircuit('JSON input for your own circuit'),
 });

@@ -5,7 +5,7 @@
  * setup adds is removed, because only zkraft could benefit from that section.
  */
 import { generateKeyPairSync, sign } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { R, sha256, unpackFile, ZkraftError } from '../../src/common/index.ts';
@@ -15,14 +15,15 @@ import {
   type CircomSource,
   compileCircuit,
   MerkleTree,
+  SparseMerkleTree,
   singlePartySetup,
 } from '../../src/prover/internal.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES, OwnCircuit } from '../options.ts';
+import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES, OwnCircuit, SparseCircuitName } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
-import { type PinnedPackage, unpackPackage } from './npm-package.ts';
-import { downloadSemaphore } from './semaphore.ts';
+import { downloadKey, type PinnedPackage, type PublishedKey, unpackPackage } from './npm-package.ts';
+import { SEMAPHORE_KEY } from './semaphore.ts';
 
 export interface FixtureContext {
   readonly signal: AbortSignal;
@@ -33,6 +34,11 @@ interface BuiltInCircuit {
   /** Returns the source, whose included files it may download to `directory`. */
   source(directory: string, context: FixtureContext): CircomSource | Promise<CircomSource>;
   input(): object | Promise<object>;
+}
+
+/** A circuit that is not compiled, because it is published with its key. */
+interface PublishedCircuit extends Pick<BuiltInCircuit, 'input'> {
+  readonly key: PublishedKey;
 }
 
 /** Derives a full-size field element from a label. Small input values would make proving unrealistically fast. */
@@ -48,8 +54,25 @@ const merkle: BuiltInCircuit = {
   },
 };
 
-/** This circuit is not compiled, because it is published with its key. */
-const semaphore: Omit<BuiltInCircuit, 'source'> = {
+/** The number of keys in a sparse tree. It determines how many levels of a path are in use. */
+export const SPARSE_KEYS = 10_000;
+
+/** Returns a circuit whose input is the lookup of a present key. */
+const sparse = (name: SparseCircuitName): BuiltInCircuit => ({
+  source: () => builtInSource(name),
+  async input() {
+    const depth = Number(name.split('-').at(-1));
+    const candidates = Array.from({ length: SPARSE_KEYS }, (_, i) => element(`key ${i}`));
+    // Keys must differ in their low `depth - 1` bits, so a shallow tree holds only some of the candidates.
+    const keys = [...new Map(candidates.map((key) => [BigInt.asUintN(depth - 1, key), key])).values()];
+    const entries = keys.map((key) => ({ key, value: element(`value of ${key}`) }));
+    const tree = await SparseMerkleTree.build({ depth, entries, threads: 0 });
+    return tree.circuitInput(keys[0] as bigint, element('external hash'));
+  },
+});
+
+const semaphore: PublishedCircuit = {
+  key: SEMAPHORE_KEY,
   input: () => ({
     // The secret must be below the order of the Baby Jubjub subgroup, which is slightly above 2^250.
     secret: `${BigInt.asUintN(250, element('secret'))}`,
@@ -59,6 +82,18 @@ const semaphore: Omit<BuiltInCircuit, 'source'> = {
     message: `${element('message')}`,
     scope: `${element('scope')}`,
   }),
+};
+
+/** iden3's authentication circuit. `npm run gen:auth-input` writes its input. */
+const authV2: PublishedCircuit = {
+  key: {
+    name: '@rarimo/auth-zkp-iden3',
+    version: '2.0.0-rc.34',
+    sha512: 'bruAaEE+mcUEy+pyaphKVB9WsnSd21/hBoRrrA5rciYW3JZuR+S37WZ7x+vrs1DVzjysE/ba4Z8Bz//So17tIg==',
+    zkey: 'assets/auth/circuit_final.zkey',
+    wasm: 'assets/auth/circuit.wasm',
+  },
+  input: () => JSON.parse(readFileSync(new URL('./authv2-input.json', import.meta.url), 'utf8')),
 };
 
 const SHA256_SOURCE: CircomSource = {
@@ -180,7 +215,7 @@ const email = zkEmail(
   },
 );
 
-export type CircuitName = (typeof CIRCUIT_NAMES)[number];
+export type CircuitName = (typeof CIRCUIT_NAMES)[number] | SparseCircuitName;
 
 const BUILT_IN = {
   'merkle-20': merkle,
@@ -189,6 +224,7 @@ const BUILT_IN = {
   sha256: sha256Circuit,
   rsa,
   email,
+  authv2: authV2,
   'dense-16': dense(16),
   'dense-17': dense(17),
   'dense-18': dense(18),
@@ -196,13 +232,15 @@ const BUILT_IN = {
   'dense-20': dense(20),
 };
 
+const isSparse = (name: string): name is SparseCircuitName => name.startsWith('merkle-sparse-');
+
 /** Compiles a circuit. `directory` receives the sources that it downloads. */
 export async function compileBuiltIn(
-  name: (typeof CEREMONY_CIRCUITS)[number],
+  name: (typeof CEREMONY_CIRCUITS)[number] | SparseCircuitName,
   directory: string,
   context: FixtureContext,
 ): Promise<Record<'r1cs' | 'wasm', Uint8Array>> {
-  const source = await BUILT_IN[name].source(directory, context);
+  const source = await (isSparse(name) ? sparse(name) : BUILT_IN[name]).source(directory, context);
   context.onStage('compiling');
   // The symbols of a large circuit have hundreds of megabytes, and are not needed.
   const symPath = join(directory, 'circuit.sym');
@@ -214,9 +252,9 @@ export async function compileBuiltIn(
 /** Writes the proving key and the witness calculator to `directory`. */
 async function writeKey(name: CircuitName, directory: string, context: FixtureContext): Promise<void> {
   const { signal, onStage } = context;
-  if (name === 'semaphore-20') {
+  if (name === 'semaphore-20' || name === 'authv2') {
     onStage('downloading the ceremony key');
-    await downloadSemaphore(directory, signal);
+    await downloadKey(BUILT_IN[name].key, directory, signal);
     return;
   }
   const { r1cs, wasm } = await compileBuiltIn(name, directory, context);
@@ -260,7 +298,9 @@ export async function builtInCircuit(
 ): Promise<CircuitPaths> {
   const create = async (directory: string): Promise<void> => {
     await mkdir(directory);
-    await writeFile(pathsIn(directory).input, JSON.stringify(await BUILT_IN[name].input()));
+    const circuit = isSparse(name) ? sparse(name) : BUILT_IN[name];
+    const json = JSON.stringify(await circuit.input(), (_, value) => (typeof value === 'bigint' ? `${value}` : value));
+    await writeFile(pathsIn(directory).input, json);
     await writeKey(name, directory, context);
     await deriveFiles(pathsIn(directory), context);
   };

@@ -4,17 +4,24 @@
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { createReadStream, existsSync } from 'node:fs';
+import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ZkraftError } from '../../src/common/index.ts';
+import { pathsIn } from './files.ts';
 
 export interface PinnedPackage {
   readonly name: string;
   readonly version: string;
   /** Base64 SHA-512 of the tarball. */
   readonly sha512: string;
+}
+
+/** A package with a proving key and its witness calculator, and their paths in that package. */
+export interface PublishedKey extends PinnedPackage {
+  readonly zkey: string;
+  readonly wasm: string;
 }
 
 const DOWNLOAD_TIMEOUT_MS = 900_000;
@@ -57,4 +64,22 @@ export async function unpackPackage(
     ...files.map((file) => `package/${file}`),
   ]);
   await rm(tarball);
+}
+
+/** Downloads a key and its witness calculator to `directory` if necessary, and returns their paths. */
+export async function downloadKey(
+  key: PublishedKey,
+  directory: string,
+  signal?: AbortSignal,
+): Promise<{ zkey: string; wasm: string }> {
+  const { zkey, wasm } = pathsIn(directory);
+  if (existsSync(zkey)) return { zkey, wasm };
+  const unpacked = join(directory, 'package');
+  await mkdir(unpacked, { recursive: true });
+  await unpackPackage(key, unpacked, { files: [key.zkey, key.wasm], signal });
+  await rename(join(unpacked, key.wasm), wasm);
+  // Rename the key last, because its presence marks the download as complete.
+  await rename(join(unpacked, key.zkey), zkey);
+  await rm(unpacked, { recursive: true });
+  return { zkey, wasm };
 }

@@ -62,11 +62,12 @@ export const count =
     throw new ZkraftError(code, `--${flag} must be an integer from 1 to ${max}; received ${value}`, { field: flag });
   };
 
+/** Parses a name. An error describes the allowed names with `summary`. */
 export const oneOf =
-  <const Name extends string>(allowed: readonly Name[]): Parser<Name> =>
+  <const Name extends string>(allowed: readonly Name[], summary = allowed.join(', ')): Parser<Name> =>
   (value, flag) => {
     const found = allowed.find((name) => name === value);
-    if (found === undefined) throw usage(flag, `accepts only ${allowed.join(', ')}; received ${value}`);
+    if (found === undefined) throw usage(flag, `accepts only ${summary}; received ${value}`);
     return found;
   };
 
@@ -78,9 +79,9 @@ export const list =
 
 /** Parses a list of names, and returns them in the order of `allowed`. */
 export const names =
-  <const Name extends string>(allowed: readonly Name[]): Parser<Name[]> =>
+  <const Name extends string>(allowed: readonly Name[], summary?: string): Parser<Name[]> =>
   (value, flag) => {
-    const selected = list(oneOf(allowed))(value, flag);
+    const selected = list(oneOf(allowed, summary))(value, flag);
     return allowed.filter((name) => selected.includes(name));
   };
 

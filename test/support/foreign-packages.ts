@@ -6,8 +6,8 @@
  */
 
 import { join } from 'node:path';
-import { type PinnedPackage, unpackPackage } from '../../bench/circuits/npm-package.ts';
-import { downloadSemaphore } from '../../bench/circuits/semaphore.ts';
+import { downloadKey, type PinnedPackage, unpackPackage } from '../../bench/circuits/npm-package.ts';
+import { SEMAPHORE_KEY } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { makeOnce, withLock } from './fixture-cache.ts';
 
@@ -66,7 +66,7 @@ export async function foreignPackage(pinned: PinnedPackage): Promise<string> {
 
 /** Returns the paths of Semaphore's ceremony key and witness calculator. Rejects like `foreignPackage`. */
 export const semaphoreKeys = () =>
-  withLock(SEMAPHORE_CACHE, () => downloadSemaphore(SEMAPHORE_CACHE)).catch((cause) => {
+  withLock(SEMAPHORE_CACHE, () => downloadKey(SEMAPHORE_KEY, SEMAPHORE_CACHE)).catch((cause) => {
     throw isRegistryUnavailable(cause)
       ? new RegistryUnavailable('the Semaphore key was not downloaded', { cause })
       : cause;

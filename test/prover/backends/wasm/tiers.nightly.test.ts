@@ -27,8 +27,8 @@ for (const name of NAMES) {
     const paths = await benchCircuit(name);
     const wtns = readFileSync(paths.wtns);
     const keys = new Map<string, Uint8Array>([['standard', readFileSync(paths.zkey)]]);
-    // Folded points need the constraints, which Semaphore does not publish with its key.
-    if (name !== 'semaphore-20') {
+    // Folded points need the constraints, which are not published with these keys.
+    if (name !== 'semaphore-20' && name !== 'authv2') {
       const { r1cs } = await compileBuiltIn(name, temporaryDirectory(name), { signal: t.signal, onStage: () => {} });
       keys.set('folded', (await singlePartySetup(r1cs)).zkey);
     }
