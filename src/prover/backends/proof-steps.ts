@@ -152,7 +152,7 @@ export async function selfCheck(
     const isValid = hasRightCount && (await verifier.verify(verificationKey, proof, publicSignals));
     if (!isValid) throw selfCheckError(circuitId);
   } catch (error) {
-    // A corrupt key can produce a point outside the subgroup, which the verifier reports as a malformed proof.
+    // A corrupt key can produce a point at infinity or outside the subgroup, which the verifier reports as a malformed proof.
     throw ZkraftError.from(error).code === 'proof_malformed' ? selfCheckError(circuitId) : error;
   }
   return performance.now() - startedAtMs;

@@ -19,6 +19,14 @@ export const BN_X = 4965661367192848881n;
 /** The largest k such that 2^k divides r - 1, where r is the modulus of Fr. An NTT domain has at most 2^k points. */
 export const TWO_ADICITY = 28;
 
+/** The prime factors of G2's cofactor 2q - r. Each divides it once. */
+export const COFACTOR_PRIMES: readonly bigint[] = [
+  10069n,
+  5864401n,
+  1875725156269n,
+  197620364512881247228717050342013327560683201906968909n,
+];
+
 export type G1Point = Affine<bigint>;
 export type G2Point = Affine<Fq2Element>;
 

@@ -78,7 +78,7 @@ export function multiplyPoint(kernels: Kernels, point: G1Point, scalar: bigint, 
   return { x: memory.getFq2(x).c0, y: memory.getFq2(y).c0 };
 }
 
-/** A point of G2 and the canonical Fr element by which to multiply the point. */
+/** A point of the twisted curve and the non-negative integer by which to multiply it. The integer is not reduced. */
 export type G2Term = readonly [point: G2Point, scalar: bigint];
 
 /** Returns scalar * point for any point of the twisted curve and any scalar from 0 up. `at` is as in `multiplyPoint`. */

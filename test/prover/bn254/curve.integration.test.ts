@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import {
   type Affine,
   areAllInG2,
+  COFACTOR_PRIMES,
   type Curve,
   Fq,
   Fq2,
@@ -167,13 +168,12 @@ describe('G2 subgroup checks', () => {
   });
 
   it('for each prime factor of the cofactor, isInG2 agrees with a check by multiplication by r on points with a component of that order', () => {
-    const primes = [10069n, 5864401n, 1875725156269n, 197620364512881247228717050342013327560683201906968909n];
     assert.equal(
-      primes.reduce((product, prime) => product * prime),
+      COFACTOR_PRIMES.reduce((product, prime) => product * prime),
       cofactor,
     );
     const outsideComponent = G2.multiply(outsideG2, Fr.modulus);
-    for (const prime of primes) {
+    for (const prime of COFACTOR_PRIMES) {
       const component = G2.multiply(outsideComponent, cofactor / prime);
       assert.notEqual(component, null);
       const inside = G2.multiply(G2.generator, scalar());

@@ -5,8 +5,8 @@
  * The proof area and all scratch space contain secrets, so callers that run the steps individually must wipe that
  * memory.
  */
-import { invariant, readInteger, viewOf, ZkraftError } from '../../../../common/core/index.ts';
-import { Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
+import { invariant, readInteger, viewOf } from '../../../../common/core/index.ts';
+import { COFACTOR_PRIMES, Fq2, Fr, G1, G2, g1ToJson, g2ToJson } from '../../../bn254/index.ts';
 import { type Groth16Proof, type Witness, witnessValue } from '../../../formats/index.ts';
 import { type Kernels, WORDS_BYTES } from '../../../kernels/core.ts';
 import { aligned, wipeMemory } from '../../../kernels/memory-regions.ts';
@@ -166,6 +166,9 @@ export interface BlindingContext {
  * Alpha, beta and delta are points of the key. The result has the distribution of a conventionally blinded proof
  * (Baghery, Kohlweiss, Siim and Volkhov, eprint 2020/811), but needs no MSM over the key's B1 points. See
  * docs/design/kernels.md.
+ *
+ * An invalid key can make a point of the proof the point at infinity. That point is encoded as (0, 0), which the
+ * verifier rejects, so that every invalid proof fails at the same step and with the same error.
  */
 export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }: BlindingContext): Groth16Proof {
   const { alpha1, beta2, delta2 } = key.header;
@@ -181,16 +184,29 @@ export function blindMsms({ key }: KeyPlan, msms: WitnessMsms, { curve, random }
   const inverse = Fr.inverse(r);
   const unblindedA = G1.add(alpha1, g1Of(msms.a));
   const a = curve.multiplyG1(unblindedA, r);
-  const b = curve.combineG2([G2.add(beta2, g2Of(msms.b2)), inverse], [delta2, Fr.mul(s, inverse)]);
+  const unblindedB = G2.add(beta2, g2Of(msms.b2));
+  const b = curve.combineG2([unblindedB, coprimeToCofactor(inverse)], [delta2, Fr.mul(s, inverse)]);
   const c = G1.add(g1Of(msms.c), curve.multiplyG1(unblindedA, s));
-  if (a === null || b === null || c === null) {
-    // With a valid key and random blinding factors, a point at infinity is extremely unlikely, so the key is probably
-    // invalid.
-    throw new ZkraftError('self_check_failed', 'the proof has a point at infinity', {
-      remedy: 'try again, or check the zkey',
-    });
-  }
-  return { pi_a: g1ToJson(a), pi_b: g2ToJson(b), pi_c: g1ToJson(c), protocol: 'groth16', curve: 'bn128' };
+  return {
+    pi_a: g1ToJson(a ?? { x: 0n, y: 0n }),
+    pi_b: g2ToJson(b ?? { x: Fq2.zero, y: Fq2.zero }),
+    pi_c: g1ToJson(c ?? { x: 0n, y: 0n }),
+    protocol: 'groth16',
+    curve: 'bn128',
+  };
+}
+
+/**
+ * Returns the smallest integer that equals `scalar` in Fr and is coprime to the cofactor of G2.
+ *
+ * The B2 points of a malicious key can give B0 a component outside G2. A multiple of that component's order would remove
+ * it, so the proof would verify only for some values of r, and its r would reveal that the component was there. With a
+ * coprime factor, B is outside G2 exactly if B0 is.
+ */
+function coprimeToCofactor(scalar: bigint): bigint {
+  let factor = scalar;
+  while (COFACTOR_PRIMES.some((prime) => factor % prime === 0n)) factor += Fr.modulus;
+  return factor;
 }
 
 /** Computes a complete, unverified proof on the calling thread, then wipes the proof area at address `at`. */
