@@ -43,7 +43,7 @@ export async function network(
         workerData,
       });
     },
-    { threads: cores, memoryBytesMax: memoryBytes, cacheDir: join(workDir, 'key-checks') },
+    { threads: cores, memoryBytesMax: memoryBytes },
   );
   return await withCluster({ depths: [] }, context, async (cluster) => {
     onProgress(0, 'registering the circuit');

@@ -17,7 +17,7 @@ export function proverConfig(
     rewriteCalculators: settings.get('zkp.rewrite_calculators'),
     gpuAdapter: settings.get('zkp.gpu_adapter'),
     forceGpu: true,
-    cacheDir: resolve(settings.get('data.dir'), 'key-checks'),
+    cacheDir: resolve(settings.get('data.dir'), 'prover-cache'),
     onWarning: (message) => terminal.warn(message),
     threads: parseThreads(argv.threads),
   };

@@ -303,7 +303,7 @@ export async function createWorkerProver(
   });
 }
 
-const cacheDirOf = (config: Config): string => join(config.get('data.dir'), 'key-checks');
+const cacheDirOf = (config: Config): string => join(config.get('data.dir'), 'prover-cache');
 
 const backendConfigOf = (config: Config, logger: Logger): ProverConfig => ({
   backend: config.get('zkp.backend'),

@@ -321,6 +321,7 @@ export interface Prover extends AsyncDisposable {
    * Loads and validates the circuit, and builds its precomputed tables, so that the first proof runs at full speed.
    * Building the tables takes as long as 10 to 20 proofs. Without this call, the prover builds the tables only after
    * repeated use of the circuit. It builds none with `precompute: false`, or if the domain has more than 2^16 points.
+   * It does not check the parts of the key that only a failed proof makes the prover check: B1, and the subgroup of B2.
    * The `webgpu` backend also loads the key on the GPU and measures its speed, with `precompute: false` in the background.
    */
   warm(circuit: CircuitArtifacts, options?: WarmOptions & { readonly precompute?: boolean }): Promise<void>;
@@ -329,6 +330,7 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates a proof for any circom circuit and verifies the proof before returning. Rejects with `invalid_input` for a
    * missing or malformed signal, `unsatisfied_constraint`, `prover_timeout`, or `prover_aborted` if `signal` aborts.
+   * If the proof is invalid, rejects with `key_refused` if the key has an invalid point, and else with `self_check_failed`.
    */
   prove(circuit: CircuitArtifacts, input: CircuitInput, options?: ProveOptions): Promise<ProveResult>;
   /**

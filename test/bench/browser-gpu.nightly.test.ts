@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { openZkey } from '../../src/prover/formats/index.ts';
+import { withB2Component } from '../support/altered-points.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { startService } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
+import { twistPointOutsideG2 } from '../support/twist-point.ts';
 import { directory, paths, SECRET, writeCircuit } from './browser-circuit.ts';
 
 const bundle = (path: string): string => readFileSync(join(PACKAGE_ROOT, 'dist/bundles', path), 'utf8');
@@ -118,9 +119,8 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     });
   }
 
-  it('refuses a key with a damaged point that no proof uses', async (t) => {
-    const bytes = readFileSync(paths.zkey);
-    bytes.fill(1, openZkey(bytes).ranges.b1.offset, openZkey(bytes).ranges.b1.offset + 8);
+  it('reports a key with a point outside G2 as refused, and not as a fault of the GPU', async (t) => {
+    const bytes = withB2Component(readFileSync(paths.zkey), 0, twistPointOutsideG2());
     const zkey = join(directory, 'damaged.zkey');
     writeFileSync(zkey, bytes);
     assert.match((await finish(await start(t, { zkey }))).report, new RegExp(`${ROW}failed with key_refused$`, 'm'));

@@ -1,7 +1,7 @@
 /** `zkraft prove` and `zkraft verify`: single proofs, batches, custom circuits and invalid input. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, truncateSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
@@ -50,25 +50,13 @@ describe('zkraft prove and verify', () => {
     await files.assertWrittenProof(['42']);
   });
 
-  it('zkraft prove --wtns proves a witness from snarkjs and caches the key check in the data directory', async () => {
+  it('zkraft prove --wtns proves a witness from snarkjs', async () => {
     const { zkey, wtns } = await areaCircuit();
-    rmSync(files.pathOf('data/key-checks'), { recursive: true });
     const run = await callCli(
       files.customArgs('--zkey', files.file('area.zkey', zkey), '--wtns', files.file('area.wtns', wtns)),
     );
     assert.equal(run.code, 0, run.stdout + run.stderr);
     await files.assertWrittenProof(['42']);
-    assert.equal(readdirSync(files.pathOf('data/key-checks')).length, 1);
-  });
-
-  it('zkraft prove prints a warning if it cannot cache the result of the key check', async () => {
-    mkdirSync(files.pathOf('blocked'));
-    files.file('blocked/key-checks', '');
-    const run = await callCli(
-      files.proveArgs().map((arg) => (arg === files.pathOf('data') ? files.pathOf('blocked') : arg)),
-    );
-    assert.match(run.stderr, /^Warning: .*key-checks/m);
-    await files.assertWrittenProof([files.input.root, '0']);
   });
 
   it('zkraft prove rejects a key that has no phase 2 contribution, and --allow-insecure-key turns the error into a warning', async () => {

@@ -90,6 +90,11 @@ export const CEREMONY_MUTANTS: readonly Mutant[] = [
     'if (Buffer.compare(part,',
     'if (false && Buffer.compare(part,',
   ]),
+  unchecked('b1', 'the B1 points equal those of the initial key', [
+    VERIFY,
+    'if (Buffer.compare(part,',
+    "if (name !== 'b1' && Buffer.compare(part,",
+  ]),
   unchecked('c', 'the C points are divided by delta', never(VERIFY, '!(await isCDivided(pool, key, chunk, initial))')),
   unchecked('c-infinity', 'some C point is finite', never(VERIFY, 'original === null'), ALLOW_INFINITY),
   unchecked('weights', 'points match one by one, but only that their sums do', [

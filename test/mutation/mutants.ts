@@ -927,11 +927,107 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/gateway/tasks/item-order.ts', find: 'randomInt(2) === 1', replace: 'randomInt(2) === 2' }],
   },
   {
-    id: 'browser-skips-subgroup-check',
-    description: 'The browser prover accepts B2 points outside the subgroup, which can leak a witness.',
+    id: 'blinding-removes-component',
+    description:
+      'For some r, blinding removes a component outside G2 from B, so that a valid proof depends on the witness.',
     edits: [
-      { file: 'src/prover/browser/shard.ts', find: "name === 'b2' && from <", replace: "name === 'h' && from < 0 *" },
+      { file: 'src/prover/backends/wasm/groth16/prove.ts', find: 'coprimeToCofactor(inverse)', replace: 'inverse' },
     ],
+  },
+  {
+    id: 'full-check-skips-b1',
+    description: 'The full check of a key omits the B1 points.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/groth16/circuit.ts',
+        find: "(['b2', 'b1'] as const)",
+        replace: "(['b2'] as const)",
+      },
+    ],
+  },
+  {
+    id: 'full-check-skips-subgroup',
+    description: 'The full check of a key accepts B2 points outside the subgroup.',
+    edits: [
+      {
+        file: 'src/prover/msm/read-points.ts',
+        find: "source.group === 'g1' || isTableInG2",
+        replace: 'true || isTableInG2',
+      },
+    ],
+  },
+  {
+    id: 'registration-skips-full-check',
+    description: 'Registration only loads the key.',
+    edits: [
+      { file: 'src/prover/validation/checks.ts', find: 'await backend.checkKey(shared,', replace: 'void (shared,' },
+    ],
+  },
+  {
+    id: 'setup-skips-full-check',
+    description: 'Setup only loads the key.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/backend.ts',
+        find: 'await loaded.check(host.allocate(loaded.circuit.checkBytes));',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'proof-blames-witness',
+    description: 'A single proof that fails with an invalid key is reported as a fault of the witness.',
+    edits: [
+      { file: 'src/prover/backends/wasm/backend.ts', find: 'await checkKeyAfter(error, space, signal);', replace: '' },
+    ],
+  },
+  {
+    id: 'slice-blames-witness',
+    description: 'A proof of a batch that fails with an invalid key is reported as a fault of the witness.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/batch-run.ts',
+        find: "if ('error' in item) await",
+        replace: 'if (false) await',
+      },
+    ],
+  },
+  {
+    id: 'split-batch-blames-witness',
+    description: 'A split proof of a batch that fails with an invalid key is reported as a fault of the witness.',
+    edits: [
+      {
+        file: 'src/prover/backends/wasm/batch-run.ts',
+        find: 'await checkKeyAfter(error, loop.reservation.space, signal);',
+        replace: '',
+      },
+    ],
+  },
+  {
+    id: 'refused-key-used',
+    description: 'The prover continues to use a key that has failed its full check.',
+    edits: [{ file: 'src/prover/backends/wasm/host.ts', find: 'key.refusal ? reject', replace: 'false ? reject' }],
+  },
+  {
+    id: 'key-blames-gpu',
+    description: 'A GPU is marked as failed because of an invalid key.',
+    edits: [
+      {
+        file: 'src/prover/backends/webgpu/shared-queue.ts',
+        find: '(await this.#passesFullCheck(key, circuit, stop.signal))',
+        replace: 'true',
+      },
+    ],
+  },
+  {
+    id: 'browser-skips-full-check',
+    description: 'The browser prover does not check the key after a failed proof.',
+    edits: [{ file: 'src/prover/browser/prover.ts', find: 'await this.#checkKey(key);', replace: ';' }],
+  },
+  {
+    id: 'browser-checks-key-in-warm',
+    description: 'The proof that the browser prover rehearses, which fails on purpose, causes the full check.',
+    edits: [{ file: 'src/prover/browser/prover.ts', find: ' && !isRehearsal', replace: '' }],
   },
   {
     id: 'browser-keeps-scalars',

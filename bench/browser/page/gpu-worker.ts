@@ -5,7 +5,7 @@
 import { sha256 } from '@noble/hashes/sha2';
 import { bytesToHex } from '@noble/hashes/utils';
 import { concatBytes, type ErrorJson, messageOf, ZkraftError } from '../../../src/common/core/index.ts';
-import { publicSignalsOf, SECTION_NAMES } from '../../../src/prover/backends/wasm/groth16/core.ts';
+import { MSM_NAMES, publicSignalsOf } from '../../../src/prover/backends/wasm/groth16/core.ts';
 import { type AdapterReport, Gpu, tune } from '../../../src/prover/backends/webgpu/device/index.ts';
 import { readMsmResult } from '../../../src/prover/backends/webgpu/groth16/msm-result.ts';
 import { ResidentKey } from '../../../src/prover/backends/webgpu/groth16/resident-key.ts';
@@ -71,7 +71,7 @@ async function load(zkey: Blob, wasm: Blob): Promise<typeof prove> {
   // The proofs are discarded, so a development key is harmless.
   lead.check({ id, allowInsecureKey: true });
   // Each section is only validated here, in a memory that is then dropped.
-  for (const name of SECTION_NAMES)
+  for (const name of MSM_NAMES)
     shardCalls(workerKernels(module))['load-section']({ id, key, name, shard: 0, shards: 1 });
   const calculator = new PortableCalculator(readBlob(blobFile(wasm, 'wasm')), {
     sha256Hex: (bytes) => bytesToHex(sha256(bytes)),
@@ -91,7 +91,10 @@ async function load(zkey: Blob, wasm: Blob): Promise<typeof prove> {
     if (msms === undefined) throw wrong;
     const parts = (['a', 'b2', 'c'] as const).map((name) => ({ name, point: msms[name] }));
     return await lead.finish({ id, parts, publicSignals }).catch((cause) => {
-      throw ZkraftError.from(cause).code === 'self_check_failed' ? wrong : cause;
+      if (ZkraftError.from(cause).code !== 'self_check_failed') throw cause;
+      // An invalid key is not the fault of the GPU.
+      shardCalls(workerKernels(module))['check-key']({ key, shard: 0, shards: 1 });
+      throw wrong;
     });
   };
 }

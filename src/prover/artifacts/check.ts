@@ -19,10 +19,7 @@ export interface CircuitFiles {
    * The built-in circuit and the file that lists its wire names. If given, the names must match the witness calculator.
    */
   readonly wireNames?: { readonly circuitId: string; readonly names: Uint8Array };
-  /**
-   * Whether to validate all points and coefficients of the key now. By default, they are validated when a prover first
-   * loads the key.
-   */
+  /** Whether to load the key and run its full check, which together validate all its points and coefficients. */
   readonly checksPoints?: boolean;
 }
 

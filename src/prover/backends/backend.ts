@@ -116,8 +116,8 @@ export interface ProverSettings {
    */
   readonly command?: readonly string[];
   /**
-   * Directory that records which keys have passed the G2 subgroup check, so that later loads skip the check. The
-   * `command` backend also keeps the files for `{zkey}` there, instead of in a temporary directory. Default: none.
+   * Directory in which the `command` backend keeps the files for `{zkey}` across restarts. The other backends do not
+   * use it. Default: a temporary directory.
    */
   readonly cacheDir?: string;
   /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */

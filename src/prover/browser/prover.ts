@@ -2,6 +2,7 @@
 import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import type { PartResult } from '../backends/wasm/groth16/core.ts';
 import type { CircuitInput, IntegerLike, KeyPolicy, ProofClaim, ProofLike, VerificationKeyLike } from '../claims.ts';
+import type { ZkeyFile } from '../formats/index.ts';
 import { abortedError, closedError, queueFullError, timeoutError } from '../threads/errors.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 import { cloneableInput } from '../witness/input.ts';
@@ -19,8 +20,8 @@ const TIMEOUT_MS = 10 * 60_000;
 const KEYS_BYTES_MAX = 128 * 2 ** 20;
 /** Largest domain of a small key, which has fewer shards, and for which `warm` rehearses a proof. */
 const SMALL_DOMAIN_MAX = 2 ** 16;
-/** The sections in the order of loading. B2 takes longest, because of its subgroup check. */
-const SECTIONS = ['b2', 'a', 'c', 'h', 'b1'] as const;
+/** The sections that a proof uses, in the order of loading. */
+const SECTIONS = ['b2', 'a', 'c', 'h'] as const;
 
 /** The errors after which the workers are idle, hold no secret, and keep their keys. Any other error terminates them. */
 const HARMLESS_CODES: readonly string[] = [
@@ -34,6 +35,7 @@ const HARMLESS_CODES: readonly string[] = [
 
 interface LoadedKey {
   readonly zkey: StoredFile;
+  readonly opened: ZkeyFile;
   readonly shards: number;
   readonly isSmall: boolean;
   /** Settles when the shards have validated their points. */
@@ -266,7 +268,7 @@ export class PageProver implements BrowserProver {
     );
     const loading = Promise.all([workers.call(LEAD, { kind: 'open', id, key, shards }), ...sections]);
     loading.catch((error) => workers.stop(error));
-    const loaded = { zkey, shards, isSmall, loading };
+    const loaded = { zkey, opened: key, shards, isSmall, loading };
     this.#keys.push(loaded);
     return loaded;
   }
@@ -296,9 +298,28 @@ export class PageProver implements BrowserProver {
     key.isWarm = true;
     const parts = [...overWitness, ...overQuotient];
     const { publicSignals } = witness;
-    const claim = await workers.call(LEAD, { kind: 'finish', id, parts, publicSignals });
-    step();
-    return claim;
+    try {
+      const claim = await workers.call(LEAD, { kind: 'finish', id, parts, publicSignals });
+      step();
+      return claim;
+    } catch (error) {
+      const isRehearsal = 'random' in source;
+      if (ZkraftError.from(error).code === 'self_check_failed' && !isRehearsal) await this.#checkKey(key);
+      throw error;
+    }
+  }
+
+  /**
+   * Runs a key's full check, so that the witness is not blamed for an invalid key. Rejects only with `key_refused`. The
+   * result is not kept, because a failed proof unloads the key, and its next download can be intact.
+   */
+  async #checkKey({ opened, shards }: LoadedKey): Promise<void> {
+    const parts = Array.from({ length: shards }, (_, shard) =>
+      this.#workers.call(shard, { kind: 'check-key', key: opened, shard, shards }),
+    );
+    await Promise.all(parts).catch((error) => {
+      if (ZkraftError.from(error).code === 'key_refused') throw error;
+    });
   }
 }
 

@@ -1,18 +1,16 @@
 /** The calls of a shard: a worker that holds a part of each key's points, and computes their part of each MSM. */
 import { invariant } from '../../common/core/index.ts';
 import {
+  checkPoints,
   computeMsm,
   entireTable,
-  LOAD_SLICE_POINTS,
-  loadWork,
+  fullCheckSources,
   MSM_NAMES,
   type MsmName,
   type MsmTables,
   type PartResult,
   partWorkBytes,
   pointSource,
-  requireSubgroup,
-  type SectionName,
 } from '../backends/wasm/groth16/core.ts';
 import type { DiskFile, ZkeyFile } from '../formats/index.ts';
 import {
@@ -29,7 +27,9 @@ import {
   type PointTable,
   plainShape,
   readPoints,
+  readWorkBytes,
   sliceTable,
+  sourceCheckBytes,
   tableBytes,
 } from '../msm/index.ts';
 import { Verifier } from '../pairing/verifier.ts';
@@ -55,22 +55,25 @@ export function workerKernels(module: KernelModule): WorkerKernels {
 
 export const instantiate = (module: KernelModule): Kernels => instantiateKernelsSync(module, createUnsharedMemory());
 
-interface LoadSection {
-  readonly id: string;
+interface KeyShard {
   readonly key: ZkeyFile;
-  readonly name: SectionName;
   readonly shard: number;
   readonly shards: number;
+}
+
+interface LoadSection extends KeyShard {
+  readonly id: string;
+  readonly name: MsmName;
 }
 
 /** Maximum number of points that an MSM processes at a time, which bounds its scratch space. */
 const PART_POINTS = 2 ** 18;
 
 export function shardCalls(arithmetic: WorkerKernels) {
-  const { kernels, regions } = arithmetic;
+  const { kernels, regions, verifier } = arithmetic;
   const keys = new Map<string, MsmTables & { readonly tables: Record<MsmName, PointTable> }>();
   return {
-    /** Validates the shard's stripes of one section, and keeps them if a proof needs them. Throws `key_refused`. */
+    /** Validates the shard's stripes of one section, and keeps them. Throws `key_refused`. */
     'load-section'(call: LoadSection): void {
       const { id, key, name } = call;
       const table = loadSection(arithmetic, call);
@@ -78,7 +81,19 @@ export function shardCalls(arithmetic: WorkerKernels) {
       const tables = {} as Record<MsmName, PointTable>;
       const loaded = keys.get(id) ?? { key, tables, isStreamed: false, partPoints: PART_POINTS, usage };
       keys.set(id, loaded);
-      if (name !== 'b1') loaded.tables[name] = table;
+      loaded.tables[name] = table;
+    },
+
+    /** Runs the shard's part of a key's full check. Throws `key_refused`. */
+    'check-key'({ key, shard, shards }: KeyShard): void {
+      for (const source of fullCheckSources(key).filter((_, i) => i % shards === shard)) {
+        const work = regions.allocate(sourceCheckBytes(kernels, source.group, source.to - source.from));
+        try {
+          checkPoints(kernels, verifier, source, work.at);
+        } finally {
+          regions.free(work, { wipe: false });
+        }
+      }
     },
 
     /** Returns the shard's part of an MSM, and wipes the scalars. */
@@ -99,16 +114,15 @@ export function shardCalls(arithmetic: WorkerKernels) {
   };
 }
 
-function loadSection({ kernels, regions, verifier }: WorkerKernels, { key, name, shard, shards }: LoadSection) {
+function loadSection({ kernels, regions }: WorkerKernels, { key, name, shard, shards }: LoadSection) {
   const whole = pointSource(key, name);
   const { stripes, total } = stripesOf(whole.to, shard, shards);
   const shape = plainShape(whole.group);
   const { fileBytes } = GROUPS[whole.group];
   // Points at infinity need no entry, but their number is known only afterwards.
-  const capacity = name === 'b1' ? (stripes[0]?.to ?? 0) - (stripes[0]?.from ?? 0) : total;
-  const stored = regions.allocate(aligned(4 * capacity) + tableBytes(kernels, shape, capacity));
-  const table = { ...shape, points: 0, indicesAt: stored.at, at: stored.at + aligned(4 * capacity) };
-  const work = regions.allocate(loadWork(kernels, false, name, Math.min(total, LOAD_SLICE_POINTS)).checkBytes);
+  const stored = regions.allocate(aligned(4 * total) + tableBytes(kernels, shape, total));
+  const table = { ...shape, points: 0, indicesAt: stored.at, at: stored.at + aligned(4 * total) };
+  const work = regions.allocate(readWorkBytes(kernels));
   for (const { from, to, at } of stripes) {
     const range = { offset: whole.offset + from * fileBytes, length: (to - from) * fileBytes };
     // With this offset, the points keep their indices in the key, which an error then names.
@@ -116,18 +130,12 @@ function loadSection({ kernels, regions, verifier }: WorkerKernels, { key, name,
     const slice = sliceTable(kernels, table, table.points, table.points + countFinitePoints(source));
     readPoints(kernels, source, slice, work.at);
     discard(source.file);
-    if (name === 'b1') continue;
     // The shard receives only the scalars of its own stripes.
     const indices = new Uint32Array(kernels.memory.buffer, slice.indicesAt, slice.points);
     for (let i = 0; i < indices.length; i++) indices[i] = (indices[i] as number) - from + at;
     table.points += slice.points;
   }
-  for (let from = 0; name === 'b2' && from < table.points; from += LOAD_SLICE_POINTS) {
-    const slice = sliceTable(kernels, table, from, Math.min(table.points, from + LOAD_SLICE_POINTS));
-    requireSubgroup(kernels, verifier, slice, work.at);
-  }
   regions.free(work, { wipe: false });
-  if (name === 'b1') regions.free(stored, { wipe: false });
-  else regions.shrink(stored, table.at - stored.at + tableBytes(kernels, shape, table.points));
+  regions.shrink(stored, table.at - stored.at + tableBytes(kernels, shape, table.points));
   return table;
 }

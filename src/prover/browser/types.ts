@@ -28,7 +28,7 @@ export interface BrowserProverOptions {
   readonly assetsUrl?: string | URL | undefined;
 }
 
-/** Downloading the files, loading and checking the key, or proving. A call skips the phases that it does not need. */
+/** Downloading the files, loading the key, or proving. A call skips the phases that it does not need. */
 export type BrowserPhase = 'download' | 'load' | 'prove';
 
 export interface BrowserProveOptions {
@@ -52,8 +52,9 @@ export interface BrowserProver {
   /** The kernel tier: `fma2` needs relaxed SIMD and fused multiply-add, and the slower `int2` only standard SIMD. */
   readonly tier: 'fma2' | 'int2';
   /**
-   * Downloads, loads and checks the circuit, and has the browser compile the arithmetic, so that the first proof is
-   * nearly as fast as later ones. Call it while the user reads the page. Rejects for the files as `prove` does.
+   * Downloads and loads the circuit, and has the browser compile the arithmetic, so that the first proof is
+   * nearly as fast as later ones. Call it while the user reads the page. Rejects for the files as `prove` does,
+   * except for the faults of a key that the prover looks for only after a failed proof.
    */
   warm(circuit: BrowserCircuit, options?: BrowserProveOptions): Promise<void>;
   /**

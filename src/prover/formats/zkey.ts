@@ -378,11 +378,10 @@ const POINT_SECTION_NAMES: Readonly<Record<ZkeyPointSection, string>> = {
 
 /**
  * Checks that every point of a proving key has canonical coordinates, is on its curve and is in the prime-order
- * subgroup. Throws an error with `code` otherwise. A point outside the subgroup could leak witness data to the creator
- * of the key.
+ * subgroup. Throws an error with `code` otherwise.
  *
- * This is the slow BigInt implementation. The `wasm` backend makes the same checks with its WebAssembly kernels when it
- * loads a key.
+ * This is the slow BigInt implementation. The `wasm` backend makes the same checks with its WebAssembly kernels, in
+ * loading a key and in its full check.
  */
 export function checkZkeyPoints(zkey: Zkey, code: ErrorCode): void {
   checkHeaderPoints(zkey.header, code);

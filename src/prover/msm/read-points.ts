@@ -20,7 +20,7 @@ import type { KernelSizes, Kernels } from '../kernels/index.ts';
 import { LANES } from '../kernels/index.ts';
 import { BucketMsm } from './bucket-msm.ts';
 import { align, GROUPS, type GroupName, g2Of, pointBytes, referenceTo } from './groups.ts';
-import { type MsmShape, msmWorkBytes } from './plan.ts';
+import { type MsmShape, msmWorkBytes, plainShape, tableBytes } from './plan.ts';
 import type { PointTable } from './table.ts';
 
 /** The points [from, to) of an array of points in a zkey or ptau file. */
@@ -74,19 +74,13 @@ export const readWorkBytes = ({ packBytes }: KernelSizes): number =>
 /**
  * Fills the plain table `table` with the finite points of `source`, and records each point's position in the source
  * array as its scalar index. `table.points` must equal `countFinitePoints(source)`. `workAt` is the address of
- * `readWorkBytes` bytes of scratch space. If `hash` is given, it receives all bytes that are read.
+ * `readWorkBytes` bytes of scratch space.
  *
  * Throws `key_refused` if a coordinate is not canonical, a point is not on its curve, or a point is at infinity
  * although `source.allowsInfinity` is false. This function does not check subgroup membership; use `isTableInG2` for
  * that.
  */
-export function readPoints(
-  kernels: Kernels,
-  source: PointSource,
-  table: PointTable,
-  workAt: number,
-  hash?: { update(bytes: Uint8Array): unknown },
-): void {
+export function readPoints(kernels: Kernels, source: PointSource, table: PointTable, workAt: number): void {
   const { buffer } = kernels.memory;
   const { fileBytes } = GROUPS[source.group];
   const entryBytes = pointBytes(GROUPS[source.group], kernels.cellBytes);
@@ -95,7 +89,6 @@ export function readPoints(
   for (let first = source.from; first < source.to; first += CHUNK_BYTES / fileBytes) {
     const chunk = new Uint8Array(buffer, workAt, Math.min(CHUNK_BYTES, (source.to - first) * fileBytes));
     readInto(source.file, source.offset + first * fileBytes, chunk);
-    hash?.update(chunk);
     const count = compactChunk(source, chunk, first, indices.subarray(entries));
     const invalid = convertChunk(kernels, source.group, count, table.at + entries * entryBytes, workAt);
     if (invalid !== undefined) {
@@ -226,4 +219,30 @@ export function isTableInG2(kernels: Kernels, table: PointTable, workAt: number,
     if (!isInG2(g2Of(msm.total()), multiply)) return false;
   }
   return true;
+}
+
+/** Returns the size in bytes of the scratch space that `isSourceInSubgroup` needs for at most `points` points. */
+export const sourceCheckBytes = (kernels: KernelSizes, group: GroupName, points: number): number =>
+  readWorkBytes(kernels) +
+  tableBytes(kernels, plainShape(group), points) +
+  align(4 * points) +
+  (group === 'g2' ? subgroupWorkBytes(kernels, points) : 0);
+
+/**
+ * Validates the points of `source` as `readPoints` does, without keeping them, and returns whether they are all in the
+ * subgroup of order r. `workAt` is the address of `sourceCheckBytes` bytes of scratch space.
+ */
+export function isSourceInSubgroup(
+  kernels: Kernels,
+  source: PointSource,
+  workAt: number,
+  multiply = G2.multiply,
+): boolean {
+  const shape = plainShape(source.group);
+  const points = countFinitePoints(source);
+  const at = workAt + readWorkBytes(kernels);
+  const table = { ...shape, points, at, indicesAt: at + tableBytes(kernels, shape, points) };
+  readPoints(kernels, source, table, workAt);
+  // G1 is its whole curve.
+  return source.group === 'g1' || isTableInG2(kernels, table, table.indicesAt + align(4 * points), multiply);
 }

@@ -258,7 +258,7 @@ function describeFile(path: string, field: string, digest?: string): ManifestFil
   return { digest: hash.digest('hex'), bytes: file.length };
 }
 
-/** Loads the key, validating every point and coefficient. Then proves the sample input or witness if there is one. */
+/** Loads the key and runs its full check. Then proves the sample input or witness if there is one. */
 async function loadAndProve(
   { manifest, key, verificationKey, wasm, witnessLimits, needs, witnessBytes, rewrite }: OpenedCircuit,
   { circuitId, sampleInput, sampleWitness, memoryBytesMax, timeoutMs }: ValidationRequest,
@@ -276,15 +276,15 @@ async function loadAndProve(
   const backend = new WasmBackend({ selected, circuitsMax: 1, tableBytesMax, isLoadOnly: !sample }, threads, scheduler);
   const { digest } = manifest.files.zkey;
   const startedAtMs = performance.now();
-  const onProgress = (_phase: string, fraction: number) => report('key', fraction);
-  const loaded = await backend.withKey(
-    { digest, circuitId, key, verificationKey },
-    { onProgress },
-    (loading) => loading,
-  );
+  const shared = { digest, circuitId, key, verificationKey };
+  const onProgress = (_phase: string, fraction: number) => report('key', fraction / 2);
+  const loaded = await backend.withKey(shared, { onProgress }, (loading) => loading);
+  // A worker loads the key without the full check.
+  const loadMs = Math.ceil(performance.now() - startedAtMs);
+  await backend.checkKey(shared, { onProgress: (fraction) => report('key', (1 + fraction) / 2) });
   const cost = {
     ...estimateCost(manifest),
-    loadMs: Math.ceil(performance.now() - startedAtMs),
+    loadMs,
     // A worker may keep the points in memory although this process streams them.
     keyBytes: loaded.bytes + (needs.plan.isStreamed ? 0 : loaded.streamedBytes) + needs.plan.loadBytes,
     proofBytes: proofBytesOf(

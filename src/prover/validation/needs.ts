@@ -79,7 +79,7 @@ export function circuitNeeds(key: ZkeyFile, calculator?: CalculatorSize): Circui
   const baseBytes = withCodeBytes(VALIDATOR_BYTES, fileBytes);
   const loadedBytes = baseBytes + streamed.keyBytes + streamed.loadBytes;
   // While the coefficients are encoded, five counters of each row of A and of B are outside the prover's memory.
-  const withoutSample = Math.max(baseBytes + memoryBytes, loadedBytes + 40 * domainSize);
+  const withoutSample = Math.max(baseBytes + memoryBytes, loadedBytes + streamed.checkBytes + 40 * domainSize);
   const withSample = Math.max(withoutSample, loadedBytes + witnessBytes + Math.max(memoryBytes, streamed.proof.bytes));
   // See the table in docs/design/ceremony.md.
   const ceremonyBytes = key.isFolded ? 192 * wires + 136 * domainSize : 160 * wires + 72 * domainSize;

@@ -22,6 +22,7 @@ import {
 } from '../../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver, singlePartySetup } from '../../../src/prover/internal.ts';
 import { WitnessCalculator } from '../../../src/prover/witness/index.ts';
+import { withDamagedB1 } from '../../support/altered-points.ts';
 import { launchBrowser, skipWithoutBrowser } from '../../support/chromium.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import { withoutFolded } from '../../support/folded-points.ts';
@@ -305,12 +306,23 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     assert.ok(!site.requests.join().includes(INPUT.a));
   });
 
-  it('refuses the keys that Node refuses, with the same error [mutant:browser-skips-subgroup-check]', async (t) => {
-    const flip = (name: 'a' | 'b1' | 'b2' | 'c' | 'h', point: number) =>
+  it('a key with a damaged B1 point is refused only after a failed proof [mutant:browser-checks-key-in-warm]', async (t) => {
+    const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
+    // Change the value of the last wire.
+    wtns.fill(7, -32, -16);
+    const { page } = await open(t, { '/circuit.zkey': withDamagedB1(files.zkey), '/false.wtns': wtns });
+    await page.evaluate((circuit) => prover.warm(circuit), CIRCUIT);
+    await assertValid(await prove(page));
+    const { code, field } = await page.evaluate((c) => failureOf(prover.proveWitness(c, 'false.wtns')), CIRCUIT);
+    assert.deepEqual([code, field], ['key_refused', 'B1[0]']);
+  });
+
+  it('refuses the keys that Node refuses, with the same error [mutant:browser-skips-full-check]', async (t) => {
+    const flip = (name: 'a' | 'b2' | 'c', point: number) =>
       changed(({ sections }) => void sections[name].fill(1, point * (name === 'b2' ? 128 : 64)));
     const folded = parseZkey(files.folded).sections.folded as Uint8Array;
     const keys = [
-      ...(['a', 'b1', 'b2', 'c'] as const).map((name) => flip(name, parseZkey(files.zkey).header.wires - 4)),
+      ...(['a', 'b2', 'c'] as const).map((name) => flip(name, parseZkey(files.zkey).header.wires - 4)),
       changed(({ sections }) => void sections.h.fill(0, 64 * 150, 64 * 151)),
       changed(({ sections }) => void sections.b2.set(g2ToMontgomery([twistPointOutsideG2()]), 128 * 150)),
       changed(({ sections }) => void sections.coefficients.fill(9, 4, 8)),
@@ -323,8 +335,8 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     ];
     const { site, page } = await open(t);
     await using inNode = await createProver({ threads: 0 });
-    // Each case restarts the workers. The sample has B1, the subgroup, the folded rows and the policy.
-    for (const i of scaled([1, 5, 7, 10], [...keys.keys()])) {
+    // Each case restarts the workers. The sample has a damaged point, the subgroup, the folded rows and the policy.
+    for (const i of scaled([1, 4, 6, 9], [...keys.keys()])) {
       const zkey = keys[i] ?? assert.fail();
       const expected = await circuitFromFiles({ zkey, wasm: files.wasm })
         .then((circuit) => inNode.prove(circuit, INPUT))
@@ -338,7 +350,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
         `failureOf(prover.${call}({ zkey: 'bad.zkey', wasm: 'circuit.wasm' }, ${JSON.stringify(INPUT)}))`,
       );
       // Shards find their faults in any order, so only the section is compared unless one point is damaged.
-      const place = (name = '') => (i < 4 ? name.replace(/\[.*/, '') : name);
+      const place = (name = '') => (i < 3 ? name.replace(/\[.*/, '') : name);
       assert.deepEqual([code, place(field)], [expected.code, place(expected.field)], `key ${i}`);
     }
     // With this option, the last key passes the checks. Its altered points then spoil the proof.

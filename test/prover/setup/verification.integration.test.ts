@@ -229,7 +229,7 @@ it('a ceremony that started from another circuit hash is refused [mutant:ceremon
     /circuit hash differs/,
   ));
 
-it('a key with another value in a section that no contribution changes is refused [mutant:ceremony-sections]', async () => {
+it('a key with another value in a section that no contribution changes is refused [mutant:ceremony-sections] [mutant:ceremony-b1]', async () => {
   const { ic, coefficients, a, b1, b2 } = ZKEY_SECTION_IDS;
   for (const [id, change, message] of [
     [coefficients, (bytes) => bytes.fill(0, -32), /its coefficients do not match/],

@@ -7,6 +7,7 @@ import { sha256Hex } from '../../../src/common/index.ts';
 import { parseR1cs, parseZkey, writeZkey } from '../../../src/prover/formats/index.ts';
 import { validateCircuit } from '../../../src/prover/internal.ts';
 import { leb128, readSections, SECTION, writeSections } from '../../../src/prover/witness/module.ts';
+import { withB2Component, withDamagedB1 } from '../../support/altered-points.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
 import {
@@ -16,6 +17,7 @@ import {
   TRIGGER_INPUT,
   UNSATISFIABLE_INPUT,
 } from '../../support/hostile-calculators.ts';
+import { pointOfOrder } from '../../support/mutated-proofs.ts';
 import { withChangedCode } from '../witness/modules.ts';
 import { requestFor, validateHere } from './requests.ts';
 
@@ -53,17 +55,21 @@ describe('the checks of a circuit', () => {
         'key_refused',
         /no phase 2 contribution.*--out FILE$/,
       ],
-      [
-        { zkey: writeZkey({ header, sections: { ...sections, b1: sections.b1.map(() => 1) } }) },
-        'key_refused',
-        /not on the curve/,
-      ],
       [{ wasm: square.wasm }, 'circuit_wasm_invalid', /different circuits/],
       [{ r1cs: square.r1cs }, 'zkey_invalid', /another circuit: it has 4 wires/],
       [{ r1cs: otherR1cs }, 'zkey_invalid', /another circuit: its constraints differ/],
       [{ ptau: wasm }, 'invalid_request', /without the r1cs/],
     ] as const) {
       await assert.rejects(validateHere({ zkey, wasm, ...files }), isCodedError(code, message));
+    }
+  });
+
+  it('validation refuses a damaged B1 point and a B2 point outside G2, which no proof needs to reveal [mutant:registration-skips-full-check]', async () => {
+    for (const [altered, message] of [
+      [withDamagedB1(zkey), /B1\[0\] is not on the curve/],
+      [withB2Component(zkey, 0, pointOfOrder(10069n)), /B2 has points outside the subgroup/],
+    ] as const) {
+      await assert.rejects(validateHere({ zkey: altered, wasm }), isCodedError('key_refused', message));
     }
   });
 

@@ -5,6 +5,7 @@
  * previous one (batch-run.ts).
  */
 import { invariant } from '../../../common/core/index.ts';
+import type { Region } from '../../kernels/memory-regions.ts';
 import { canUseAvx2, selectKernels, selectProvingKernels } from '../../node/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
@@ -25,9 +26,10 @@ import type { Scheduler, WaitOptions } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { BatchRun, type BatchSource } from './batch-run.ts';
 import type { WasmCalls } from './calls.ts';
+import type { KeyPlan } from './groth16/index.ts';
 import { type HostOptions, WasmHost } from './host.ts';
-import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
-import { KernelMemories, type Space } from './memories.ts';
+import { KeyOverflowError, type LoadedKey, type PrepareOptions } from './loaded-key.ts';
+import { checkKeyAfter, KernelMemories, type Space } from './memories.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 import { type LoadedCircuit, WasmThread } from './thread.ts';
 
@@ -65,16 +67,20 @@ export class WasmBackend implements Backend {
     return this.#context.memories.loadedDigests;
   }
 
-  /** Starts loading and validating the circuit's key if necessary, and keeps it in memory until `use` has settled. */
+  /**
+   * Starts loading the circuit's key if necessary, and keeps it in memory until `use` has settled. `use` also receives
+   * scratch space of `areaBytes` bytes, for data that is not secret.
+   */
   async withKey<T>(
     circuit: SharedCircuit,
-    options: WarmOptions & WaitOptions,
-    use: (loading: Promise<LoadedKey>) => Promise<T>,
+    options: WarmOptions & WaitOptions & { readonly areaBytes?: (plan: KeyPlan) => number },
+    use: (loading: Promise<LoadedKey>, area: Region) => Promise<T>,
   ): Promise<T> {
     const { memories } = this.#context;
-    const reservation = await memories.admit(circuit, { ...options, areaBytes: () => 0, threads: 1 });
+    const reservation = await memories.admit(circuit, { areaBytes: () => 0, ...options, threads: 1 });
+    const { key, area } = reservation.space;
     try {
-      return await use(unlessAborted(reservation.space.key.ready, options.signal));
+      return await use(unlessAborted(key.ready, options.signal), area);
     } catch (error) {
       if (!(error instanceof KeyOverflowError)) throw error;
     } finally {
@@ -82,6 +88,13 @@ export class WasmBackend implements Backend {
     }
     // With `await`, this call would keep its memory alive, although the scheduler may replace that.
     return this.withKey(circuit, options, use);
+  }
+
+  /** Runs the full check of the circuit's key as a job of its own. Rejects as `LoadedKey.check` does. */
+  checkKey(circuit: SharedCircuit, options: PrepareOptions & WaitOptions): Promise<void> {
+    const { onProgress: _, ...waiting } = options;
+    const request = { ...waiting, areaBytes: ({ checkBytes }: KeyPlan) => checkBytes };
+    return this.withKey(circuit, request, async (loading, area) => (await loading).check(area, options));
   }
 
   async warm(circuit: SharedCircuit, options: WarmOptions & { readonly precompute?: boolean }): Promise<void> {
@@ -135,6 +148,7 @@ export class WasmBackend implements Backend {
       }
       return { ...result, timings: { loadMs, ...result.timings, queueMs: job.queueMs } };
     } catch (error) {
+      await checkKeyAfter(error, space, signal);
       if (!(error instanceof KeyOverflowError)) throw error;
     } finally {
       // The scheduler assumes that it can evict an idle key, or replace its memory, at once.
@@ -173,12 +187,13 @@ export class WasmBackend implements Backend {
   }
 }
 
-/** Validates all points and coefficients of a key by loading it on this thread. Rejects with `zkey_invalid`. */
+/** Loads a key on this thread, and runs its full check. Rejects with `zkey_invalid` or `key_refused`. */
 export async function checkKeyPoints(
   key: SharedCircuit['key'],
   verificationKey: SharedCircuit['verificationKey'],
 ): Promise<void> {
   const host = await WasmHost.create({ selected: await selectKernels('int2'), circuitsMax: 1, tableBytesMax: 0 });
   const thread = await WasmThread.create(host.threadData);
-  await host.use({ digest: '', key, verificationKey }, thread.runner).ready;
+  const loaded = await host.use({ digest: '', key, verificationKey }, thread.runner).ready;
+  await loaded.check(host.allocate(loaded.circuit.checkBytes));
 }

@@ -20,7 +20,7 @@ import type { Job, Reservation } from '../scheduler.ts';
 import type { SharedCircuit } from '../shared-circuits.ts';
 import { batchAreaBytes } from './incremental-prover.ts';
 import { KeyOverflowError, type LoadedKey } from './loaded-key.ts';
-import type { Space } from './memories.ts';
+import { checkKeyAfter, type Space } from './memories.ts';
 import type { SliceItem, SliceOutcome } from './slice.ts';
 import { type ProvingContext, SMALL_DOMAIN_MAX, SplitProof } from './split-proof.ts';
 
@@ -86,7 +86,7 @@ export class BatchRun {
 
   /**
    * Runs the batch and yields each item's proof or error in order. Call this only once. Throws if the batch is
-   * cancelled (`prover_aborted`) or fails as a whole.
+   * cancelled (`prover_aborted`) or fails as a whole, as it does if its key is refused.
    */
   async *items(signal: AbortSignal | undefined): AsyncGenerator<BatchItem, void> {
     const onAbort = (): void => this.#fail(abortedError());
@@ -244,6 +244,7 @@ export class BatchRun {
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (signal.aborted || error.code === 'shutting_down') throw error;
+      await checkKeyAfter(error, loop.reservation.space, signal);
       this.#ready.set(position, { position, error });
     }
   }
@@ -266,7 +267,9 @@ export class BatchRun {
     this.#pending.unshift(...slice.slice(outcomes.length));
     for (const [i, outcome] of outcomes.entries()) {
       invariant(outcome.position === slice[i]?.position, 'a proof must not belong to a different batch item');
-      this.#ready.set(outcome.position, toBatchItem(outcome));
+      const item = toBatchItem(outcome);
+      if ('error' in item) await checkKeyAfter(item.error, loop.reservation.space, this.#stop.signal);
+      this.#ready.set(item.position, item);
     }
     this.#notifyChange();
   }

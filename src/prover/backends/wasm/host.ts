@@ -30,7 +30,6 @@ export interface HostOptions extends Pick<MemoryLimits, 'isLoadOnly'> {
   readonly addressSpaceBytes?: number | undefined;
   /** Returns the room for growth that other memories and witness calculators leave. */
   readonly room?: () => Room;
-  readonly cacheDir?: string | undefined;
   readonly onWarning?: ((message: string) => void) | undefined;
 }
 
@@ -45,7 +44,10 @@ export interface KeyRequest {
 /** A reference that keeps a key in memory until `release` is called. */
 export interface KeyUse {
   readonly plan: KeyPlan;
-  /** Resolves when the key is loaded. Rejects if `LoadedKey.load` fails or the `onProgress` passed to `use` throws. */
+  /**
+   * Resolves when the key is loaded. Rejects if `LoadedKey.load` fails, the key has failed its full check, or the
+   * `onProgress` passed to `use` throws.
+   */
   readonly ready: Promise<LoadedKey>;
   /**
    * Releases this reference. If the key is still loading and has no other user, cancels the load and waits until its
@@ -192,7 +194,7 @@ export class WasmHost {
     const user: User = { onProgress, reject: () => {} };
     const ready = new Promise<LoadedKey>((resolve, reject) => {
       user.reject = reject;
-      entry.ready.then(resolve, reject);
+      entry.ready.then((key) => (key.refusal ? reject(key.refusal) : resolve(key)), reject);
     });
     // Prevent an unhandled rejection if the caller releases the key without awaiting `ready`.
     ready.catch(() => {});
@@ -270,8 +272,6 @@ export class WasmHost {
       run: (call) => runner.run(call, signal),
       kernels: this.kernels,
       tableBytesMax,
-      cacheDir: this.#options.cacheDir,
-      onWarning: this.#options.onWarning,
       allocate: (bytes) => this.allocate(bytes),
       tryAllocate: (bytes) => this.tryAllocate(bytes),
       // Leave half of the memory for proofs and for other keys.

@@ -1,7 +1,7 @@
 /**
- * Loads one proving key into a shared memory, and adds precomputed tables to a small key once it has been
- * used enough to justify their cost. This code runs on the main thread and delegates the arithmetic to threads
- * (groth16/prepare.ts). See docs/design/kernels.md.
+ * Loads one proving key into a shared memory, runs its full check on request, and adds precomputed tables to a small key
+ * once it has been used enough to justify their cost. This code runs on the main thread and delegates the arithmetic to
+ * threads (groth16/prepare.ts). See docs/design/kernels.md.
  */
 import { invariant, ZkraftError } from '../../../common/core/index.ts';
 import type { VerificationKey } from '../../formats/index.ts';
@@ -14,20 +14,24 @@ import {
   plainShape,
   planTable,
   precomputeWorkBytes,
+  readWorkBytes,
   sliceTable,
+  sourceCheckBytes,
   tableBytes,
 } from '../../msm/index.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
+import { unlessAborted } from '../../threads/executor.ts';
 import {
+  fullCheckSources,
   type KeyPlan,
   LOAD_SLICE_POINTS,
-  loadWork,
+  loadWorkBytes,
   MSM_NAMES,
   type MsmName,
   type PrepareCalls,
   type PreparedCircuit,
   pointSource,
-  SECTION_NAMES,
+  splitSource,
   TABLE_SAVING,
 } from './groth16/index.ts';
 import { planWorkBytes, type QuotientPlan } from './quotient.ts';
@@ -57,8 +61,6 @@ export interface PrepareRunner {
 export interface KeyEnvironment extends PrepareRunner {
   readonly kernels: Kernels;
   readonly tableBytesMax: number;
-  readonly cacheDir: string | undefined;
-  readonly onWarning: ((message: string) => void) | undefined;
   /** Allocates memory that is known to be available. */
   allocate(bytes: number): Region;
   /** Returns undefined if the memory is not to spare. */
@@ -109,12 +111,17 @@ export class LoadedKey {
   /** The sum of the counters in `PreparedCircuit.usage` at the last call to `precomputeIfDue`. */
   #lastUsage = 0;
   #building: Promise<void> | undefined;
+  /** The slices that have not passed the full check. */
+  readonly #unchecked: Set<PointSource>;
+  #checking: Promise<void> | undefined;
+  #refusal: ZkraftError | undefined;
   #isFreed = false;
 
   /**
-   * Reads and validates a key. Allocates `plan.loadBytes` and `plan.keyBytes` at once, and later frees what the key
-   * does not need. Rejects with `zkey_invalid`, `key_refused`, `prover_aborted`, an error of the runner, or
-   * `KeyOverflowError` if the key needs more and that does not fit, after freeing the key's memory.
+   * Reads a key, and validates it except for the parts that `check` covers. Allocates `plan.loadBytes` and
+   * `plan.keyBytes` at once, and later frees what the key does not need. Rejects with `zkey_invalid`, `key_refused`,
+   * `prover_aborted`, an error of the runner, or `KeyOverflowError` if the key needs more and that does not fit, after
+   * freeing the key's memory.
    */
   static async load(
     environment: KeyEnvironment,
@@ -157,6 +164,7 @@ export class LoadedKey {
     this.#environment = environment;
     this.#circuit = circuit;
     this.#regions = regions;
+    this.#unchecked = new Set(fullCheckSources(circuit.key));
   }
 
   /**
@@ -174,11 +182,47 @@ export class LoadedKey {
   /** Size that the points would take in memory, if the key is streamed. Otherwise 0. */
   get streamedBytes(): number {
     const tables = this.#circuit.isStreamed ? Object.values(this.#circuit.tables) : [];
-    return tables.reduce((sum, table) => sum + tableBytes(this.#environment.kernels, table, table.points), 0);
+    const { kernels } = this.#environment;
+    return tables.reduce((sum, table) => sum + aligned(tableBytes(kernels, table, table.points)), 0);
   }
 
   get bytes(): number {
     return this.#regions.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** The error with which the key has failed the full check, if it has. */
+  get refusal(): ZkraftError | undefined {
+    return this.#refusal;
+  }
+
+  /**
+   * Runs the full check: the B1 points and the subgroup of the B2 points. `scratch` has at least `KeyPlan.checkBytes`
+   * bytes. Rejects with `key_refused`, as all later calls then do. After any other error, the next call continues with
+   * the slices that remain, so no slice is checked twice.
+   */
+  async check(scratch: Region, options: PrepareOptions = {}): Promise<void> {
+    // The running check uses the scratch space of its caller, so it ends if that caller cancels.
+    while (this.#checking) await unlessAborted(Promise.allSettled([this.#checking]), options.signal);
+    if (this.#refusal) throw this.#refusal;
+    const environment = this.#environment;
+    const steps = [...this.#unchecked].map(
+      (source): Step => ({
+        workBytes: sourceCheckBytes(environment.kernels, source.group, source.to - source.from),
+        run: async (workAt) => {
+          await environment.run({ kind: 'check-points', source, workAt });
+          this.#unchecked.delete(source);
+        },
+      }),
+    );
+    this.#checking = runSteps(environment, steps, scratch, options);
+    try {
+      await this.#checking;
+    } catch (error) {
+      if (error instanceof ZkraftError && error.code === 'key_refused') this.#refusal = error;
+      throw error;
+    } finally {
+      this.#checking = undefined;
+    }
   }
 
   /** Frees the key's memory, after any running precomputation has finished. No proof may still be using the key. */
@@ -290,8 +334,12 @@ async function loadSections(
   { allocate, scratch }: { readonly allocate: (bytes: number) => number; readonly scratch: Region },
   options: PrepareOptions,
 ): Promise<Pick<PreparedCircuit, 'tables' | 'quotient'>> {
-  const { kernels, cacheDir } = environment;
-  const sections = SECTION_NAMES.map((name) => ({ name, sources: splitSource(pointSource(key, name)), counts: [0] }));
+  const { kernels } = environment;
+  const sections = MSM_NAMES.map((name) => ({
+    name,
+    sources: splitSource(pointSource(key, name), LOAD_SLICE_POINTS),
+    counts: [0],
+  }));
   const counting = sections.map(
     (section): Step => ({
       workBytes: 0,
@@ -306,7 +354,6 @@ async function loadSections(
   await runSteps(environment, [header, ...counting], scratch, { signal: options.signal });
 
   let quotient: QuotientPlan | undefined;
-  let warning: string | undefined;
   // Loading the coefficients is the longest single step, so start it first.
   const steps: Step[] = [
     {
@@ -321,49 +368,24 @@ async function loadSections(
   for (const { name, sources, counts } of sections) {
     const shape = plainShape(pointSource(key, name).group);
     const points = counts.reduce((sum, count) => sum + count, 0);
-    const { isDiscarded } = loadWork(kernels, isStreamed, name, 0);
-    const at = isDiscarded ? 0 : allocate(tableBytes(kernels, shape, points));
-    const section = { ...shape, points, at, indicesAt: name === 'b1' ? 0 : allocate(4 * points) };
-    if (name !== 'b1') tables[name] = section;
-    const checksSubgroup = name === 'b2';
+    const at = isStreamed ? 0 : allocate(tableBytes(kernels, shape, points));
+    tables[name] = { ...shape, points, at, indicesAt: allocate(4 * points) };
     let entries = 0;
     for (const [i, source] of sources.entries()) {
-      const slice = sliceTable(kernels, section, entries, entries + (counts[i] as number));
+      const slice = sliceTable(kernels, tables[name], entries, entries + (counts[i] as number));
       entries += slice.points;
-      const { checkBytes, indicesOffset, bytes: workBytes } = loadWork(kernels, isStreamed, name, slice.points);
       steps.push({
-        workBytes,
-        run: async (workAt) => {
-          const table = {
-            ...slice,
-            ...(isDiscarded && { at: workAt + checkBytes }),
-            ...(name === 'b1' && { indicesAt: workAt + indicesOffset }),
-          };
-          const result = await environment.run({
-            kind: 'read-points',
-            source,
-            table,
-            checksSubgroup,
-            cacheDir,
-            workAt,
-          });
-          warning ??= result;
+        workBytes: loadWorkBytes(kernels, isStreamed, shape.group, slice.points),
+        run: (workAt) => {
+          const table = isStreamed ? { ...slice, at: workAt + readWorkBytes(kernels) } : slice;
+          return environment.run({ kind: 'read-points', source, table, workAt });
         },
       });
     }
   }
   await runSteps(environment, steps, scratch, options);
-  if (warning !== undefined) environment.onWarning?.(warning);
   invariant(quotient !== undefined, 'loading a key must write its quotient tables');
   return { tables, quotient };
-}
-
-function splitSource(source: PointSource): PointSource[] {
-  return Array.from({ length: Math.ceil(source.to / LOAD_SLICE_POINTS) }, (_, i) => ({
-    ...source,
-    from: i * LOAD_SLICE_POINTS,
-    to: Math.min(source.to, (i + 1) * LOAD_SLICE_POINTS),
-  }));
 }
 
 /** A unit of work that needs `workBytes` bytes of scratch space. `run` receives the address of that space. */

@@ -4,9 +4,11 @@
  * A memory holds at most 4 GiB, and a proof must be in the same memory as its key. Further memories are created when
  * the others are full, with copies of the keys that they need. Every thread can work in every memory.
  */
+import { ZkraftError } from '../../../common/core/index.ts';
 import { createKernelMemory, instantiateKernelsSync } from '../../kernels/index.ts';
 import { aligned, alignedDown, type Region, wipeMemory } from '../../kernels/memory-regions.ts';
 import type { Call, CallResult } from '../../threads/calls.ts';
+import { throwIfAborted } from '../../threads/errors.ts';
 import { runUntilReleased } from '../../threads/executor.ts';
 import type { WarmOptions } from '../../types.ts';
 import { PROVE_TIMEOUT_MS, type ProvingThreads } from '../backend.ts';
@@ -39,6 +41,22 @@ export interface SpaceRequest extends WaitOptions, Pick<WarmOptions, 'onProgress
   readonly areaBytes: (plan: KeyPlan) => number;
   /** See `JobRequest.threads`. */
   readonly threads: number;
+}
+
+/**
+ * Runs the key's full check if `error` is that of an invalid proof, so that the witness is not blamed for an invalid key.
+ * The check overwrites the proof area, in which no thread may still be working. Rejects with `key_refused` or
+ * `prover_aborted`. If the check cannot finish, for example because the key file is gone, the caller's error stands.
+ */
+export async function checkKeyAfter(error: unknown, { key, area }: Space, signal?: AbortSignal): Promise<void> {
+  if (ZkraftError.from(error).code !== 'self_check_failed') return;
+  const loaded = await key.ready;
+  try {
+    await loaded.check(area, { signal });
+  } catch {
+    throwIfAborted(signal);
+    if (loaded.refusal) throw loaded.refusal;
+  }
 }
 
 export class KernelMemories implements Memories {

@@ -52,7 +52,7 @@ const DOUBLINGS_MAX = 8;
 /** What the queue knows about a proving key. */
 interface Key {
   readonly speeds: Speeds;
-  /** The validated key, while the GPU is believed to hold it. The threads need only its header. */
+  /** The loaded key, while the GPU is believed to hold it. The threads need only its header. */
   prepared: LoadedCircuit['prepared'] | undefined;
   /** Number of failures since the GPU last made a proof with the key. */
   failures: number;
@@ -65,7 +65,7 @@ interface Item {
   readonly request: Request;
   readonly position: number;
   readonly input: ProofInput;
-  /** True if the GPU's proof of this input was invalid. */
+  /** True if the GPU's proof of this input was invalid, although the key has passed its full check. */
   isSuspect?: boolean;
 }
 
@@ -569,9 +569,13 @@ export class SharedQueue {
         const { request, position } = item;
         const outcome = outcomes[i];
         if (outcome) request.settle(position, outcome, startedAtMs);
-        else returned.push(Object.assign(item, { isSuspect: true }));
+        else returned.push(item);
       }
-      for (const { request } of returned) request.avoidsGpu = true;
+      const isSuspect = returned.length > 0 && (await this.#passesFullCheck(key, circuit, stop.signal));
+      for (const item of returned) {
+        item.isSuspect = isSuspect;
+        item.request.avoidsGpu = true;
+      }
     } catch (error) {
       returned.push(...items);
       if (error !== KEY_EVICTED) for (const { request } of items) request.avoidsGpu = true;
@@ -581,6 +585,20 @@ export class SharedQueue {
     for (const item of returned.reverse()) item.request.waiting.unshift(item);
     this.#calls.delete(call);
     leaveGpu();
+  }
+
+  /**
+   * Returns whether a key is known to be valid. With points outside G2, a correct GPU can fail where the threads
+   * succeed, because the two represent a scalar by different integers. The threads report a refused key to the requests.
+   */
+  async #passesFullCheck(key: Key, circuit: SharedCircuit, signal: AbortSignal): Promise<boolean> {
+    try {
+      await this.#cpu.checkKey(circuit, { signal, accepted: true, isAssist: true });
+      return true;
+    } catch (error) {
+      if (ZkraftError.from(error).code === 'key_refused') this.#loseKey(key, circuit, KEY_INVALID);
+      return false;
+    }
   }
 
   readonly #track = <T>(call: Promise<T>): Promise<T> => {
@@ -699,4 +717,4 @@ function enterPhase(items: readonly Item[], phase: 'waiting' | 'proving'): void 
 
 /** Reasons for losing a key that are not the GPU's fault. */
 const KEY_EVICTED = Symbol('the GPU has made room for another key, or its process has restarted');
-const KEY_INVALID = Symbol('the threads could not load the key');
+const KEY_INVALID = Symbol('the threads could not load the key, or have refused it');

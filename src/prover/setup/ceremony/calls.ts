@@ -8,12 +8,11 @@ import { readInteger, viewOf, writeInteger } from '../../../common/core/index.ts
 import { Fr, G1, type G1Point, type G2Point, isInG2 } from '../../bn254/index.ts';
 import { G1_BYTES, type RowBlock, readRange, SCALAR_BYTES, visitTerms } from '../../formats/index.ts';
 import type { Kernels } from '../../kernels/index.ts';
-import { GROUPS, type PointSource } from '../../msm/index.ts';
+import { GROUPS, isSourceInSubgroup, type PointSource } from '../../msm/index.ts';
 import { multiplyOnTwist, multiplyPointBytes } from '../../pairing/multiply-point.ts';
 import { isProductOne, productWorkBytes } from '../../pairing/product.ts';
 import {
   addSparseProduct,
-  areInG2,
   butterflies,
   copyPoint,
   type PointTerms,
@@ -119,7 +118,7 @@ export const ceremonyCalls = (kernels: Kernels) => ({
   'weighted-sum': (call: WithScratch & PointTerms & { readonly weights: Uint8Array }) =>
     weightedSum(kernels, call, call.weights, call.workAt),
 
-  'check-subgroup': ({ source, workAt }: OnPoints) => areInG2(kernels, source, workAt),
+  'check-subgroup': ({ source, workAt }: OnPoints) => isSourceInSubgroup(kernels, source, workAt),
 
   transform: ({
     scalars,

@@ -7,15 +7,8 @@
 import { BATCH, type Kernels, WORDS_BYTES } from '../../kernels/index.ts';
 import { BucketMsm } from '../../msm/bucket-msm.ts';
 import { align, GROUPS, type GroupName, type PlainPoint } from '../../msm/groups.ts';
-import { msmWorkBytes, plainShape, planMsm, tableBytes, widestShape } from '../../msm/plan.ts';
-import {
-  countFinitePoints,
-  isTableInG2,
-  type PointSource,
-  readPoints,
-  readWorkBytes,
-  subgroupWorkBytes,
-} from '../../msm/read-points.ts';
+import { msmWorkBytes, plainShape, planMsm, widestShape } from '../../msm/plan.ts';
+import { type PointSource, subgroupWorkBytes } from '../../msm/read-points.ts';
 import { PointSlots, pointSlotsBytes, pointsIn } from './point-slots.ts';
 import { VARIABLE_BASE_SLOTS, VariableBase, variableBaseBytes } from './variable-base.ts';
 
@@ -144,16 +137,6 @@ export function weightedSum(
   const msm = new BucketMsm(kernels, planMsm(table, count), count, scalarsAt + align(count * (WORDS_BYTES + 4)));
   msm.add([table], scalarsAt);
   return msm.total();
-}
-
-/** Returns whether all points of a G2 source are in the subgroup of order r. */
-export function areInG2(kernels: Kernels, source: PointSource, workAt: number): boolean {
-  const shape = plainShape('g2');
-  const points = countFinitePoints(source);
-  const at = workAt + readWorkBytes(kernels);
-  const table = { ...shape, points, at, indicesAt: at + tableBytes(kernels, shape, points) };
-  readPoints(kernels, source, table, workAt);
-  return isTableInG2(kernels, table, table.indicesAt + align(4 * points));
 }
 
 /**

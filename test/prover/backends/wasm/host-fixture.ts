@@ -3,6 +3,7 @@
 import {
   type HostOptions,
   type KeyUse,
+  type LoadedKey,
   type PrepareCalls,
   type PrepareRunner,
   WasmHost,
@@ -22,6 +23,8 @@ export interface HostFixture {
   use(digest: string, zkey: BinaryFile, onProgress?: (fraction: number) => void): KeyUse;
   /** Loads a key and releases it. Returns false if the key was already in memory. */
   load(digest: string, zkey: BinaryFile): Promise<boolean>;
+  /** Runs the full check of a loaded key. */
+  check(key: LoadedKey, signal?: AbortSignal): Promise<void>;
 }
 
 const selected = await selectKernels('auto');
@@ -45,6 +48,10 @@ export async function hostFixture(options: Partial<HostOptions> = {}, concurrenc
       const { ready, release } = fixture.use(digest, zkey);
       await ready.finally(release);
       return calls.length > before;
+    },
+    check: (key, signal) => {
+      const scratch = host.allocate(key.circuit.checkBytes);
+      return key.check(scratch, { signal }).finally(() => host.free(scratch));
     },
   };
   return fixture;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { R } from '../../../../src/common/index.ts';
+import { R, sha256Hex } from '../../../../src/common/index.ts';
 import { fits } from '../../../../src/prover/backends/policy.ts';
 import {
   computeMsm,
@@ -25,6 +25,7 @@ import {
 } from '../../../../src/prover/formats/index.ts';
 import { tableBytes } from '../../../../src/prover/msm/index.ts';
 import { checkProvingKey } from '../../../../src/prover/setup/index.ts';
+import { withDamagedB1 } from '../../../support/altered-points.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
 import { keyRequest } from '../../../support/key-request.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
@@ -189,13 +190,23 @@ describe('WasmHost', () => {
     await assert.rejects((await hostFixture({ memoryBytesMax })).load('key', zkey), { code: 'circuit_too_large' });
   });
 
-  it('WasmHost rejects invalid points of a resident or streamed key with the same code and field as checkProvingKey', async () => {
+  it('loading and the full check together refuse a resident or streamed key with the same code and field as checkProvingKey [mutant:full-check-skips-b1] [mutant:full-check-skips-subgroup]', async () => {
     const standard = parseZkey(withoutFolded(zkey), { level: 'header' });
     const withLastBytes = (name: keyof ZkeySections, bytes: Uint8Array): Uint8Array => {
       const section = Buffer.concat([(standard.sections[name] as Uint8Array).subarray(0, -bytes.length), bytes]);
       return writeZkey({ ...standard, sections: { ...standard.sections, [name]: section } });
     };
     const fixtures = [await hostFixture(), await hostFixture({ tableBytesMax: 0 })];
+    const errorOf = ({ use, check }: HostFixture, invalid: Uint8Array) => {
+      const { ready, release } = use(sha256Hex(invalid), invalid);
+      return ready
+        .then(check)
+        .then(
+          () => assert.fail('the key must be refused'),
+          (error) => error,
+        )
+        .finally(release);
+    };
     for (const invalid of [
       ...(['a', 'b1', 'b2', 'c', 'h'] as const).map((name) => withLastBytes(name, Buffer.alloc(32, 1))),
       withLastBytes('h', Buffer.alloc(G1_BYTES)),
@@ -205,10 +216,63 @@ describe('WasmHost', () => {
         writeZkey({ ...standard, header: { ...standard.header, [name]: G1.generator } }),
       ),
     ]) {
-      const errors = await Promise.all(fixtures.map(({ load }) => load('key', invalid).catch((error) => error)));
+      const errors = await Promise.all(fixtures.map((fixture) => errorOf(fixture, invalid)));
       assert.deepEqual(errors[1], errors[0]);
       assert.throws(() => checkProvingKey(invalid), { code: errors[0].code, field: errors[0].field });
     }
+  });
+});
+
+describe('the full check', () => {
+  const checked = ({ calls }: HostFixture): string[] =>
+    calls.flatMap((call) => (call.kind === 'check-points' ? call.source.name : []));
+
+  it('loading neither reads B1 nor runs the check, and several callers run each of its steps once', async () => {
+    const fixture = await hostFixture();
+    const key = await fixture.use('key', zkey).ready;
+    assert.doesNotMatch(JSON.stringify(fixture.calls, ['kind', 'source', 'sources', 'name']), /B1|check-points/);
+    await Promise.all([fixture.check(key), fixture.check(key)]);
+    await fixture.check(key);
+    assert.deepEqual([checked(fixture), fixture.host.usedBytes], [['B2', 'B1'], key.bytes]);
+  });
+
+  it('a check that fails for another reason gives no verdict, and a refusal is final', async () => {
+    const fixture = await hostFixture({}, 1);
+    const damaged = withDamagedB1(zkey);
+    const key = await fixture.use('key', damaged).ready;
+    fixture.beforeCall = () => checked(fixture).length === 2 && Promise.reject(new Error('injected failure'));
+    await assert.rejects(fixture.check(key), /injected failure/);
+    assert.equal(await fixture.use('key', damaged).ready, key);
+    for (let i = 0; i < 2; i++) await assert.rejects(fixture.check(key), { code: 'key_refused', field: 'B1[0]' });
+    await assert.rejects(fixture.use('key', damaged).ready, { code: 'key_refused' });
+    assert.deepEqual(checked(fixture), ['B2', 'B1', 'B1']);
+  });
+
+  it('if the caller that runs the check cancels, a waiting caller finishes it', async () => {
+    const fixture = await hostFixture({}, 1);
+    const key = await fixture.use('key', withDamagedB1(zkey)).ready;
+    const { started, resume } = holdNextCall(fixture);
+    const stop = new AbortController();
+    const running = assert.rejects(fixture.check(key, stop.signal), { code: 'prover_aborted' });
+    const impatient = fixture.check(key, stop.signal);
+    const waiting = assert.rejects(fixture.check(key), { code: 'key_refused' });
+    await started;
+    stop.abort();
+    await assert.rejects(impatient, { code: 'prover_aborted' });
+    resume();
+    await Promise.all([running, waiting]);
+    assert.deepEqual(checked(fixture), ['B2', 'B1']);
+  });
+
+  it('the check stays within its scratch space, which a proof area can hold', async () => {
+    const { host, use } = await hostFixture({}, 1);
+    const key = await use('key', zkey).ready;
+    const { checkBytes, proof } = key.circuit;
+    const { at } = host.allocate(checkBytes + 4096);
+    const guard = Buffer.from(host.kernels.memory.buffer, at + checkBytes, 4096).fill(0xa5);
+    await key.check({ at, bytes: checkBytes });
+    assert.ok(guard.every((byte) => byte === 0xa5));
+    assert.ok(checkBytes <= proof.bytes);
   });
 });
 

@@ -10,11 +10,19 @@ import { describe, it } from 'node:test';
 import {
   MSM_NAMES,
   type PreparedCircuit,
+  plannedBytes,
   proveGroth16,
   type WasmHost,
 } from '../../../../src/prover/backends/wasm/index.ts';
 import { verifyGroth16Reference } from '../../../../src/prover/bn254/index.ts';
-import { G2_BYTES, g2ToMontgomery, parseWtns, parseZkey, SCALAR_BYTES } from '../../../../src/prover/formats/index.ts';
+import {
+  G2_BYTES,
+  g2ToMontgomery,
+  openZkey,
+  parseWtns,
+  parseZkey,
+  SCALAR_BYTES,
+} from '../../../../src/prover/formats/index.ts';
 import { circuitFromFiles, createProver } from '../../../../src/prover/index.ts';
 import { openFile } from '../../../../src/prover/node/index.ts';
 import { chainCase } from '../../../support/proof-cases.ts';
@@ -27,11 +35,6 @@ import { fixedBlinding } from '../../../support/wasm-proofs.ts';
 import { hostFixture } from './host-fixture.ts';
 
 const dir = temporaryDirectory('large-keys');
-/**
- * Directory that caches the results of G2 subgroup checks. All tests share this cache, so that each slice of points is
- * checked only once.
- */
-const cacheDir = join(dir, 'cache');
 
 const BLINDING = { r: 123n, s: 456n };
 const small = await chainCase(20, 7n);
@@ -63,7 +66,7 @@ const wide = await tiled('wide', { tiles: 2, wirePairs: 34_000 });
 describe('large keys', () => {
   for (const isStreamed of [false, true]) {
     it(`a ${isStreamed ? 'streamed' : 'resident'} key that is loaded in several slices gives the reference proof`, async () => {
-      const { host, use, calls } = await hostFixture({ cacheDir, tableBytesMax: isStreamed ? 0 : undefined });
+      const { host, use, calls } = await hostFixture({ tableBytesMax: isStreamed ? 0 : undefined });
       const file = openFile(wide.path, 'zkey');
       const { circuit, bytes } = await use('wide', file).ready;
       assert.ok(
@@ -78,17 +81,19 @@ describe('large keys', () => {
     });
   }
 
-  it('WasmHost rejects a key if the last point of its last B2 slice is off the curve or outside G2', async () => {
+  it('a key is refused if the last point of its last B2 slice is off the curve or outside G2', async () => {
     const zkey = fs.readFileSync(wide.path);
     const { header, sections } = parseZkey(zkey, { level: 'header' });
-    const { load } = await hostFixture({ cacheDir });
-    for (const [point, field] of [
-      [Buffer.alloc(G2_BYTES, 1), `B2[${header.wires - 1}]`],
-      [g2ToMontgomery([twistPointOutsideG2()]), 'B2'],
-    ] as const) {
-      sections.b2.subarray(-G2_BYTES).set(point);
-      await assert.rejects(load('invalid', zkey), { code: 'key_refused', field });
-    }
+    const { load } = await hostFixture();
+    sections.b2.subarray(-G2_BYTES).fill(1);
+    await assert.rejects(load('invalid', zkey), { code: 'key_refused', field: `B2[${header.wires - 1}]` });
+    // The proof is split, and the prover has only the memory that it planned for the key and one proof.
+    sections.b2.subarray(-G2_BYTES).set(g2ToMontgomery([twistPointOutsideG2()]));
+    const circuit = await circuitFromFiles({ zkey });
+    const memoryBytesMax = plannedBytes((await hostFixture()).host.plan(openZkey(zkey)));
+    await using prover = await createProver({ threads: 3, memoryBytesMax });
+    const wtns = wide.wtns.with(-SCALAR_BYTES, 1);
+    await assert.rejects(prover.proveWitness(circuit, wtns), { code: 'key_refused', field: 'B2' });
   });
 
   it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
@@ -100,7 +105,7 @@ describe('large keys', () => {
     });
     const measure = async (tiles: number): Promise<{ passes: number; callsPerTile: number }> => {
       const file = openFile((await tiled(`tiles-${tiles}`, { tiles, wirePairs: 0 })).path, 'zkey');
-      const { load, calls } = await hostFixture({ cacheDir });
+      const { load, calls } = await hostFixture();
       mock.resetCalls();
       await load('key', file);
       const bytes = mock.calls.reduce((sum, { result = 0 }) => sum + result, 0);
@@ -116,7 +121,7 @@ describe('large keys', () => {
 
   it('precomputeIfDue does not start building the H table after a single proof, and never publishes a partly built table', async () => {
     const { path, wtns } = await tiled('gradual', { tiles: 128, wirePairs: 0 });
-    const { host, use, calls } = await hostFixture({ cacheDir });
+    const { host, use, calls } = await hostFixture();
     const key = await use('key', openFile(path, 'zkey')).ready;
     const plain = key.circuit;
     prove(host, plain, wtns);
@@ -145,7 +150,7 @@ describe('large keys', () => {
 
   it('a key with a domain of more than 2^16 points gets no precomputed tables, however much it is used', async () => {
     const { path } = await tiled('wide', { tiles: 2 ** 17 / parseZkey(small.zkey).header.domainSize, wirePairs: 0 });
-    const fixture = await hostFixture({ cacheDir });
+    const fixture = await hostFixture();
     const key = await fixture.use('key', openFile(path, 'zkey')).ready;
     const { circuit, bytes } = key;
     fixture.beforeCall = () => assert.fail('no table must be built');

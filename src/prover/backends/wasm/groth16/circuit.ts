@@ -20,7 +20,7 @@ import {
   plainShape,
   readWorkBytes,
   sampleWorkBytes,
-  subgroupWorkBytes,
+  sourceCheckBytes,
   tableBytes,
   widestShape,
 } from '../../../msm/index.ts';
@@ -29,9 +29,6 @@ import { planWorkBytes, type QuotientPlan, quotientWorkBytes } from '../quotient
 /** The MSMs of a proof. B2 is first because it is the most expensive, and H is last because it needs the quotient. */
 export const MSM_NAMES = ['b2', 'a', 'c', 'h'] as const;
 export type MsmName = (typeof MSM_NAMES)[number];
-/** The point sections of a key. No proof uses B1, but loading validates that section too, to report a corrupt file. */
-export const SECTION_NAMES = [...MSM_NAMES, 'b1'] as const;
-export type SectionName = (typeof SECTION_NAMES)[number];
 
 /**
  * Values of `KeyPlan.partPoints`. The limit is lower for a key that is streamed from its file, because the MSM's
@@ -39,8 +36,10 @@ export type SectionName = (typeof SECTION_NAMES)[number];
  */
 const PART_POINTS = { resident: 2 ** 20, streamed: 2 ** 19 };
 
-/** Number of source points per loading call. The subgroup cache has one entry for each such slice of B2. */
+/** Number of source points per loading call. */
 export const LOAD_SLICE_POINTS = 2 ** 16;
+/** Number of source points per call of the full check. Their scratch space is then about as large as that of an MSM. */
+const CHECK_SLICE_POINTS = 2 ** 15;
 
 /** Approximate fraction of an MSM's cost that a precomputed table saves. */
 export const TABLE_SAVING = 0.25;
@@ -60,10 +59,12 @@ export interface KeyPlan {
   readonly keyBytes: number;
   /** Size of the scratch space that suffices for any one step of loading the key. */
   readonly loadBytes: number;
+  /** Size of the scratch space that suffices for any one step of the full check. A proof area is at least as large. */
+  readonly checkBytes: number;
   readonly proof: ProofArea;
 }
 
-/** A key that has been loaded and validated. */
+/** A key that has been loaded. It need not have passed the full check. */
 export interface PreparedCircuit extends KeyPlan {
   readonly tables: Readonly<Record<MsmName, PointTable>>;
   readonly quotient: QuotientPlan;
@@ -100,7 +101,7 @@ export interface MemoryLimits {
 }
 
 /** Returns the location in the zkey of a table's points. */
-export function pointSource({ file, header, ranges, isFolded }: ZkeyFile, table: SectionName): PointSource {
+export function pointSource({ file, header, ranges, isFolded }: ZkeyFile, table: MsmName | 'b1'): PointSource {
   const group: GroupName = table === 'b2' ? 'g2' : 'g1';
   const { fileBytes } = GROUPS[group];
   const source = (name: string, { offset, length }: ByteRange, allowsInfinity: boolean): PointSource => ({
@@ -120,6 +121,22 @@ export function pointSource({ file, header, ranges, isFolded }: ZkeyFile, table:
   // Infinity is the correct point for a wire that does not occur in a matrix, but is never valid in H.
   return source(table.toUpperCase(), ranges[table], table !== 'h');
 }
+
+/** Divides all points of a section into consecutive slices of at most `pointsMax` points. */
+export function splitSource(source: PointSource, pointsMax: number): PointSource[] {
+  return Array.from({ length: Math.ceil(source.to / pointsMax) }, (_, i) => ({
+    ...source,
+    from: i * pointsMax,
+    to: Math.min(source.to, (i + 1) * pointsMax),
+  }));
+}
+
+/**
+ * Returns the slices that the full check passes to `checkPoints`. The check covers what loading omits: the subgroup of
+ * the B2 points, and the B1 points, which no proof uses.
+ */
+export const fullCheckSources = (key: ZkeyFile): PointSource[] =>
+  (['b2', 'b1'] as const).flatMap((name) => splitSource(pointSource(key, name), CHECK_SLICE_POINTS));
 
 /** Returns the byte offset, within a proof area, of the scalar that belongs to the first source point of an MSM. */
 export function scalarsOffset({ key, publics, proof }: KeyPlan, name: MsmName): number {
@@ -149,16 +166,11 @@ export function partWorkBytes(
 }
 
 /**
- * Returns the layout of the scratch space for loading `points` points of a section. The points of a streamed key, and the
- * B1 points of any key, are validated there, after `checkBytes` bytes, and then discarded. So are B1's scalar indices.
+ * Returns the size in bytes of the scratch space for loading `points` points. The points of a streamed key are validated
+ * there, after `readWorkBytes` bytes, and then discarded.
  */
-export function loadWork(kernels: KernelSizes, isStreamed: boolean, name: SectionName, points: number) {
-  const isDiscarded = isStreamed || name === 'b1';
-  const checkBytes = aligned(Math.max(readWorkBytes(kernels), name === 'b2' ? subgroupWorkBytes(kernels, points) : 0));
-  const pointBytes = isDiscarded ? tableBytes(kernels, plainShape(name === 'b2' ? 'g2' : 'g1'), points) : 0;
-  const indicesOffset = checkBytes + pointBytes;
-  return { isDiscarded, checkBytes, indicesOffset, bytes: indicesOffset + (name === 'b1' ? aligned(4 * points) : 0) };
-}
+export const loadWorkBytes = (kernels: KernelSizes, isStreamed: boolean, group: GroupName, points: number): number =>
+  readWorkBytes(kernels) + (isStreamed ? tableBytes(kernels, plainShape(group), points) : 0);
 
 /**
  * Decides whether a key's points stay in memory or are streamed from the file, and whether its folded points are used.
@@ -171,6 +183,7 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
   const tables = MSM_NAMES.map((name) => pointSource(key, name)).map(({ group, to }) => ({ group, points: to }));
   const pointBytes = tables.reduce((sum, { group, points }) => sum + tableBytes(kernels, plainShape(group), points), 0);
   const fixedBytes = tables.reduce((sum, { points }) => sum + 4 * points, estimateQuotientBytes(kernels, key));
+  const checkBytes = aligned(sourceCheckBytes(kernels, 'g2', Math.min(CHECK_SLICE_POINTS, wires)));
   const plan = (isStreamed: boolean): KeyPlan => {
     const parts = { isStreamed, partPoints: isStreamed ? PART_POINTS.streamed : PART_POINTS.resident };
     const sample = aligned(wires * WORDS_BYTES);
@@ -181,8 +194,8 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
       quotientWorkBytes(kernels, key.header, key.isFolded) - (work - quotient),
       ...tables.map((table) => partWorkBytes(kernels, parts, table)),
     );
-    const loadSteps = SECTION_NAMES.map(
-      (name) => loadWork(kernels, isStreamed, name, Math.min(LOAD_SLICE_POINTS, pointSource(key, name).to)).bytes,
+    const loadSteps = tables.map(({ group, points }) =>
+      loadWorkBytes(kernels, isStreamed, group, Math.min(LOAD_SLICE_POINTS, points)),
     );
     return {
       key,
@@ -192,7 +205,8 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
       ...parts,
       keyBytes: aligned(fixedBytes + (isStreamed ? 0 : pointBytes)),
       loadBytes: aligned(Math.max(planWorkBytes(kernels), ...loadSteps)),
-      proof: { sample, quotient, work, bytes: work + aligned(workBytes) },
+      checkBytes,
+      proof: { sample, quotient, work, bytes: Math.max(checkBytes, work + aligned(workBytes)) },
     };
   };
   const resident = plan(false);

@@ -1,5 +1,6 @@
 /** The checks of a proving key that need the kernels, besides those of `readPoints`. Node and browsers share them. */
 import { ZkraftError } from '../../../../common/core/index.ts';
+import type { G2Point } from '../../../bn254/index.ts';
 import {
   COEFFICIENT_BYTES,
   readChunks,
@@ -8,7 +9,7 @@ import {
   type ZkeyFile,
 } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
-import { isTableInG2, type PointTable } from '../../../msm/index.ts';
+import { isSourceInSubgroup, type PointSource } from '../../../msm/index.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
 import { QuotientBuilder } from '../quotient.ts';
 import { pointSource } from './circuit.ts';
@@ -29,11 +30,15 @@ export function requireMatchingHeader(
   }
 }
 
-/** Throws `key_refused` unless these B2 points are in G2. `workAt` is the address of `subgroupWorkBytes` bytes. */
-export function requireSubgroup(kernels: Kernels, verifier: Verifier, table: PointTable, workAt: number): void {
+/**
+ * Throws `key_refused` unless the points of a slice of `fullCheckSources` are on their curve and in its subgroup.
+ * `workAt` is the address of `sourceCheckBytes` bytes.
+ */
+export function checkPoints(kernels: Kernels, verifier: Verifier, source: PointSource, workAt: number): void {
+  const multiply = (point: G2Point, scalar: bigint) => verifier.combineG2([point, scalar], [null, 0n]);
   // The subgroup test is batched, so it cannot identify the offending point.
-  if (!isTableInG2(kernels, table, workAt, (point, scalar) => verifier.combineG2([point, scalar], [null, 0n])))
-    rejectPoint('B2', 'has points outside the subgroup of order r', 'key_refused');
+  if (!isSourceInSubgroup(kernels, source, workAt, multiply))
+    rejectPoint(source.name, 'has points outside the subgroup of order r', 'key_refused');
 }
 
 /** Validates the coefficients, and returns the builder of the quotient tables. Throws `zkey_invalid`. */

@@ -1,7 +1,6 @@
 /**
- * The calls that load a proving key and precompute its tables. The calls can run on any thread; see ../loaded-key.ts.
+ * The calls that load and check a proving key, and precompute its tables. They can run on any thread; see ../loaded-key.ts.
  */
-import { createHash } from 'node:crypto';
 import type { VerificationKey, ZkeyFile } from '../../../formats/index.ts';
 import type { Kernels } from '../../../kernels/index.ts';
 import {
@@ -12,8 +11,7 @@ import {
   readPoints,
 } from '../../../msm/index.ts';
 import type { Verifier } from '../../../pairing/verifier.ts';
-import { quotientBuilder, requireMatchingHeader, requireSubgroup } from './key-checks.ts';
-import { hasPassedSubgroupCheck, recordSubgroupCheck } from './subgroup-cache.ts';
+import { checkPoints, quotientBuilder, requireMatchingHeader } from './key-checks.ts';
 
 type OfKey = {
   readonly key: ZkeyFile;
@@ -24,11 +22,8 @@ type WithScratch = {
   readonly workAt: number;
 };
 
-type ReadPoints = WithScratch & {
+type OnPoints = WithScratch & {
   readonly source: PointSource;
-  readonly table: PointTable;
-  readonly checksSubgroup: boolean;
-  readonly cacheDir: string | undefined;
 };
 
 /** The handlers of key preparation. They throw `zkey_invalid` or `key_refused`. */
@@ -39,12 +34,12 @@ export const prepareCalls = (kernels: Kernels, verifier: Verifier) => ({
   /** Returns the number of finite points in each source. */
   'count-points': ({ sources }: { readonly sources: readonly PointSource[] }) => sources.map(countFinitePoints),
 
-  /** Validates points and stores them in `table`. Returns a warning if the subgroup check cache cannot be written. */
-  async 'read-points'(call: ReadPoints): Promise<string | undefined> {
-    if (call.checksSubgroup) return await readG2Points(kernels, verifier, call);
-    readPoints(kernels, call.source, call.table, call.workAt);
-    return undefined;
-  },
+  /** Validates points and stores them in `table`. */
+  'read-points': ({ source, table, workAt }: OnPoints & { readonly table: PointTable }) =>
+    readPoints(kernels, source, table, workAt),
+
+  /** Runs one step of the full check. */
+  'check-points': ({ source, workAt }: OnPoints) => checkPoints(kernels, verifier, source, workAt),
 
   /** Validates the coefficients and returns the size in bytes of the quotient tables. */
   'measure-quotient': ({ key }: OfKey) => quotientBuilder(kernels, key).planBytes,
@@ -59,16 +54,3 @@ export const prepareCalls = (kernels: Kernels, verifier: Verifier) => ({
 });
 
 export type PrepareCalls = ReturnType<typeof prepareCalls>;
-
-async function readG2Points(
-  kernels: Kernels,
-  verifier: Verifier,
-  { source, table, cacheDir, workAt }: ReadPoints,
-): Promise<string | undefined> {
-  const hash = cacheDir === undefined ? undefined : createHash('sha256');
-  readPoints(kernels, source, table, workAt, hash);
-  const entry = hash && cacheDir !== undefined ? { dir: cacheDir, digest: hash.digest('hex') } : undefined;
-  if (entry && hasPassedSubgroupCheck(entry)) return undefined;
-  requireSubgroup(kernels, verifier, table, workAt);
-  return entry && recordSubgroupCheck(entry);
-}
