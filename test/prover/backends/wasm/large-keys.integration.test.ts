@@ -61,7 +61,7 @@ function prove(host: WasmHost, circuit: PreparedCircuit, wtns: Uint8Array): unkn
   return proveGroth16(host.kernels, circuit, parseWtns(wtns), at, fixedBlinding(BLINDING));
 }
 
-const wide = await tiled('wide', { tiles: 2, wirePairs: 34_000 });
+const wide = await tiled('wide', { tiles: 8, wirePairs: 34_000 });
 
 describe('large keys', () => {
   for (const isStreamed of [false, true]) {
@@ -93,7 +93,10 @@ describe('large keys', () => {
     const memoryBytesMax = plannedBytes((await hostFixture()).host.plan(openZkey(zkey)));
     await using prover = await createProver({ threads: 3, memoryBytesMax });
     const wtns = wide.wtns.with(-SCALAR_BYTES, 1);
-    await assert.rejects(prover.proveWitness(circuit, wtns), { code: 'key_refused', field: 'B2' });
+    const phases = new Set<string>();
+    const proving = prover.proveWitness(circuit, wtns, { onProgress: (phase) => phases.add(phase) });
+    await assert.rejects(proving, { code: 'key_refused', field: 'B2' });
+    assert.ok(phases.has('prove'), 'only a split proof reports its progress');
   });
 
   it('when WasmHost loads a key, the number of bytes read and the number of calls grow at most linearly with the key size', async (t) => {
