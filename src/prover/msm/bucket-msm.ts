@@ -33,6 +33,8 @@ interface Pass {
   readonly base: number;
 }
 
+const lastBucketOf = ({ width, base }: Pass): number => base + bucketsOf(width);
+
 export class BucketMsm {
   readonly #kernels: Kernels;
   readonly #shape: MsmShape;
@@ -154,10 +156,8 @@ export class BucketMsm {
       this.#queue.drain();
       this.#reduceBuckets(passes);
     }
-    if (!batch.isEmpty(RESULT)) {
-      this.#queue.schedule(this.#total, batch.reference(RESULT));
-      batch.flush();
-    }
+    this.#addSlot(this.#total, RESULT);
+    batch.flush();
   }
 
   /**
@@ -248,25 +248,32 @@ export class BucketMsm {
       }
       batch.flush();
     }
-    for (const { width, base } of passes) {
-      for (let weight = bucketsOf(width); weight >= 1; weight /= 2) {
-        if (!batch.isEmpty(RESULT)) batch.double(RESULT);
-        if (batch.isEmpty(base + weight)) continue;
-        this.#queue.schedule(RESULT, batch.reference(base + weight));
-        batch.flush();
-      }
+    // Horner's rule leaves each pass's sum in its last bucket. The passes share the inversion of each step.
+    for (let weight = bucketsMax / 2; weight >= 1; weight /= 2) {
+      const started = passes.filter(({ width }) => weight < bucketsOf(width));
+      batch.doubleEach(Uint32Array.from(started, lastBucketOf));
+      for (const pass of started) this.#addSlot(lastBucketOf(pass), pass.base + weight);
+      batch.flush();
     }
+    for (const pass of passes) {
+      batch.doubleEach(Uint32Array.of(RESULT), pass.width);
+      this.#addSlot(RESULT, lastBucketOf(pass));
+      batch.flush();
+    }
+  }
+
+  /** Schedules the addition of the point in slot `operand`, if there is one, to slot `target`. */
+  #addSlot(target: number, operand: number): void {
+    if (!this.#batch.isEmpty(operand)) this.#queue.schedule(target, this.#batch.reference(operand));
   }
 
   /**
    * Schedules the addition of a pass's bucket p + distance to its bucket p, for p = first, first + 2 * distance, and so
    * on while p + distance is less than its number of buckets.
    */
-  #join(first: number, distance: number, { width, base }: Pass): void {
-    const batch = this.#batch;
-    const end = base + bucketsOf(width);
-    for (let slot = base + first; slot + distance < end; slot += 2 * distance) {
-      if (!batch.isEmpty(slot + distance)) this.#queue.schedule(slot, batch.reference(slot + distance));
-    }
+  #join(first: number, distance: number, pass: Pass): void {
+    const end = lastBucketOf(pass);
+    for (let slot = pass.base + first; slot + distance < end; slot += 2 * distance)
+      this.#addSlot(slot, slot + distance);
   }
 }

@@ -145,6 +145,8 @@ function measureGroups(scalars: Uint32Array, indices: Int32Array, links: Int32Ar
 
 /** Number of scalars from which `estimateMsm` extrapolates. A table with up to twice as many is read in full. */
 const SAMPLES = 2 ** 13;
+/** Measured work of adding an entry to its group's sum, as a fraction of the work for a full-size scalar. */
+const GROUPED_ENTRY_SCALARS = 1 / 20;
 
 /** Returns the size in bytes of the scratch space of `estimateMsm`, for tables of up to `points` entries. */
 export function sampleWorkBytes(points: number): number {
@@ -191,8 +193,8 @@ export function estimateMsm(
       const link = links[i] as number;
       const work = fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * (indices[i * stride] as number)));
       separateWork += stride * work;
-      // An entry of a group costs what the scalar 1 does. The group's sum is multiplied once, whatever the stride.
-      groupedWork += stride * (link === 1 ? work : fullScalarsOf(1));
+      groupedWork += stride * (link === 1 ? work : GROUPED_ENTRY_SCALARS);
+      // A group's sum is multiplied once, however many entries its samples stand for.
       if (link > 1) groupedWork += work;
     }
     separate.blocks.push(separateWork);

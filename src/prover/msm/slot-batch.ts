@@ -156,12 +156,6 @@ export class SlotBatch {
     }
   }
 
-  /** Doubles the point in a slot immediately. */
-  double(slot: number): void {
-    this.#doubled[0] = this.reference(slot);
-    this.#doubleAll(1);
-  }
-
   /** Doubles the points in the given slots `times` times, immediately. The slots must be distinct, and may be empty. */
   doubleEach(slots: Uint32Array, times = 1): void {
     for (let i = 0; i < slots.length; ) {

@@ -139,10 +139,10 @@ describe('grouping', async () => {
       const scalarsAt = bump.allocate(32 * points);
       const workAt = bump.allocate(sampleWorkBytes(points));
       const half = points / 2;
-      const scalars = listOf(points, (i) => (1n << 252n) + BigInt(i < half ? i : half + (i % 243)));
+      const scalars = listOf(points, (i) => (1n << 252n) + BigInt(i < half ? i : half + (i % 241)));
       writeScalars(kernels, scalarsAt, scalars);
       const estimates = estimateMsm(kernels, table, scalarsAt, workAt, half).blocks;
-      for (const [i, expected] of [half, 243 + half / 12.7].entries())
+      for (const [i, expected] of [half, 241 + half / 20].entries())
         assert.ok(Math.abs((estimates[i] as number) / expected - 1) < 0.02, `${estimates} for ${points} points`);
       assert.deepEqual(estimateMsm(kernels, table, scalarsAt, workAt, half).blocks, estimates);
     }
