@@ -16,7 +16,61 @@ const element = (array: string, index: Operand, bytes = 4): string => i32('add',
 const declare = (kind: string, names: readonly string[], type = 'i32'): string =>
   names.map((name) => `(${kind} $${name} ${type})`).join(' ');
 
-export const msmKernels = (): string[] => [collectKernel(), linkKernel()];
+/** The variables that hold the 64-bit words of a scalar, least significant first. */
+const WORDS = ['w0', 'w1', 'w2', 'w3'];
+const loadWord = (word: number): string => `(i64.load offset=${8 * word} ${get('at')})`;
+/** Loads the scalar at the address in the variable `at`. */
+const LOAD_WORDS = WORDS.map((name, word) => set(name, loadWord(word))).join(' ');
+const wordOf = (value: bigint, word: number): string => `(i64.const ${BigInt.asIntN(64, value >> BigInt(64 * word))})`;
+
+export const msmKernels = (): string[] => [recodeKernel(), collectKernel(), linkKernel()];
+
+/** Generates `msm_recode`, which converts scalars to signed digits. src/prover/msm/recode.ts explains the method. */
+function recodeKernel(): string {
+  const parameters = [
+    ...['indices', 'count', 'scalars', 'reference', 'referenceStep'],
+    ...['addends', 'recoded', 'references', 'lastBits', 'points'],
+  ];
+  const isAboveHalf = WORDS.reduce((lower, name, word) => {
+    const half = wordOf(R / 2n, word);
+    return `(select ${lower} (i64.gt_u ${get(name)} ${half}) (i64.eq ${get(name)} ${half}))`;
+  }, text(0));
+  // The highest word in which a scalar differs from 0, or from r if it is negative, bounds its magnitude.
+  const measure = WORDS.map((name, word) => {
+    const bits = i32('sub', 64 * (word + 1), `(i32.wrap_i64 (i64.clz ${get(name)}))`);
+    return `${set(name, `(select (i64.sub ${wordOf(R, word)} ${get(name)}) ${get(name)} ${get('isNegative')})`)}
+      ${set('bits', `(select ${get('bits')} ${bits} (i64.eqz ${get(name)}))`)}`;
+  });
+  const add = Array.from({ length: RECODED_WORDS }, (_, word) => {
+    const load = (array: string): string => `(i64.load32_u offset=${4 * word} ${get(array)})`;
+    const terms = word < WORDS_BYTES / 4 ? `(i64.add ${load('at')} ${load('addend')})` : load('addend');
+    return `${set('sum', word === 0 ? terms : `(i64.add (i64.shr_u ${get('sum')} (i64.const 32)) ${terms})`)}
+      (i64.store32 offset=${4 * word} ${get('to')} ${get('sum')})`;
+  });
+  return `(func $msm_recode (export "msm_recode") ${declare('param', parameters)} (result i32)
+  ${declare('local', ['i', 'index', 'at', 'isNegative', 'bits', 'addend', 'to'])} ${declare('local', [...WORDS, 'sum'], 'i64')}
+  (block $done (loop $scalars
+    (br_if $done ${i32('eq', 'i', 'count')})
+    ${set('index', i32('load', element('indices', 'i')))}
+    (block $next
+      (br_if $next ${i32('lt_s', 'index', 0)})
+      ${set('at', element('scalars', 'index', WORDS_BYTES))}
+      ${LOAD_WORDS}
+      (br_if $next (i64.eqz ${WORDS.map(get).reduce((all, next) => `(i64.or ${all} ${next})`)}))
+      ${set('isNegative', isAboveHalf)}
+      ${set('bits', 0)}
+      ${measure.join('\n      ')}
+      ${set('addend', element('addends', 'isNegative', 4 * RECODED_WORDS))}
+      ${set('to', element('recoded', 'points', 4 * RECODED_WORDS))}
+      ${add.join('\n      ')}
+      ;; Signed digits can carry into a window that starts at bit position bits or bits + 1, but no higher.
+      ${i32('store8', element('lastBits', 'points', 1), plus(get('bits'), 1))}
+      ${i32('store', element('references', 'points'), i32('add', 'reference', i32('mul', 'i', 'referenceStep')))}
+      ${step('points', 1)})
+    ${step('i', 1)}
+    (br $scalars)))
+  ${get('points')})`;
+}
 
 /** Generates `msm_collect`, which turns the digits of scalars into a batch of additions. */
 function collectKernel(): string {
@@ -71,28 +125,25 @@ function collectKernel(): string {
 function linkKernel(): string {
   const parameters = ['indices', 'count', 'stride', 'scalars', 'links', 'cells', 'cellBits', 'probesMax'];
   const locals = ['i', 'at', 'hash', 'probe', 'cell', 'first', 'repeats'];
-  const words = ['w0', 'w1', 'w2', 'w3'];
   const scalarAt = (position: string): string =>
     element('scalars', i32('load', element('indices', i32('mul', position, 'stride'))), WORDS_BYTES);
-  const load = (word: number): string => `(i64.load offset=${8 * word} ${get('at')})`;
   /** Tests whether the words from `from` upwards equal the values that `other` gives. */
   const wordsAre = (from: number, other: (word: number) => string): string => {
-    const differences = words.map((name, word) => `(i64.xor ${get(name)} ${other(word)})`).slice(from);
+    const differences = WORDS.map((name, word) => `(i64.xor ${get(name)} ${other(word)})`).slice(from);
     return `(i64.eqz ${differences.reduce((all, next) => `(i64.or ${all} ${next})`)})`;
   };
-  const isNear = (value: bigint): string =>
-    wordsAre(1, (word) => `(i64.const ${BigInt.asIntN(64, value >> BigInt(64 * word))})`);
-  const multiplier = `(i64.const ${BigInt.asIntN(64, HASH_MULTIPLIER)})`;
-  const hash = words.reduce((hash, name) => `(i64.mul (i64.xor ${hash} ${get(name)}) ${multiplier})`, '(i64.const 0)');
+  const isNear = (value: bigint): string => wordsAre(1, (word) => wordOf(value, word));
+  const multiplier = wordOf(HASH_MULTIPLIER, 0);
+  const hash = WORDS.reduce((hash, name) => `(i64.mul (i64.xor ${hash} ${get(name)}) ${multiplier})`, '(i64.const 0)');
   const home = i32('shr_u', 'hash', i32('sub', 32, 'cellBits'));
   const cellMask = plus(i32('shl', 1, 'cellBits'), -1);
   return `(func $msm_link (export "msm_link") ${declare('param', parameters)} (result i32)
-  ${declare('local', locals)} ${declare('local', words, 'i64')}
+  ${declare('local', locals)} ${declare('local', WORDS, 'i64')}
   (block $done (loop $scalars
     (br_if $done ${i32('eq', 'i', 'count')})
     ${i32('store', element('links', 'i'), 1)}
     ${set('at', scalarAt('i'))}
-    ${words.map((name, word) => set(name, load(word))).join(' ')}
+    ${LOAD_WORDS}
     (block $next
       (br_if $next ${i32('or', isNear(0n), isNear(R))})
       ${set('hash', `(i32.wrap_i64 (i64.shr_u ${hash} (i64.const 32)))`)}
@@ -107,7 +158,7 @@ function linkKernel(): string {
           (br $next)))
         (if ${i32('eq', i32('load', 'cell'), 'hash')} (then
           ${set('at', scalarAt('first'))}
-          (if ${wordsAre(0, load)} (then
+          (if ${wordsAre(0, loadWord)} (then
             ${i32('store', element('links', 'i'), i32('xor', 'first', -1))}
             ${i32('store', element('links', 'first'), plus(i32('load', element('links', 'first')), 1))}
             ${step('repeats', 1)}

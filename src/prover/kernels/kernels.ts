@@ -252,6 +252,27 @@ export interface KernelExports extends PairingExports {
   readonly g2_copy: (targets: number, operands: number, n: number, work: number) => void;
 
   /**
+   * Appends the nonzero scalars of `count` entries to a `RecodedScalars`, and returns its new number of scalars.
+   * - `indices`, `scalars`: the scalar of entry i is `scalars[indices[i]]`. A negative index omits the entry.
+   * - `reference`, `referenceStep`: entry i gets the reference `reference` + i * `referenceStep`.
+   * - `addends`: the address of two integers of RECODED_WORDS words. The first is added to a scalar of at most half the
+   *   group order, and the second to a larger one.
+   * - `recoded` to `points`: the arrays of the `RecodedScalars`, and its number of scalars.
+   */
+  readonly msm_recode: (
+    indices: number,
+    count: number,
+    scalars: number,
+    reference: number,
+    referenceStep: number,
+    addends: number,
+    recoded: number,
+    references: number,
+    lastBits: number,
+    points: number,
+  ) => number;
+
+  /**
    * Reads one pass of digits from the recoded scalars `point` to `points` - 1, and appends their additions to a batch.
    * Returns the index of the first scalar that it left, because the batch or the output might not have held its digits.
    * - `recoded` to `stored`: the arrays and the digit layout of a `BucketMsm`.

@@ -13,9 +13,9 @@
  */
 import { secureRandomBytes } from '../../common/core/index.ts';
 import { BATCH, type Kernels, RECODED_WORDS } from '../kernels/index.ts';
-import { align, GROUPS, type PlainPoint } from './groups.ts';
+import { align, GROUPS, type PlainPoint, referenceTo } from './groups.ts';
 import { bucketsOf, COLLECTED_BYTES, digitWidths, type MsmShape, slotsOf } from './plan.ts';
-import { magnitudeBits, Recoder } from './recode.ts';
+import { RecodedScalars, recodedScalarsBytes } from './recode.ts';
 import { SlotBatch } from './slot-batch.ts';
 import { SlotQueue, slotQueueBytes } from './slot-queue.ts';
 import type { PointTable } from './table.ts';
@@ -41,12 +41,8 @@ export class BucketMsm {
   readonly #pointsMax: number;
   /** The passes from the most significant digit downwards, in rounds of those that run side by side. */
   readonly #rounds: Pass[][] = [];
-  readonly #recoder: Recoder;
-  readonly #recoded: Uint32Array;
-  /** For each recoded scalar, the reference (address / 16) of the first precomputed multiple of its point. */
-  readonly #references: Uint32Array;
-  /** For each recoded scalar, an upper bound on the bit position at which a nonzero digit can start. */
-  readonly #lastBits: Uint8Array;
+  /** A scalar's reference is that (address / 16) of the first precomputed multiple of its point. */
+  readonly #recoded: RecodedScalars;
   /** The output of `msm_collect`. */
   readonly #collected: Int32Array;
   readonly #batch: SlotBatch;
@@ -65,7 +61,6 @@ export class BucketMsm {
     this.#shape = shape;
     this.#pointsMax = pointsMax;
     const widths = digitWidths(shape);
-    this.#recoder = new Recoder({ ...shape, widths });
     const { buckets, total } = slotsOf(shape);
     const { sets = 1 } = shape;
     let bitOffset = shape.spacingBits;
@@ -80,9 +75,12 @@ export class BucketMsm {
       next += align(bytes);
       return address;
     };
-    this.#recoded = new Uint32Array(buffer, allocate(pointsMax * RECODED_WORDS * 4), pointsMax * RECODED_WORDS);
-    this.#references = new Uint32Array(buffer, allocate(4 * pointsMax), pointsMax);
-    this.#lastBits = new Uint8Array(buffer, allocate(pointsMax), pointsMax);
+    this.#recoded = new RecodedScalars(
+      kernels,
+      { ...shape, widths },
+      pointsMax,
+      allocate(recodedScalarsBytes(pointsMax)),
+    );
     this.#collected = new Int32Array(buffer, allocate(COLLECTED_BYTES), COLLECTED_BYTES / 4);
     this.#wordsAt = allocate(GROUPS.g2.fileBytes);
     const queueAt = allocate(slotQueueBytes(buckets + 2));
@@ -108,12 +106,13 @@ export class BucketMsm {
    * An MSM with a plain shape also accepts a precomputed table, and ignores its multiples.
    */
   add(tables: readonly PointTable[], scalarsAt: number): void {
-    let recoded = 0;
+    const recoded = this.#recoded;
+    recoded.count = 0;
     for (const table of tables) {
-      this.#requireFit({ ...table, points: recoded + table.points });
-      recoded = this.#recode(table, scalarsAt, recoded);
+      this.#requireFit({ ...table, points: recoded.count + table.points });
+      recoded.append(table, scalarsAt, referenceTo(table.at), table.stored * this.#batch.referenceStep);
     }
-    this.#accumulate(recoded);
+    this.#accumulate(recoded.count);
   }
 
   /**
@@ -123,10 +122,11 @@ export class BucketMsm {
   addRandomCombination(table: Pick<PointTable, 'at' | 'points'>): void {
     this.#requireFit({ ...this.#shape, points: table.points });
     const weights = new Uint16Array(secureRandomBytes(2 * table.points).buffer);
+    const { words, references, lastBits } = this.#recoded;
     for (let i = 0; i < table.points; i++) {
-      this.#recoded[i * RECODED_WORDS] = weights[i] as number;
-      this.#references[i] = (table.at >>> 4) + i * this.#batch.referenceStep;
-      this.#lastBits[i] = 0;
+      words[i * RECODED_WORDS] = weights[i] as number;
+      references[i] = referenceTo(table.at) + i * this.#batch.referenceStep;
+      lastBits[i] = 0;
     }
     this.#accumulate(table.points);
   }
@@ -184,29 +184,6 @@ export class BucketMsm {
   }
 
   /**
-   * Converts the nonzero scalars to signed digits in `#recoded`, and records the locations of their points in
-   * `#references`. Both arrays already have `recoded` scalars. Returns their new number.
-   */
-  #recode(table: PointTable, scalarsAt: number, recoded: number): number {
-    const { buffer } = this.#kernels.memory;
-    const step = table.stored * this.#batch.referenceStep;
-    const indices = new Int32Array(buffer, table.indicesAt, table.points);
-    const scalars = new Uint32Array(buffer, scalarsAt);
-    let points = recoded;
-    for (let entry = 0; entry < indices.length; entry++) {
-      const first = 8 * (indices[entry] as number);
-      const bits = first < 0 ? 0 : magnitudeBits(scalars, first);
-      if (bits === 0) continue;
-      this.#recoder.recode(scalars, first, this.#recoded, points * RECODED_WORDS);
-      // Signed digits can carry into a window that starts at bit position `bits` or `bits + 1`, but no higher.
-      this.#lastBits[points] = bits + 1;
-      this.#references[points] = (table.at >>> 4) + entry * step;
-      points += 1;
-    }
-    return points;
-  }
-
-  /**
    * Processes the recoded scalars [from, to). Each scalar consists of blocks of `spacingBits` bits, with one table
    * point per block. Reads the pass's signed digit in each block. For each nonzero digit d, schedules the addition of the
    * block's table point to the pass's bucket |d|. The point is negated if d is negative.
@@ -216,12 +193,13 @@ export class BucketMsm {
     const batch = this.#batch;
     const queue = this.#queue;
     const output = this.#collected;
+    const { words, references, lastBits } = this.#recoded;
     for (let point = from; point < to; ) {
-      // Generated by `msmKernels` in scripts/kernels/msm-kernels.ts.
+      // Generated by `collectKernel` in scripts/kernels/msm-kernels.ts.
       // biome-ignore format: The lines group the arguments as the kernel's documentation does.
       point = this.#kernels.exports.msm_collect(
         point, to,
-        this.#recoded.byteOffset, this.#references.byteOffset, this.#lastBits.byteOffset, bitOffset, width, spacingBits, stored,
+        words.byteOffset, references.byteOffset, lastBits.byteOffset, bitOffset, width, spacingBits, stored,
         batch.stamps.byteOffset + 4 * base, batch.now, batch.targets.byteOffset, batch.operands.byteOffset, batch.adds, batch.reference(base), batch.referenceStep,
         output.byteOffset,
       );

@@ -11,7 +11,7 @@
  */
 import { BATCH, type KernelSizes, RECODED_WORDS } from '../kernels/index.ts';
 import { align, GROUPS, type GroupName, pointBytes } from './groups.ts';
-import { SCALAR_BITS } from './recode.ts';
+import { recodedScalarsBytes, SCALAR_BITS } from './recode.ts';
 import { slotBatchBytes } from './slot-batch.ts';
 import { QUEUE_SLOTS, slotQueueBytes } from './slot-queue.ts';
 
@@ -172,9 +172,7 @@ export const COLLECTED_BYTES = align(8 * (BATCH + 1));
 export function msmWorkBytes(kernels: KernelSizes, shape: MsmShape, points: number): number {
   const { buckets, total } = slotsOf(shape);
   return (
-    align(points * RECODED_WORDS * 4) +
-    align(points * 4) +
-    align(points) +
+    recodedScalarsBytes(points) +
     COLLECTED_BYTES +
     GROUPS.g2.fileBytes +
     slotQueueBytes(buckets + 2) +

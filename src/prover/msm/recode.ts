@@ -8,7 +8,8 @@
  */
 
 import { R } from '../../common/core/index.ts';
-import { RECODED_WORDS } from '../kernels/index.ts';
+import { type Kernels, RECODED_WORDS } from '../kernels/index.ts';
+import { align } from './groups.ts';
 
 /** Number of bits that the signed digits must cover to represent [-r/2, r/2], where r is the group order. */
 export const SCALAR_BITS = 254;
@@ -17,7 +18,6 @@ export const SCALAR_WORDS = 8;
 const wordsOf = (x: bigint): Uint32Array =>
   Uint32Array.from({ length: RECODED_WORDS }, (_, i) => Number((x >> BigInt(32 * i)) & 0xffff_ffffn));
 
-const HALF_R = wordsOf(R / 2n);
 const ORDER = wordsOf(R);
 const ORDER_TOP_WORD = ORDER[SCALAR_WORDS - 1] as number;
 
@@ -26,7 +26,7 @@ const ORDER_TOP_WORD = ORDER[SCALAR_WORDS - 1] as number;
  * canonical scalar in the eight words that start at `scalars[from]`. The result is 0 only if s is 0.
  */
 export function magnitudeBits(scalars: Uint32Array, from: number): number {
-  // An MSM calls this function several times for each scalar, so the two usual cases need no loop.
+  // Planning an MSM calls this function for each scalar, so the two usual cases need no loop.
   const topWord = scalars[from + SCALAR_WORDS - 1] as number;
   if (topWord !== 0 && topWord !== ORDER_TOP_WORD) return 32 * SCALAR_WORDS - Math.clz32(topWord);
   const lower = (scalars[from + 1] as number) | (scalars[from + 2] as number) | (scalars[from + 3] as number);
@@ -60,43 +60,69 @@ export interface DigitLayout {
   readonly widths: readonly number[];
 }
 
-export class Recoder {
-  readonly #positive: Uint32Array;
-  readonly #negative: Uint32Array;
-
-  constructor({ spacingBits, stored, widths }: DigitLayout) {
-    let halves = 0n;
-    for (let block = 0; block < stored; block++) {
-      let bit = block * spacingBits;
-      for (const width of widths) {
-        halves += 1n << BigInt(bit + width - 1);
-        bit += width;
-      }
+/** Returns H, the integer in which only the top bit of each window is set. */
+function halvesOf({ spacingBits, stored, widths }: DigitLayout): bigint {
+  let halves = 0n;
+  for (let block = 0; block < stored; block++) {
+    let bit = block * spacingBits;
+    for (const width of widths) {
+      halves += 1n << BigInt(bit + width - 1);
+      bit += width;
     }
-    if (halves >> BigInt(32 * RECODED_WORDS) !== 0n)
-      throw new RangeError(`the digit layout exceeds the ${32 * RECODED_WORDS} bits of a recoded scalar`);
-    this.#positive = wordsOf(halves);
-    this.#negative = wordsOf(halves - R);
+  }
+  if (halves >> BigInt(32 * RECODED_WORDS) !== 0n)
+    throw new RangeError(`the digit layout exceeds the ${32 * RECODED_WORDS} bits of a recoded scalar`);
+  return halves;
+}
+
+const RECODED_BYTES = 4 * RECODED_WORDS;
+
+/** Returns the size in bytes of a `RecodedScalars` for up to `capacity` scalars. */
+export const recodedScalarsBytes = (capacity: number): number =>
+  align(2 * RECODED_BYTES) + align(capacity * RECODED_BYTES) + align(4 * capacity) + align(capacity);
+
+/** A list of nonzero scalars in signed-digit form, in kernel memory. */
+export class RecodedScalars {
+  /** Number of scalars in the list. Set it to 0 to empty the list. */
+  count = 0;
+  /** RECODED_WORDS words for each scalar. */
+  readonly words: Uint32Array;
+  /** For each scalar, the number by which `append` identifies its entry. */
+  readonly references: Uint32Array;
+  /** For each scalar, an upper bound on the bit position at which a nonzero digit can start. */
+  readonly lastBits: Uint8Array;
+  readonly #kernels: Kernels;
+  readonly #addendsAt: number;
+
+  /** `at` is the 16-byte-aligned address of `recodedScalarsBytes(capacity)` bytes. */
+  constructor(kernels: Kernels, layout: DigitLayout, capacity: number, at: number) {
+    const { buffer } = kernels.memory;
+    const halves = halvesOf(layout);
+    new Uint32Array(buffer, at, 2 * RECODED_WORDS).set([...wordsOf(halves), ...wordsOf(halves - R)]);
+    this.#kernels = kernels;
+    this.#addendsAt = at;
+    this.words = new Uint32Array(buffer, at + align(2 * RECODED_BYTES), capacity * RECODED_WORDS);
+    this.references = new Uint32Array(buffer, this.words.byteOffset + align(capacity * RECODED_BYTES), capacity);
+    this.lastBits = new Uint8Array(buffer, this.references.byteOffset + align(4 * capacity), capacity);
   }
 
   /**
-   * Reads the reduced scalar in the eight 32-bit words that start at `scalars[from]`, and writes its signed-digit form
-   * to the RECODED_WORDS words that start at `recoded[to]`.
+   * Appends the nonzero scalars of `points` entries, for which the list must have room. `indicesAt` is as in a
+   * `PointTable`, and `scalarsAt` is the address of the canonical scalars. Entry i gets the reference `first` + i * `step`.
    */
-  recode(scalars: Uint32Array, from: number, recoded: Uint32Array, to: number): void {
-    let above = SCALAR_WORDS - 1;
-    while (above > 0 && scalars[from + above] === HALF_R[above]) above--;
-    const negative = (scalars[from + above] as number) > (HALF_R[above] as number);
-    const addend = negative ? this.#negative : this.#positive;
-    let carry = 0;
-    for (let i = 0; i < SCALAR_WORDS; i++) {
-      const a = (scalars[from + i] as number) | 0;
-      const b = (addend[i] as number) | 0;
-      const sum = (a + b + carry) | 0;
-      recoded[to + i] = sum;
-      // The carry is unpredictable, so compute it without a branch.
-      carry = ((a & b) | ((a | b) & ~sum)) >>> 31;
-    }
-    recoded[to + SCALAR_WORDS] = (addend[SCALAR_WORDS] as number) + carry;
+  append(
+    { indicesAt, points }: { readonly indicesAt: number; readonly points: number },
+    scalarsAt: number,
+    first: number,
+    step: number,
+  ): void {
+    // Generated by `recodeKernel` in scripts/kernels/msm-kernels.ts.
+    // biome-ignore format: The lines group the arguments as the kernel's documentation does.
+    this.count = this.#kernels.exports.msm_recode(
+      indicesAt, points, scalarsAt,
+      first, step,
+      this.#addendsAt,
+      this.words.byteOffset, this.references.byteOffset, this.lastBits.byteOffset, this.count,
+    );
   }
 }

@@ -138,8 +138,15 @@ describe('BucketMsm', () => {
   });
 
   it('an MSM is correct for positive and negative scalars of every bit length, with narrow, wide and unequal windows', () => {
-    const logarithms = smallLogarithms(MAGNITUDES.length);
-    const lists = [MAGNITUDES, MAGNITUDES.map((magnitude) => R - magnitude)];
+    // These scalars differ from r / 2 or from r in one 64-bit word, or borrow from one when they are subtracted from r.
+    const boundaries = [0n, 64n, 128n, 192n].flatMap((bit) => [
+      R / 2n + (1n << bit),
+      R / 2n - (1n << bit),
+      BigInt.asUintN(Number(bit), R) + 1n,
+    ]);
+    const magnitudes = [...MAGNITUDES, ...boundaries];
+    const logarithms = smallLogarithms(magnitudes.length);
+    const lists = [magnitudes, magnitudes.map((magnitude) => R - magnitude)];
     const expected = lists.map((list) => expectedMsm('g1', logarithms, list));
     const shapes: MsmShape[] = [
       ...[16, 23, 32, 84].map((passes) => ({ ...plainShape('g1'), passes })),

@@ -16,7 +16,7 @@ import { invariant } from '../../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point } from '../../bn254/index.ts';
 import { BATCH, type Kernels, RECODED_WORDS, WORDS_BYTES } from '../../kernels/index.ts';
 import { align, GROUPS, type GroupName, NEGATIVE, pointBytes } from '../../msm/groups.ts';
-import { Recoder, SCALAR_BITS } from '../../msm/recode.ts';
+import { RecodedScalars, recodedScalarsBytes, SCALAR_BITS } from '../../msm/recode.ts';
 import { SlotBatch, slotBatchBytes } from '../../msm/slot-batch.ts';
 import { writeWords } from '../../polynomials/kernel-memory.ts';
 import { PointSlots, pointSlotsBytes } from './point-slots.ts';
@@ -151,7 +151,7 @@ function writePoint(kernels: Kernels, coordinates: readonly bigint[], at: number
 
 /** Returns the size in bytes of the scratch space that `multiplyFixedBase` needs for either group. */
 export function multiplyWorkBytes(kernels: Kernels): number {
-  return align(BATCH * RECODED_WORDS * 4) + pointSlotsBytes(kernels, 'g2', BATCH);
+  return align(4 * BATCH) + recodedScalarsBytes(BATCH) + pointSlotsBytes(kernels, 'g2', BATCH);
 }
 
 /**
@@ -175,33 +175,31 @@ export function multiplyFixedBase(
     workAt + multiplyWorkBytes(kernels) <= kernels.memory.buffer.byteLength,
     'the scratch space for fixed-base multiplication must fit in kernel memory',
   );
-  const { buffer } = kernels.memory;
-  const recoded = new Uint32Array(buffer, workAt, BATCH * RECODED_WORDS);
-  const slots = new PointSlots(kernels, table.group, count, workAt + align(BATCH * RECODED_WORDS * 4));
+  const indices = new Uint32Array(kernels.memory.buffer, workAt, count);
+  for (let i = 0; i < count; i++) indices[i] = i;
+  const recodedAt = workAt + align(4 * BATCH);
+  const layout = { spacingBits: table.windowBits, stored: table.windows, widths: [table.windowBits] };
+  const recoded = new RecodedScalars(kernels, layout, BATCH, recodedAt);
+  const slots = new PointSlots(kernels, table.group, count, recodedAt + recodedScalarsBytes(BATCH));
 
-  recode(table, new Uint32Array(buffer, scalarsAt, 8 * count), count, recoded);
+  // A scalar's reference is its slot.
+  recoded.append({ indicesAt: workAt, points: count }, scalarsAt, 0, 1);
   for (let window = 0; window < table.windows; window++) {
-    addWindow(table, window, recoded, slots, count, pointBytes(GROUPS[table.group], kernels.cellBytes));
+    addWindow(table, window, recoded, slots, pointBytes(GROUPS[table.group], kernels.cellBytes));
     slots.flush();
   }
   return slots.encode(0, count);
 }
 
-function recode({ windowBits, windows }: FixedBaseShape, scalars: Uint32Array, count: number, to: Uint32Array): void {
-  const recoder = new Recoder({ spacingBits: windowBits, stored: windows, widths: [windowBits] });
-  for (let i = 0; i < count; i++) recoder.recode(scalars, 8 * i, to, RECODED_WORDS * i);
-}
-
 /**
- * For each of the `count` scalars in `recoded`, looks up the table point for its digit at position `window`, and
+ * For each recoded scalar, looks up the table point for its digit at position `window`, and
  * schedules the addition of that point to the scalar's slot. Skips zero digits. `bytes` is the size of one table point.
  */
 function addWindow(
   table: FixedBaseTable,
   window: number,
-  recoded: Uint32Array,
+  { count, words, references }: RecodedScalars,
   slots: SlotBatch,
-  count: number,
   bytes: number,
 ): void {
   const { windowBits } = table;
@@ -214,12 +212,13 @@ function addWindow(
   // The window's entries start at digit 1. Compute the reference (address / 16) that an entry for digit 0 would have.
   const reference = table.at / 16 + (window * half - 1) * step;
   for (let i = 0, word = first; i < count; i++, word += RECODED_WORDS) {
-    const low = (recoded[word] as number) >>> shift;
-    const high = ((recoded[word + 1] as number) << 1) << (31 - shift);
+    const low = (words[word] as number) >>> shift;
+    const high = ((words[word + 1] as number) << 1) << (31 - shift);
     const digit = ((low | high) & mask) - half;
     if (digit === 0) continue;
     const operand = digit > 0 ? reference + digit * step : (reference - digit * step) | NEGATIVE;
-    if (slots.isEmpty(i)) slots.copy(i, operand);
-    else slots.add(i, operand);
+    const slot = references[i] as number;
+    if (slots.isEmpty(slot)) slots.copy(slot, operand);
+    else slots.add(slot, operand);
   }
 }
