@@ -1,6 +1,6 @@
 /**
- * Generates the inner loops of an MSM. `KernelExports` describes their parameters. The same loops over typed arrays took
- * a sixth of a proof in the `avx2` tier.
+ * Generates the inner loops of an MSM. `KernelExports` describes their parameters. As a loop over typed arrays,
+ * `msm_collect` alone took a sixth of a proof in the `avx2` tier.
  */
 import { R } from '../../src/common/index.ts';
 import { BATCH, HASH_MULTIPLIER, RECODED_WORDS, WORDS_BYTES } from '../../src/prover/kernels/layout-constants.ts';

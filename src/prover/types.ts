@@ -330,7 +330,8 @@ export interface Prover extends AsyncDisposable {
   /**
    * Creates a proof for any circom circuit and verifies the proof before returning. Rejects with `invalid_input` for a
    * missing or malformed signal, `unsatisfied_constraint`, `prover_timeout`, or `prover_aborted` if `signal` aborts.
-   * If the proof is invalid, rejects with `key_refused` if the key has an invalid point, and else with `self_check_failed`.
+   * If the proof is invalid, the `wasm` and `webgpu` backends reject with `key_refused` if the key has an invalid point,
+   * and else with `self_check_failed`.
    */
   prove(circuit: CircuitArtifacts, input: CircuitInput, options?: ProveOptions): Promise<ProveResult>;
   /**

@@ -20,7 +20,7 @@ metadata:
 {{- if include "zkraft.isRunning" $ }}
 {{- $poolLabels := printf "%s\nzkraft.dev/pool: %q" $labels $name }}
 {{- $this := dict "root" $ "placement" $pool "image" .image "target" (eq .backend "webgpu" | ternary "worker-gpu" "worker") }}
-{{- /* Beside the cache, the data directory holds key checks and a GPU driver's compiled shaders. */}}
+{{- /* Beside the cache, the data directory holds a GPU driver's compiled shaders. */}}
 {{- $dataGiB := add .cacheGiB 2 }}
 {{- /* The command backend writes keys and witnesses to the temporary directory. */}}
 {{- $tmpGiB := eq .backend "command" | ternary $dataGiB 1 }}

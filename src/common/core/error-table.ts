@@ -766,8 +766,8 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     2,
-    'The proving or verification key is well-formed but unsafe to use: it allows forged proofs, or its components are inconsistent.',
-    'use a key from a verified ceremony',
+    'The proving or verification key is well-formed but unsafe to use: it allows forged proofs, has an invalid point, or its components are inconsistent.',
+    'use an intact key from a verified ceremony',
   ),
   compile_failed: badInput(
     'The circom compiler could not compile the circuit. The message contains the compiler output.',

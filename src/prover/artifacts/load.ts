@@ -2,7 +2,7 @@
  * Loads circuits from a store or from files, and copies circuits between stores.
  *
  * Stored data is not trusted. Loading checks blob digests, the sizes and counts in the manifest, and the header of the
- * proving key. A prover validates the key's points and coefficients when it first uses the key.
+ * proving key. A prover checks the key's coefficients, and that its points are on their curves, when it first uses the key.
  */
 
 import { requireObject, ZkraftError } from '../../common/core/index.ts';

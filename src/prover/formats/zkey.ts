@@ -439,7 +439,8 @@ function checkB2Points(bytes: Uint8Array, code: ErrorCode): void {
 
 /** Throws an error with `code` that names an invalid point of a proving key. */
 export function rejectPoint(name: string, reason: string, code: ErrorCode): never {
-  throw new ZkraftError(code, `the proving key's ${name} ${reason}`, { field: name });
+  const remedy = 'get the key again from a source that you trust, or run the circuit setup again';
+  throw new ZkraftError(code, `the proving key's ${name} ${reason}`, { field: name, remedy });
 }
 
 /**

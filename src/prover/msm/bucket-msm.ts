@@ -103,7 +103,8 @@ export class BucketMsm {
   /**
    * Multiplies each point of `tables` by its scalar, and adds the products to the running total. `scalarsAt` is the
    * address of an array of canonical 32-byte little-endian scalars, which the tables' scalar indices refer to.
-   * An MSM with a plain shape also accepts a precomputed table, and ignores its multiples.
+   * A negative index omits its entry. An MSM with a plain shape also accepts a precomputed table, and ignores its
+   * multiples.
    */
   add(tables: readonly PointTable[], scalarsAt: number): void {
     const recoded = this.#recoded;
@@ -133,8 +134,8 @@ export class BucketMsm {
 
   #requireFit(table: Omit<PointTable, 'at' | 'indicesAt'>): void {
     const { group, spacingBits, stored } = this.#shape;
-    const hasMultiples = stored === 1 || (table.spacingBits === spacingBits && table.stored === stored);
-    if (table.group !== group || !hasMultiples) {
+    const fitsShape = stored === 1 || (table.spacingBits === spacingBits && table.stored === stored);
+    if (table.group !== group || !fitsShape) {
       throw new RangeError('the table must have the same group, spacing and number of multiples as the MSM');
     }
     if (table.points > this.#pointsMax) {

@@ -12,15 +12,15 @@ import { plannedCost, SCAN_COST, withoutMultiples } from './plan.ts';
 import { magnitudeBits, SCALAR_WORDS } from './recode.ts';
 import { SlotBatch, slotBatchBytes } from './slot-batch.ts';
 import { QUEUE_SLOTS, SlotQueue, slotQueueBytes } from './slot-queue.ts';
-import { fullScalarsOf, OMITTED, type PointTable } from './table.ts';
+import { fullScalarsOf, type PointTable } from './table.ts';
 
 /** Maximum number of cells that one search examines. The table is at most half full, so few searches need more. */
 export const PROBES_MAX = 16;
 /** Limit on the number of sums. An unused level of a sparse tree has about 250 different values. */
 export const SUMS_MAX = 4096;
 /**
- * A batch can add only one point to each sum, so it rarely fills up. If it has this many operations, an inversion of its
- * own is cheaper than queuing the next points.
+ * A batch can add only one point to each sum. If a point's group is already in the batch, and the batch has this many
+ * operations, flushing the batch is cheaper than queuing the point.
  */
 const EARLY_BATCH_MIN = 128;
 
@@ -59,12 +59,12 @@ export interface GroupedTerms {
  * Returns the layout of the scratch space of `groupEqualScalars` for a table of `points` entries. The result occupies
  * the first `resultBytes` bytes and has at most `sumsMax` sums. The rest of the `bytes` bytes can then be reused.
  */
-export function groupingWork(kernels: KernelSizes, group: GroupName, points: number) {
+export function groupingWork(kernels: KernelSizes, curveGroup: GroupName, points: number) {
   const sumsMax = Math.min(SUMS_MAX, Math.floor(points / 2));
   const sumIndicesOffset = align(4 * points);
   const queueOffset = sumIndicesOffset + align(4 * sumsMax);
   const batchOffset = queueOffset + slotQueueBytes(sumsMax);
-  const resultBytes = batchOffset + slotBatchBytes(kernels, GROUPS[group], sumsMax + QUEUE_SLOTS);
+  const resultBytes = batchOffset + slotBatchBytes(kernels, GROUPS[curveGroup], sumsMax + QUEUE_SLOTS);
   const bytes = resultBytes + cellBytesOf(points);
   return { sumsMax, sumIndicesOffset, queueOffset, batchOffset, resultBytes, bytes };
 }
@@ -83,8 +83,8 @@ export function groupEqualScalars(
   workAt: number,
 ): GroupedTerms | undefined {
   const { buffer } = kernels.memory;
-  const { group, points } = table;
-  const work = groupingWork(kernels, group, points);
+  const { group: curveGroup, points } = table;
+  const work = groupingWork(kernels, curveGroup, points);
   const scalars = new Uint32Array(buffer, scalarsAt);
   const indices = new Int32Array(buffer, table.indicesAt, points);
   const links = new Int32Array(buffer, workAt, points);
@@ -99,7 +99,7 @@ export function groupEqualScalars(
   const groupedCost = SCAN_COST * points + groups.entries + plannedCost(plain, remaining);
   if (groupedCost >= plannedCost(table, fullScalars)) return undefined;
 
-  const batch = new SlotBatch(kernels, GROUPS[group], work.sumsMax + QUEUE_SLOTS, workAt + work.batchOffset);
+  const batch = new SlotBatch(kernels, GROUPS[curveGroup], work.sumsMax + QUEUE_SLOTS, workAt + work.batchOffset);
   const queue = new SlotQueue(batch, work.sumsMax, workAt + work.queueOffset);
   const sumIndices = new Int32Array(buffer, workAt + work.sumIndicesOffset, groups.count);
   const entryStep = table.stored * batch.referenceStep;
@@ -123,8 +123,8 @@ export function groupEqualScalars(
     queue.schedule(~index, referenceTo(table.at) + entry * entryStep);
   }
   queue.drain();
-  // A table cannot hold the point at infinity.
-  for (let slot = 0; slot < groups.count; slot++) if (batch.isEmpty(slot)) sumIndices[slot] = OMITTED;
+  // A table cannot hold the point at infinity, so omit such a sum.
+  for (let slot = 0; slot < groups.count; slot++) if (batch.isEmpty(slot)) sumIndices[slot] = -1;
   const rest = { ...table, indicesAt: links.byteOffset };
   const sums = { ...plain, points: groups.count, at: 16 * batch.firstReference, indicesAt: sumIndices.byteOffset };
   return { tables: [rest, sums], fullScalars: remaining, additions: batch.additions };

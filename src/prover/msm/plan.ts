@@ -157,8 +157,8 @@ export const widestShape = (group: GroupName, points: number): MsmShape => ({
 });
 
 /**
- * Returns an MSM's number of `buckets` in all sets, and its `total` number of point slots. Besides the buckets, the slots hold the
- * result of the current `BucketMsm.add` call, the running total, and temporary sums of queued points.
+ * Returns an MSM's number of `buckets` in all sets, and its `total` number of point slots. Besides the buckets, the slots
+ * hold the result of the current `BucketMsm.add` call, the running total, and temporary sums of queued points.
  */
 export const slotsOf = (shape: MsmShape): { readonly buckets: number; readonly total: number } => {
   const buckets = (shape.sets ?? 1) * bucketsOf(Math.max(...digitWidths(shape)));

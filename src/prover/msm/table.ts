@@ -19,14 +19,9 @@ export interface PointTable extends TableShape {
   readonly points: number;
   /** Address of the entries. It must be 16-byte aligned. */
   readonly at: number;
-  /**
-   * Address of an array with one signed 32-bit scalar index per entry. The indices are in ascending order, except that
-   * any negative index omits its entry from an MSM.
-   */
+  /** Address of an array with one 32-bit scalar index per entry. In a key's table, the indices are in ascending order. */
   readonly indicesAt: number;
 }
-
-export const OMITTED = -1;
 
 /** Returns a descriptor for the entries [from, to) of `table`. No data is copied. */
 export function sliceTable({ cellBytes }: Kernels, table: PointTable, from: number, to: number): PointTable {
@@ -46,12 +41,11 @@ export const fullScalarsOf = (bits: number): number =>
  * address of the scalar array. The result is 0 only if all scalars are zero.
  */
 export function countFullScalars({ memory }: Kernels, table: PointTable, scalarsAt: number): number {
-  const indices = new Int32Array(memory.buffer, table.indicesAt, table.points);
+  const indices = new Uint32Array(memory.buffer, table.indicesAt, table.points);
   const scalars = new Uint32Array(memory.buffer, scalarsAt);
   let total = 0;
   for (let entry = 0; entry < indices.length; entry++) {
-    const index = indices[entry] as number;
-    if (index >= 0) total += fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * index));
+    total += fullScalarsOf(magnitudeBits(scalars, SCALAR_WORDS * (indices[entry] as number)));
   }
   return total;
 }

@@ -67,12 +67,12 @@ export function estimateMsms(kernels: Kernels, circuit: PreparedCircuit, at: num
 }
 
 /**
- * Returns the next parts of the MSMs, after the first `started` entries of each. The threads
- * finish at about the same time if each takes the next part whenever it is free. `initialCosts` has one entry per
- * thread: the cost of the work on the quotient that the thread does first.
+ * Returns the next parts of the MSMs, after the first `started` entries of each. The threads finish at about the same
+ * time if each takes the next part whenever it is free. `initialCosts` has one entry per thread: the cost of the work on
+ * the quotient that the thread does first.
  *
- * The parts follow the order of `MSM_NAMES`, except that two threads begin with H if the quotient is finished. H is
- * usually the largest MSM, so one thread can often compute all of it while the other computes the rest.
+ * The parts follow the order of `MSM_NAMES`, except that two threads begin with H if the quotient is finished or about to
+ * finish. H is usually the largest MSM, so one thread can often compute all of it while the other computes the rest.
  *
  * For more than two threads, the parts of H are left to a later call, so that every thread gets a part of H and of the
  * other MSMs. Otherwise, some threads would only wait for the quotient, and a poor estimate would delay the whole proof.

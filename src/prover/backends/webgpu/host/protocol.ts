@@ -76,7 +76,7 @@ export interface GpuCalls extends KeyCalls {
 
 interface KeyCalls {
   readonly 'has-key': { readonly args: { readonly digest: string }; readonly result: boolean };
-  /** Uploads a proving key, possibly evicting other keys. The caller must already have validated the key's points. */
+  /** Uploads a proving key, possibly evicting other keys. The threads must have loaded it, so that its points are on their curves. */
   readonly 'load-key': {
     readonly args: { readonly digest: string; readonly zkey: BinaryFile };
     readonly result: undefined;
