@@ -3,7 +3,7 @@
  * `msm_collect` alone took a sixth of a proof in the `avx2` tier.
  */
 import { R } from '../../src/common/index.ts';
-import { BATCH, HASH_MULTIPLIER, RECODED_WORDS, WORDS_BYTES } from '../../src/prover/kernels/layout-constants.ts';
+import { BATCH, RECODED_WORDS, WORDS_BYTES } from '../../src/prover/kernels/layout-constants.ts';
 import { get, plus, step } from './control.ts';
 
 /** An expression, the name of a variable, or a constant. */
@@ -121,9 +121,12 @@ function collectKernel(): string {
   ${get('point')})`;
 }
 
+/** 2^64 divided by the golden ratio, the multiplier of Knuth's multiplicative hashing. */
+const GOLDEN_RATIO = 0x9e37_79b9_7f4a_7c15n;
+
 /** Generates `msm_link`, which finds repeated scalars with a hash table. */
 function linkKernel(): string {
-  const parameters = ['indices', 'count', 'stride', 'scalars', 'links', 'cells', 'cellBits', 'probesMax'];
+  const parameters = ['indices', 'count', 'stride', 'scalars', 'links', 'key', 'cells', 'cellBits', 'probesMax'];
   const locals = ['i', 'at', 'hash', 'probe', 'cell', 'first', 'repeats'];
   const scalarAt = (position: string): string =>
     element('scalars', i32('load', element('indices', i32('mul', position, 'stride'))), WORDS_BYTES);
@@ -133,12 +136,16 @@ function linkKernel(): string {
     return `(i64.eqz ${differences.reduce((all, next) => `(i64.or ${all} ${next})`)})`;
   };
   const isNear = (value: bigint): string => wordsAre(1, (word) => wordOf(value, word));
-  const multiplier = wordOf(HASH_MULTIPLIER, 0);
-  const hash = WORDS.reduce((hash, name) => `(i64.mul (i64.xor ${hash} ${get(name)}) ${multiplier})`, '(i64.const 0)');
+  // Thorup's vector multiply-shift: the sum of the 32-bit words, each multiplied by a 64-bit word of the key.
+  const sum = Array.from({ length: WORDS_BYTES / 4 }, (_, word) => {
+    return `(i64.mul (i64.load32_u offset=${4 * word} ${get('at')}) (i64.load offset=${8 * word} ${get('key')}))`;
+  }).reduce((all, next) => `(i64.add ${all} ${next})`);
+  // The sum is linear, so with some keys, consecutive scalars would get neighbouring cells. This step scatters them.
+  const hash = `(i64.mul (i64.xor ${get('sum')} (i64.shr_u ${get('sum')} (i64.const 32))) ${wordOf(GOLDEN_RATIO, 0)})`;
   const home = i32('shr_u', 'hash', i32('sub', 32, 'cellBits'));
   const cellMask = plus(i32('shl', 1, 'cellBits'), -1);
   return `(func $msm_link (export "msm_link") ${declare('param', parameters)} (result i32)
-  ${declare('local', locals)} ${declare('local', WORDS, 'i64')}
+  ${declare('local', locals)} ${declare('local', [...WORDS, 'sum'], 'i64')}
   (block $done (loop $scalars
     (br_if $done ${i32('eq', 'i', 'count')})
     ${i32('store', element('links', 'i'), 1)}
@@ -146,6 +153,7 @@ function linkKernel(): string {
     ${LOAD_WORDS}
     (block $next
       (br_if $next ${i32('or', isNear(0n), isNear(R))})
+      ${set('sum', sum)}
       ${set('hash', `(i32.wrap_i64 (i64.shr_u ${hash} (i64.const 32)))`)}
       ${set('probe', 0)}
       (loop $probes

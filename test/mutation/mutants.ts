@@ -10,9 +10,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
   ...CEREMONY_MUTANTS,
   {
+    id: 'grouping-hash-predictable',
+    description: 'The hash function of the search for repeats has no random key.',
+    edits: [{ file: 'src/prover/msm/equal-scalars.ts', find: 'secureRandomBytes(HASH_KEY_BYTES)', replace: '[1]' }],
+  },
+  {
     id: 'grouping-search-unbounded',
     description: 'Scalars with equal hashes make the search for repeats take quadratic time.',
-    edits: [{ file: 'src/prover/msm/equal-scalars.ts', find: 'cellBits, PROBES_MAX)', replace: 'cellBits, count)' }],
+    edits: [{ file: 'src/prover/msm/equal-scalars.ts', find: 'cellBits, PROBES_MAX,', replace: 'cellBits, count,' }],
   },
   {
     id: 'unversioned-rule',

@@ -306,6 +306,7 @@ export interface KernelExports extends PairingExports {
    * - `indices`, `stride`, `scalars`: scalar i is `scalars[indices[i * stride]]`. An index has 4 bytes, and a scalar 32.
    * - `links`: receives a signed 32-bit word for each scalar. For a repeat, that is the bitwise complement of the position
    *   of its first occurrence, and so negative. For any other scalar, it is the number of occurrences.
+   * - `key`: the address of 64 random bytes, which select the hash function.
    * - `cells`: a hash table of 8 * 2^`cellBits` bytes, which must be zeros.
    * - `probesMax`: the number of cells after which the search for a scalar ends, as if that scalar had no repeats.
    */
@@ -315,6 +316,7 @@ export interface KernelExports extends PairingExports {
     stride: number,
     scalars: number,
     links: number,
+    key: number,
     cells: number,
     cellBits: number,
     probesMax: number,

@@ -51,9 +51,6 @@ export const BATCH = 1024;
 /** Number of 32-bit words in a recoded scalar. The ninth word allows the top window to extend beyond bit 255. */
 export const RECODED_WORDS = 9;
 
-/** The multiplier of the hash function in `msm_link`: 2^64 divided by the golden ratio, as Knuth recommends. */
-export const HASH_MULTIPLIER = 0x9e37_79b9_7f4a_7c15n;
-
 /**
  * Bytes reserved for a precomputed NTT twiddle factor: five multiples of the factor, 40 bytes each, plus padding to a
  * 16-byte boundary. The `int2` tier reads only the first 40 bytes.

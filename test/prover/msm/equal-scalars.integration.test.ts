@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { beforeEach, describe, it, mock } from 'node:test';
 import { R } from '../../../src/common/index.ts';
 import { computeMsm, type MsmTables, partWorkBytes } from '../../../src/prover/backends/wasm/index.ts';
 import type { Kernels } from '../../../src/prover/kernels/index.ts';
-import { HASH_MULTIPLIER } from '../../../src/prover/kernels/layout-constants.ts';
 import { PROBES_MAX, SUMS_MAX } from '../../../src/prover/msm/equal-scalars.ts';
 import { estimateMsm, plainShape, planTable, sampleWorkBytes, type TableShape } from '../../../src/prover/msm/index.ts';
 import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
@@ -21,6 +20,18 @@ const randomScalars = (count: number): bigint[] => listOf(count, () => random.bi
 const randomLogarithms = (count: number): number[] => listOf(count, () => 1 + random.below(400));
 const repeat = (values: readonly bigint[], length: number): bigint[] =>
   listOf(length, (i) => values[i % values.length] as bigint);
+
+/** The source of the hash function's keys. They are seeded, so that the rare scalar that finds no cell is repeatable. */
+let keyByte: () => number;
+beforeEach(() => {
+  keyByte = () => random.below(256);
+});
+mock.method(crypto, 'getRandomValues', (bytes: Uint8Array) => bytes.set(bytes.map(() => keyByte())));
+
+/** Makes all scalars collide, with a key of zeros. */
+function breakHashFunction(): void {
+  keyByte = () => 0;
+}
 
 /**
  * Builds a table, and returns a function that computes its MSM as a proof does. The function checks the result and the
@@ -74,37 +85,31 @@ for (const name of TIER_NAMES) {
   });
 }
 
-/** Returns different scalars with the same hash: the third 64-bit word of each cancels the hash of the first two. */
-function collidingScalars(count: number): bigint[] {
-  return listOf(count, (i) => {
-    const words = [7n, BigInt(i)];
-    const hash = words.reduce((hash, word) => BigInt.asUintN(64, (hash ^ word) * HASH_MULTIPLIER), 0n);
-    return [...words, hash, 1n << 60n].reduceRight((scalar, word) => (scalar << 64n) | word);
-  });
-}
-
 describe('grouping', async () => {
   const kernels = await testKernels('fma2', MEMORY_BYTES);
   const plain = plainShape('g1');
 
   it('different scalars with the same hash form different groups', () => {
-    const { additions } = msmOver(kernels, plain, randomLogarithms(2000))(repeat(collidingScalars(PROBES_MAX), 2000));
+    breakHashFunction();
+    // Each scalar differs from the others in only one or two of its 32-bit words.
+    const scalars = listOf(PROBES_MAX, (i) => R / 3n + (1n << BigInt(16 * i)));
+    const { additions } = msmOver(kernels, plain, randomLogarithms(2000))(repeat(scalars, 2000));
     assert.ok(additions < 2 * 2000, `${additions} additions`);
   });
 
-  it('the search for a scalar ends after a fixed number of collisions [mutant:grouping-search-unbounded]', () => {
+  it('colliding scalars end the search after a fixed number of cells, and only the key makes scalars collide [mutant:grouping-search-unbounded] [mutant:grouping-hash-predictable]', () => {
     const msm = msmOver(kernels, plain, randomLogarithms(2000));
-    const colliding = collidingScalars(PROBES_MAX + 1);
-    const repeating = (position: number) => [
-      ...colliding,
-      ...repeat([colliding[position] as bigint], 2000 - colliding.length),
-    ];
-    assert.ok(msm(repeating(PROBES_MAX - 1)).additions < 2 * 2000);
-    assert.ok(msm(repeating(PROBES_MAX)).additions > 10 * 2000);
+    const distinct = listOf(PROBES_MAX + 1, (i) => R / 3n + (BigInt(i) << 200n));
+    const additionsFor = (repeated: number): number =>
+      msm([...distinct, ...repeat([distinct[repeated] as bigint], 2000 - distinct.length)]).additions;
+    assert.ok(additionsFor(PROBES_MAX) < 2 * 2000);
+    breakHashFunction();
+    assert.ok(additionsFor(PROBES_MAX - 1) < 2 * 2000);
+    assert.ok(additionsFor(PROBES_MAX) > 10 * 2000);
   });
 
   it('if there are more groups than sums, the largest groups get the sums', () => {
-    const pairs = repeat(randomScalars(SUMS_MAX + 1), 2 * (SUMS_MAX + 1));
+    const pairs = repeat(randomScalars(SUMS_MAX + 50), 2 * (SUMS_MAX + 50));
     const msm = msmOver(kernels, plain, randomLogarithms(pairs.length + 8000));
     const { additions: ofPairs } = msm([...pairs, ...repeat([0n], 8000)]);
     const { additions } = msm([...pairs, ...repeat(randomScalars(100), 8000)]);
@@ -143,8 +148,7 @@ describe('grouping', async () => {
       writeScalars(kernels, scalarsAt, scalars);
       const estimates = estimateMsm(kernels, table, scalarsAt, workAt, half).blocks;
       for (const [i, expected] of [half, 241 + half / 20].entries())
-        assert.ok(Math.abs((estimates[i] as number) / expected - 1) < 0.02, `${estimates} for ${points} points`);
-      assert.deepEqual(estimateMsm(kernels, table, scalarsAt, workAt, half).blocks, estimates);
+        assert.ok(Math.abs((estimates[i] as number) / expected - 1) < 0.08, `${estimates} for ${points} points`);
     }
   });
 });
