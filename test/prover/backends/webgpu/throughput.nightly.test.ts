@@ -26,8 +26,11 @@ async function measure(host: SimulatedHost, load: Load, durationMs: number, proo
     timesMs.push(host.nowMs);
     onGpu += Number(backend === 'webgpu');
   }
-  const ms = (timesMs[Math.floor(2.5 * proofs)] as number) - (timesMs[Math.floor(proofs / 2)] as number);
-  return { perSecond: (2_000 * proofs) / ms, gpuShare: onGpu / timesMs.length, slots: undefined };
+  // A batch yields its results in order, so a slow proof holds back many. The measurement begins and ends with such a burst.
+  const endOfBurst = (item: number): number => timesMs.lastIndexOf(timesMs[Math.floor(item)] as number);
+  const [from, to] = [endOfBurst(proofs / 2), endOfBurst(2.5 * proofs)];
+  const ms = (timesMs[to] as number) - (timesMs[from] as number);
+  return { perSecond: (1_000 * (to - from)) / ms, gpuShare: onGpu / timesMs.length, slots: undefined };
 }
 
 describe('simulated threads and a simulated GPU with 30 ms of latency reach 85% of the sum of their speeds', () => {
