@@ -73,10 +73,13 @@ export class Terminal {
     return !this.json && this.#streams.stderr.isTTY === true;
   }
 
-  /** Shows a progress bar until it is stopped, or until the command prints its result or ends. */
-  progress(title: string): Progress {
+  /**
+   * Shows a progress bar until it is stopped, or until the command prints its result or ends. Where no bar can be drawn,
+   * counts become occasional lines. With `logsStages`, so do the stages.
+   */
+  progress(title: string, { logsStages = false } = {}): Progress {
     const stream = this.#streams.stderr;
-    if (!this.hasBars) return this.#progressLines(title);
+    if (!this.hasBars) return this.#progressLines(title, logsStages);
     const { MultiBar, Presets } = createRequire(import.meta.url)('cli-progress') as typeof import('cli-progress');
     // Unlike a SingleBar, a MultiBar draws on the cursor's current line, so it continues below other output.
     const bars = new MultiBar(
@@ -109,20 +112,26 @@ export class Terminal {
     return progress;
   }
 
-  /** Reports counts as notes, for a log. A short command prints none. */
-  #progressLines(title: string): Progress {
+  /** Reports progress as notes, for a log. A short command prints none. */
+  #progressLines(title: string, logsStages: boolean): Progress {
     const meter = new ProgressMeter();
     let intervalMs = LINE_INTERVAL_MS_MIN;
     let printedMs = performance.now();
-    const count: Progress['count'] = (done, total, unit, perSecond) => {
+    const log = (text: string): void => {
       const nowMs = performance.now();
-      const text = meter.describeCount(done, total, unit, nowMs, perSecond);
       if (nowMs - printedMs < intervalMs) return;
       printedMs = nowMs;
       intervalMs = Math.min(2 * intervalMs, LINE_INTERVAL_MS_MAX);
       this.note(`${title}: ${text}`);
     };
-    return { update: () => {}, count, stop: () => {} };
+    return {
+      update: (fraction, stage) => {
+        if (logsStages) log(meter.describeStage(fraction, stage, performance.now()));
+      },
+      count: (done, total, unit, perSecond) =>
+        log(meter.describeCount(done, total, unit, performance.now(), perSecond)),
+      stop: () => {},
+    };
   }
 
   /**
@@ -189,6 +198,8 @@ export class ProgressMeter {
   #done = 0;
 
   describeStage(fraction: number, stage: string, nowMs: number): string {
+    // The stages that precede the work, such as a download, say nothing about its speed.
+    if (fraction === 0) this.#first = undefined;
     const speed = this.#speed(fraction, nowMs);
     return speed === undefined ? stage : `${stage}, ${timeLeft((1 - fraction) / speed)}`;
   }

@@ -20,6 +20,18 @@ test('the time remaining is measured again when a new stage restarts the bar', (
   assert.equal(meter.describeStage(0.25, 'setup', 10_000), 'setup, 6 s left');
 });
 
+test('without a terminal, stages become occasional lines on request, whose estimate ignores the preparation', (t) => {
+  let [nowMs, output] = [0, ''];
+  t.mock.method(performance, 'now', () => nowMs);
+  const stream = { write: (text: string) => (output += text) } as unknown as never;
+  const terminal = new Terminal(false, { stdout: stream, stderr: stream });
+  const bars = [terminal.progress('Silent'), terminal.progress('Bench', { logsStages: true })];
+  for (; nowMs <= 40_000; nowMs += 1_000) {
+    for (const bar of bars) bar.update(Math.max(0, nowMs - 10_000) / 64_000, 'timing');
+  }
+  assert.equal(output, 'Bench: timing\nBench: timing, 59 s left\nBench: timing, 39 s left\n');
+});
+
 test('a note erases the bar first, and an error removes a bar that the command did not stop', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let output = '';
