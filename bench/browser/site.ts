@@ -2,10 +2,12 @@
 import { cp, mkdir, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
+import { builtInCircuit, type FixtureContext } from '../circuits/fixtures.ts';
 import { count, usage } from '../harness/flags.ts';
 import { snarkjsFile } from '../prover/snarkjs-curve.ts';
 import { type Site, serveSite } from './server.ts';
 
+/** Returns the page and the libraries, without a circuit. */
 export function timingSite(): Site {
   const snarkjs = dirname(dirname(snarkjsFile()));
   return {
@@ -17,10 +19,16 @@ export function timingSite(): Site {
   };
 }
 
+/** Returns the whole page. Generates its sample circuit in `cacheDir` on first use. */
+export async function siteWithSample(cacheDir: string, context: FixtureContext): Promise<Site> {
+  const { zkey, wasm, input } = await builtInCircuit('merkle-20', cacheDir, context);
+  return { ...timingSite(), 'sample.zkey': zkey, 'sample.wasm': wasm, 'sample.json': input };
+}
+
 /** Serves the page on the port in `--port`. Rejects with `usage` or `port_in_use`. */
-export async function serveTimingPage(flag: string | undefined): ReturnType<typeof serveSite> {
+export async function serveTimingPage(site: Site, flag: string | undefined): ReturnType<typeof serveSite> {
   const port = flag === undefined ? undefined : count(65_535)(flag, 'port');
-  return await serveSite(timingSite(), { port }).catch(({ code }) => {
+  return await serveSite(site, { port }).catch(({ code }) => {
     const remedy = 'choose another, or omit --port';
     if (code !== 'EADDRINUSE') throw usage('port', `${port} cannot be used (${code})`, remedy);
     throw new ZkraftError('port_in_use', `port ${port} is in use`, { field: 'port', remedy });
@@ -28,13 +36,13 @@ export async function serveTimingPage(flag: string | undefined): ReturnType<type
 }
 
 /** Copies the page to a directory. Rejects with `file_exists` if the directory is not empty. */
-export async function writeTimingPage(directory: string): Promise<void> {
+export async function writeTimingPage(site: Site, directory: string): Promise<void> {
   await mkdir(directory, { recursive: true });
   if ((await readdir(directory)).length > 0) {
     const remedy = 'choose an empty or new directory';
     throw new ZkraftError('file_exists', `--out ${directory} is not empty`, { field: 'out', remedy });
   }
-  for (const [name, source] of Object.entries(timingSite())) {
+  for (const [name, source] of Object.entries(site)) {
     await cp(source, join(directory, name), { recursive: true, dereference: true });
   }
 }

@@ -1,4 +1,5 @@
 /** What the measuring code in a page is asked for, and what it returns. Both Node and the pages load this module. */
+import { median } from '../harness/statistics.ts';
 
 export interface TimingRequest {
   /** A key of `PROVERS`. */
@@ -33,6 +34,10 @@ export interface Timings {
 }
 
 export const LATER_PROOFS = 4;
+
+/** Returns the one sample that a page gives: the time of its first proof, or the median of its later proofs. */
+export const proofMs = ({ proofs }: Timings, which: 'first' | 'later'): number =>
+  median((which === 'later' ? proofs.slice(1) : proofs.slice(0, 1)).map(({ wallMs }) => wallMs));
 
 /** Returns the time after which a measurement counts as hung. snarkjs needs about 0.1 s per proof and MB of the key. */
 export const timeLimitMs = (zkeyBytes: number): number => 120_000 + Math.round(zkeyBytes / 200);

@@ -1,9 +1,18 @@
 /** Turns the samples of `zkraft bench circuits --browser` into a report. */
-import type { Timings } from '../browser/timings.ts';
-import type { Findings, Headline, Result, Row } from '../harness/report.ts';
-import { comparisonText, median, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import { proofMs, type Timings } from '../browser/timings.ts';
+import { answersOf, summaryOf } from '../harness/comparison.ts';
+import {
+  type Answer,
+  type Estimate,
+  estimateIn,
+  type Findings,
+  figuresOf,
+  formatEstimate,
+  type Result,
+  type Row,
+} from '../harness/report.ts';
+import { median, ratioOf, significant, sum, timingOf } from '../harness/statistics.ts';
 import type { BROWSER_MEASURES } from '../options.ts';
-import type { CircuitRun } from './report.ts';
 
 type Measure = (typeof BROWSER_MEASURES)[number];
 
@@ -22,7 +31,8 @@ export interface BrowserSample extends Timings {
 /** The samples of one circuit in one browser. */
 export interface BrowserRun {
   readonly browser: string;
-  readonly facts: Omit<CircuitRun, 'threads'>;
+  readonly facts: { readonly circuit: string; readonly constraints: number; readonly zkey_bytes: number };
+  /** The samples of each prover and kind are in the order of their rounds. */
   readonly samples: readonly BrowserSample[];
 }
 
@@ -41,23 +51,21 @@ const NOTES: Readonly<Record<Measure, string>> = {
     "Added memory: the peak growth of Chromium's processes (PSS without files) over up to five proofs, in runs that are not timed. Memory ratio: zkraft's over snarkjs's.",
 };
 
-/** Returns a row for each prover that has samples. `figuresOf` also gets the samples of the other prover, if any. */
+/** Returns a row for each prover that has samples. `summarize` also gets the samples of the other prover, if any. */
 function rowsOf(
   samples: readonly BrowserSample[],
-  figuresOf: (own: BrowserSample[], baseline: boolean, other: BrowserSample[]) => Row['figures'],
+  summarize: (own: BrowserSample[], baseline: boolean, other: BrowserSample[]) => Row['figures'],
 ): Row[] {
   return (['zkraft', 'snarkjs'] as const).flatMap((prover) => {
     const own = samples.filter((sample) => sample.prover === prover);
     const other = samples.filter((sample) => sample.prover !== prover);
     const baseline = prover === 'snarkjs';
-    return own[0] ? [{ name: own[0].name, baseline, figures: figuresOf(own, baseline, other) }] : [];
+    return own[0] ? [{ name: own[0].name, baseline, figures: summarize(own, baseline, other) }] : [];
   });
 }
 
 function timeRows(measure: keyof typeof TIMES, samples: readonly BrowserSample[]): Row[] {
-  const timeOf = ({ proofs }: BrowserSample): Sample => ({
-    wallMs: median((measure === 'later' ? proofs.slice(1) : proofs.slice(0, 1)).map(({ wallMs }) => wallMs)),
-  });
+  const timeOf = (sample: BrowserSample) => ({ wallMs: proofMs(sample, measure === 'later' ? 'later' : 'first') });
   return rowsOf(
     samples.filter(({ kind }) => kind === TIMES[measure].kind),
     (own, baseline, other) => ({
@@ -73,53 +81,55 @@ function medianOf(values: readonly (number | undefined)[]): number | undefined {
   return known.length > 0 ? significant(median(known), 4) : undefined;
 }
 
+/** Returns the ratio of two provers' added memory, unless a sample is missing or shows no growth. */
+function memoryRatioOf(...provers: (readonly BrowserSample[])[]): Estimate | undefined {
+  const [own = [], other = []] = provers.map((samples) => samples.flatMap(({ addedMb }) => addedMb ?? []));
+  const isComparable = [own, other].every((sizes) => sizes.length > 0 && sizes.every((mb) => mb > 0));
+  return isComparable ? ratioOf(own, other) : undefined;
+}
+
 function costRows(samples: readonly BrowserSample[]): Row[] {
   return rowsOf(samples, (own, baseline, other) => {
-    const [ownMb, otherMb] = [own, other].map((some) => medianOf(some.map(({ addedMb }) => addedMb)));
     const timed = own.filter(({ kind }) => kind !== 'memory');
     const counts = timed.flatMap(({ longTasks }) => longTasks ?? []);
+    const memoryRatio = baseline ? undefined : memoryRatioOf(own, other);
     return {
       code_kb: significant(Math.max(...own.map(({ codeBytes }) => codeBytes)) / 1000, 4),
       longest_stall_ms: medianOf(timed.filter(({ kind }) => kind === timed[0]?.kind).map(({ stallMs }) => stallMs)),
-      long_tasks: counts.length > 0 ? counts.reduce((sum, count) => sum + count) : undefined,
-      added_memory_mb: ownMb,
-      memory_ratio: !baseline && ownMb && otherMb ? significant(ownMb / otherMb, 3) : undefined,
+      long_tasks: counts.length > 0 ? sum(counts) : undefined,
+      added_memory_mb: medianOf(own.map(({ addedMb }) => addedMb)),
+      ...(memoryRatio && figuresOf('memory_ratio', memoryRatio)),
     };
   });
 }
 
-export function browserFindings(measures: readonly Measure[], runs: readonly BrowserRun[]): Findings {
-  const times = measures.filter((measure) => measure !== 'memory');
-  const summary: Row[] = [];
-  const results = runs.flatMap(({ browser, facts, samples }) => {
-    const resultOf = (measure: string, title: string, rows: Row[]): Result => ({
-      title: `${title} of ${facts.circuit} in ${browser}`,
-      params: { measure, ...facts, browser },
-      rows,
-    });
-    const timed = times.map((measure) => resultOf(measure, TIMES[measure].title, timeRows(measure, samples)));
-    if (timed[0]?.rows[0]?.baseline === false) {
-      const figures = timed.flatMap(({ params: { measure }, rows: [ours, theirs] }) => [
-        [`${measure}_ms`, ours?.figures.wall_ms],
-        [`${measure}_speedup`, theirs?.figures.ratio_wall],
-      ]);
-      summary.push({ name: `${facts.circuit}, ${browser.split(' ')[0]}`, figures: Object.fromEntries(figures) });
-    }
-    return [...timed, resultOf('costs', 'costs', costRows(samples))];
+/** Returns no answer for a result without the added memory. */
+function memoryAnswers({ title, rows: [first] }: Result): Answer[] {
+  const [addedMb, ratio] = ['added_memory_mb', 'memory_ratio'].map((key) => first && estimateIn(first.figures, key));
+  if (addedMb === undefined) return [];
+  const comparison = ratio ? `, ${formatEstimate('ratio', ratio)} times as much as snarkjs` : '';
+  return [{ subject: title, figure: `${first?.name} adds ${formatEstimate('_mb', addedMb)}${comparison}` }];
+}
+
+function tablesOf(measures: readonly Measure[], { browser, facts, samples }: BrowserRun): Result[] {
+  const tableOf = (measure: string, title: string, rows: Row[]): Result => ({
+    title: `${title} of ${facts.circuit} in ${browser.split(' ')[0]}`,
+    params: { measure, ...facts, browser },
+    rows,
   });
-  const [headline, beside] = results.slice(0, times.length).map(({ title, rows }) => ({
-    subject: title,
-    figure: comparisonText(rows),
-  }));
-  const [{ title, rows }] = results as [Result];
-  const memory: Headline = {
-    subject: title,
-    figure: `${Math.round(rows[0]?.figures.added_memory_mb ?? 0)} MiB with ${rows[0]?.name}`,
-  };
+  const times = measures.filter((measure) => measure !== 'memory');
+  return [
+    ...times.map((measure) => tableOf(measure, TIMES[measure].title, timeRows(measure, samples))),
+    tableOf('costs', 'costs', costRows(samples)),
+  ];
+}
+
+export function browserFindings(measures: readonly Measure[], runs: readonly BrowserRun[]): Findings {
+  const results = runs.flatMap((run) => tablesOf(measures, run));
+  const summary = summaryOf(results);
   return {
-    headline: headline ?? memory,
-    beside,
-    results: summary.length > 0 ? [{ title: 'summary for zkraft', params: {}, rows: summary }, ...results] : results,
+    answers: results.flatMap((result) => [...answersOf(result), ...memoryAnswers(result)]),
+    results: summary.rows.length > 0 ? [summary, ...results] : results,
     notes: [
       "Each run uses a new browser without isolation headers. Every proof includes its witness, and zkraft's includes its verification.",
       ...measures.map((measure) => NOTES[measure]),

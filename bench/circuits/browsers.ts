@@ -8,15 +8,18 @@ import { LATER_PROOFS, type TimingRequest, type Timings, timeLimitMs } from '../
 import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
 import type { Findings } from '../harness/report.ts';
+import { interleave } from '../harness/statistics.ts';
 import { BROWSER_MEASURES, type BrowserName, type Options, selectMeasures } from '../options.ts';
 import { snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import { type BrowserRun, type BrowserSample, browserFindings } from './browser-report.ts';
 import type { CircuitPaths } from './files.ts';
-import { checkProofs, LONG_SAMPLE_MS } from './measure.ts';
-import { selectedCircuits } from './selection.ts';
+import { checkProofs } from './measure.ts';
+import { prepareCircuit, selectCircuits } from './selection.ts';
 
-const DEFAULT_CIRCUITS = ['semaphore-20', 'sha256'] as const;
-const DEFAULT_RUNS = 5;
+/** One browser run gives both. Each other measure needs runs of its own. */
+const DEFAULT_MEASURES = ['later', 'first'];
+/** The time for one circuit in one browser, unless the least number of rounds takes longer. */
+const BUDGET_MS = 75_000;
 
 /** Measures each circuit in each browser, and saves the findings after each. */
 export async function circuitsInBrowsers(
@@ -24,21 +27,26 @@ export async function circuitsInBrowsers(
   options: Options<'circuits'>,
   context: BenchContext,
 ): Promise<Findings> {
-  const measures = selectMeasures(options, BROWSER_MEASURES, 'with --browser');
+  const measures = selectMeasures(
+    { measures: options.measures ?? DEFAULT_MEASURES },
+    BROWSER_MEASURES,
+    'with --browser',
+  );
   if (measures.join() === 'memory' && names.join() !== 'chromium') {
     throw usage('measures', 'must include a time, because memory is measured only in Chromium');
   }
   const browsers: Browser[] = [];
   for (const name of names) browsers.push(await findBrowser(name, context.signal));
   const runs: BrowserRun[] = [];
-  for await (const { paths, facts, part } of selectedCircuits(options, DEFAULT_CIRCUITS, context)) {
+  for (const circuit of selectCircuits(options, 'semaphore-20', context)) {
+    const { paths, facts } = await prepareCircuit(circuit);
     for (const [i, browser] of browsers.entries()) {
       const kinds = (['cold', 'warmed', 'memory'] as const).filter((kind) => {
         if (kind === 'cold') return measures.includes('first') || measures.includes('later');
         return measures.includes(kind) && (kind !== 'memory' || browser.name === 'chromium');
       });
       const plan = { browser, kinds, hasLater: measures.includes('later'), timeoutMs: timeLimitMs(facts.zkey_bytes) };
-      const samples = await takeSamples(plan, paths, options, partOf(part, i, browsers.length));
+      const samples = await takeSamples(plan, paths, options, partOf(circuit.part, i, browsers.length));
       runs.push({ browser: browser.title, facts, samples });
       await context.save(browserFindings(measures, runs));
     }
@@ -60,7 +68,7 @@ async function takeSamples(
   options: Options<'circuits'>,
   { signal, onProgress }: BenchContext,
 ): Promise<BrowserSample[]> {
-  const { runs = DEFAULT_RUNS, contenders, threads } = options;
+  const { runs = { budgetMs: BUDGET_MS }, contenders, threads } = options;
   const libraries = timingSite();
   const site = { ...libraries, 'circuit.zkey': paths.zkey, 'circuit.wasm': paths.wasm };
   const circuit = {
@@ -70,24 +78,20 @@ async function takeSamples(
   };
   const isLibrary = (file: string) => file === libraries['snarkjs.min.js'] || file.startsWith(`${libraries.zkraft}/`);
   const steps = kinds.flatMap((kind) => contenders.map((prover) => ({ kind, prover })));
-  const samples: BrowserSample[] = [];
-  for (let round = 0; round < runs; round++) {
-    for (const [i, { kind, prover }] of steps.entries()) {
-      if (options.runs === undefined && (samples[i]?.proofs[0]?.wallMs ?? 0) >= LONG_SAMPLE_MS) continue;
-      onProgress(
-        (round + i / steps.length) / runs,
-        `${prover} in ${browser.title} (${kind}), run ${round + 1} of ${runs}`,
-      );
-      const laterProofs = { cold: hasLater ? LATER_PROOFS : 0, warmed: 0, memory: LATER_PROOFS }[kind];
-      const params: TimingRequest = { ...circuit, prover, threads, warms: kind === 'warmed', laterProofs };
-      const page = { site, module: 'measure.js', params, timeoutMs, measuresMemory: kind === 'memory', signal };
-      const { value, files, addedMb } = await runInBrowser<Timings>(browser, page);
-      let codeBytes = 0;
-      for (const file of [...files].filter(isLibrary)) codeBytes += gzipSync(await readFile(file)).length;
-      const name = prover === 'zkraft' ? `zkraft ${VERSION} (${value.tier})` : `snarkjs ${versionOf(snarkjsFile())}`;
-      samples.push({ ...value, kind, prover, name, codeBytes, addedMb });
-    }
-  }
+  const operations = steps.map(({ kind, prover }) => async (): Promise<BrowserSample> => {
+    const laterProofs = { cold: hasLater ? LATER_PROOFS : 0, warmed: 0, memory: LATER_PROOFS }[kind];
+    const params: TimingRequest = { ...circuit, prover, threads, warms: kind === 'warmed', laterProofs };
+    const page = { site, module: 'measure.js', params, timeoutMs, measuresMemory: kind === 'memory', signal };
+    const { value, files, addedMb } = await runInBrowser<Timings>(browser, page);
+    let codeBytes = 0;
+    for (const file of [...files].filter(isLibrary)) codeBytes += gzipSync(await readFile(file)).length;
+    const name = prover === 'zkraft' ? `zkraft ${VERSION} (${value.tier})` : `snarkjs ${versionOf(snarkjsFile())}`;
+    return { ...value, kind, prover, name, codeBytes, addedMb };
+  });
+  const series = await interleave(operations, 0, runs, (fraction, i) =>
+    onProgress(fraction, `${steps[i]?.prover} in ${browser.title}`),
+  );
+  const samples = series.flat().map(({ value }) => value);
   onProgress(1, 'verifying the proofs');
   await checkProofs(
     paths,

@@ -19,7 +19,7 @@ import {
   singlePartySetup,
 } from '../../src/prover/internal.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import type { CEREMONY_CIRCUITS, CIRCUIT_NAMES, OwnCircuit, SparseCircuitName } from '../options.ts';
+import type { CIRCUIT_NAMES, MerkleCircuitName, OwnCircuit, SparseCircuitName } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
 import { downloadKey, type PinnedPackage, type PublishedKey, unpackPackage } from './npm-package.ts';
@@ -46,13 +46,15 @@ export const element = (label: string): bigint => integerOf(sha256(label)) % R;
 
 const integerOf = (bigEndian: Uint8Array): bigint => BigInt(`0x${Buffer.from(bigEndian).toString('hex')}`);
 
-const merkle: BuiltInCircuit = {
-  source: () => builtInSource('merkle-20'),
+const merkle = (name: MerkleCircuitName): BuiltInCircuit => ({
+  source: () => builtInSource(name),
   async input() {
-    const leaves = Array.from({ length: 32 }, (_, i) => element(`leaf ${i}`));
-    return (await MerkleTree.build({ depth: 20, leaves, threads: 0 })).circuitInput(21, element('external hash'));
+    const depth = Number(name.split('-').at(-1));
+    const leaves = Array.from({ length: Math.min(32, 2 ** depth) }, (_, i) => element(`leaf ${i}`));
+    const tree = await MerkleTree.build({ depth, leaves, threads: 0 });
+    return tree.circuitInput(21 % leaves.length, element('external hash'));
   },
-};
+});
 
 /** The number of keys in a sparse tree. It determines how many levels of a path are in use. */
 export const SPARSE_KEYS = 10_000;
@@ -215,10 +217,9 @@ const email = zkEmail(
   },
 );
 
-export type CircuitName = (typeof CIRCUIT_NAMES)[number] | SparseCircuitName;
+export type CircuitName = (typeof CIRCUIT_NAMES)[number] | MerkleCircuitName | SparseCircuitName;
 
 const BUILT_IN = {
-  'merkle-20': merkle,
   'merkle-append-20-256': { source: () => builtInSource('merkle-append-20-256') },
   'semaphore-20': semaphore,
   sha256: sha256Circuit,
@@ -233,14 +234,18 @@ const BUILT_IN = {
 };
 
 const isSparse = (name: string): name is SparseCircuitName => name.startsWith('merkle-sparse-');
+const isMerkle = (name: string): name is MerkleCircuitName => /^merkle-\d+$/.test(name);
 
 /** Compiles a circuit. `directory` receives the sources that it downloads. */
 export async function compileBuiltIn(
-  name: (typeof CEREMONY_CIRCUITS)[number] | SparseCircuitName,
+  name: Exclude<CircuitName, 'semaphore-20' | 'authv2'> | 'merkle-append-20-256',
   directory: string,
   context: FixtureContext,
 ): Promise<Record<'r1cs' | 'wasm', Uint8Array>> {
-  const source = await (isSparse(name) ? sparse(name) : BUILT_IN[name]).source(directory, context);
+  const source = await (isSparse(name) ? sparse(name) : isMerkle(name) ? merkle(name) : BUILT_IN[name]).source(
+    directory,
+    context,
+  );
   context.onStage('compiling');
   // The symbols of a large circuit have hundreds of megabytes, and are not needed.
   const symPath = join(directory, 'circuit.sym');
@@ -298,7 +303,7 @@ export async function builtInCircuit(
 ): Promise<CircuitPaths> {
   const create = async (directory: string): Promise<void> => {
     await mkdir(directory);
-    const circuit = isSparse(name) ? sparse(name) : BUILT_IN[name];
+    const circuit = isSparse(name) ? sparse(name) : isMerkle(name) ? merkle(name) : BUILT_IN[name];
     const json = JSON.stringify(await circuit.input(), (_, value) => (typeof value === 'bigint' ? `${value}` : value));
     await writeFile(pathsIn(directory).input, json);
     await writeKey(name, directory, context);

@@ -4,27 +4,24 @@
  */
 import type { BenchContext } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import type { Findings, Result } from '../harness/report.ts';
-import { allCores, CIRCUIT_NAMES, type Options } from '../options.ts';
+import type { Findings } from '../harness/report.ts';
+import { allCores, type Options } from '../options.ts';
 import { circuitsInBrowsers } from './browsers.ts';
 import { measureCircuit, measuresOf } from './measure.ts';
-import { circuitFindings, circuitResult } from './report.ts';
-import { selectedCircuits } from './selection.ts';
-
-const DEFAULT_CIRCUITS = CIRCUIT_NAMES.slice(0, 4);
+import { type CircuitSamples, circuitFindings } from './report.ts';
+import { prepareCircuit, selectCircuits } from './selection.ts';
 
 /** Measures each circuit, and saves the findings after each. */
 export async function circuits(options: Options<'circuits'>, context: BenchContext): Promise<Findings> {
   if (options.browser) return await circuitsInBrowsers(options.browser, options, context);
   const { threads = allCores(), node: executable = process.execPath } = options;
-  const { signal } = context;
   const measures = measuresOf(options);
-  const node = (await runMeasured(executable, ['--print', 'process.versions.node'], signal)).stdout.trim();
-  const results: Result[][] = [];
-  for await (const { paths, facts, part } of selectedCircuits(options, DEFAULT_CIRCUITS, context)) {
-    const samples = await measureCircuit(paths, options, part);
-    results.push(measures.map((measure) => circuitResult({ ...facts, threads }, measure, samples)));
-    await context.save(circuitFindings(node, measures, results));
+  const node = (await runMeasured(executable, ['--print', 'process.versions.node'], context.signal)).stdout.trim();
+  const measured: CircuitSamples[] = [];
+  for (const circuit of selectCircuits(options, 'merkle-20', context)) {
+    const { paths, facts } = await prepareCircuit(circuit);
+    measured.push({ run: { ...facts, threads }, samples: await measureCircuit(paths, options, circuit.part) });
+    await context.save(circuitFindings(node, measures, measured));
   }
-  return circuitFindings(node, measures, results);
+  return circuitFindings(node, measures, measured);
 }

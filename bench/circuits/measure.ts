@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { KernelChoice, Prover } from '../../src/prover/internal.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
-import { runMeasured } from '../harness/external-process.ts';
+import { runMeasured, watchChildrenCpu } from '../harness/external-process.ts';
 import { usage } from '../harness/flags.ts';
-import type { Sample } from '../harness/statistics.ts';
+import { watchOtherLoad } from '../harness/machine.ts';
+import { interleave, type Sample } from '../harness/statistics.ts';
 import { allCores, CIRCUIT_MEASURES, type Options, selectMeasures } from '../options.ts';
-import { type RunningContender, startContender } from '../prover/compare.ts';
+import { type RunningContender, startContender, summaryOf } from '../prover/compare.ts';
 import { describeOurs } from '../prover/ours.ts';
 import { loadSnarkjs, snarkjsArgs, snarkjsFile, versionOf } from '../prover/snarkjs-curve.ts';
 import type { CircuitPaths } from './files.ts';
@@ -17,49 +18,40 @@ import { type CircuitSample, type Claim, MEASURES, type Measure, type ProverName
 type CircuitsOptions = Options<'circuits'>;
 type MeasureContext = Pick<BenchContext, 'main' | 'workDir' | 'signal' | 'onProgress'>;
 
-/** One way of running one prover. Each round of the benchmark takes one sample from every step. */
+/** One turn of a round. It starts new processes, and returns one sample for each. */
 interface Step {
-  readonly prover: ProverName;
-  readonly measures: readonly [Measure, ...Measure[]];
-  sample(round: number): Promise<Omit<CircuitSample, 'prover' | 'measures'>>;
-  close?(): Promise<void>;
+  readonly title: string;
+  take(): Promise<CircuitSample[]>;
+}
+
+/** A command of one prover. */
+interface Command extends Pick<CircuitSample, 'prover' | 'measure'> {
+  call(): Promise<Omit<CircuitSample, 'prover' | 'measure'>>;
 }
 
 /** Returns zkraft's name in the samples of each kernel tier, with that tier. */
 function tiersOf({ kernel: [first = 'auto', ...further] }: CircuitsOptions): (readonly [ProverName, KernelChoice])[] {
-  return [['zkraft', first], ...further.map((kernel) => [`zkraft with ${kernel}`, kernel] as const)];
+  return [['zkraft', first], ...[...new Set(further)].map((kernel) => [`zkraft with ${kernel}`, kernel] as const)];
 }
 
-/** A warm measure with a prover, the contender that its process runs, and its kernel tier, by default the first. */
-type WarmStep = readonly [Measure, ProverName, contender: string, kernel?: KernelChoice];
-
-function warmSteps(options: CircuitsOptions): WarmStep[] {
-  const proving = (measure: Measure): WarmStep[] => [
-    ...tiersOf(options).map(([prover, kernel]): WarmStep => [measure, prover, 'circuit', kernel]),
-    [measure, 'snarkjs', 'snarkjs circuit'],
-  ];
-  return [
-    ['witness', 'zkraft', 'circuit witness'],
-    ['witness', 'original calculator', 'circuit witness'],
-    ...proving('warm'),
-    ...proving('task'),
-    ['task', 'zkraft without tables', 'circuit'],
-  ];
-}
-
-const DEFAULT_RUNS = 3;
+/** The time for the rounds of one circuit. With the verification, a default run stays below two minutes. */
+const BUDGET_MS = 90_000;
+const DEFAULT_MEASURES = ['task', 'first'];
 const WARM_UP_SAMPLES = 12;
 const WARM_UP_MS = 3_000;
-/**
- * A sample this long needs no warm-up, because V8 optimizes the hot code in a small part of the time. It also averages
- * out brief changes in load, so it is repeated only if `--runs` is set.
- */
-export const LONG_SAMPLE_MS = 20_000;
+/** A sample this long needs no warm-up, because V8 optimizes the hot code in a small part of the time. */
+const LONG_SAMPLE_MS = 20_000;
+/** Least time for which the warm processes of a round take samples in turn. */
+const ALTERNATION_MS = 2_500;
 
 /** Returns the measures to take. Throws `usage` if there are none. */
 export function measuresOf(options: CircuitsOptions): Measure[] {
   const { contenders, rapidsnark } = options;
-  const measures = selectMeasures(options, CIRCUIT_MEASURES, 'without --browser');
+  const measures = selectMeasures(
+    { measures: options.measures ?? DEFAULT_MEASURES },
+    CIRCUIT_MEASURES,
+    'without --browser',
+  );
   const selected: Measure[] = measures.filter((measure) => measure !== 'witness' || contenders.includes('zkraft'));
   // rapidsnark's command cannot compute a witness or keep a key loaded, so it has a measure of its own.
   if (rapidsnark !== undefined) return [...selected, 'wtns'];
@@ -77,37 +69,50 @@ export async function measureCircuit(
   options: CircuitsOptions,
   context: MeasureContext,
 ): Promise<CircuitSample[]> {
-  const { runs = DEFAULT_RUNS, contenders } = options;
-  const steps = [
-    ...commandSteps(paths, options, context),
-    ...warmSteps(options).map((step) => warmStep(step, paths, options, context.signal)),
-  ]
-    .filter(({ measures }) => measures.some((measure) => measuresOf(options).includes(measure)))
-    .filter(({ prover }) => prover === 'rapidsnark' || contenders.includes(prover === 'snarkjs' ? prover : 'zkraft'));
-  const samples: CircuitSample[] = [];
-  try {
-    for (let round = 0; round < runs; round++) {
-      for (const [i, { prover, measures, sample }] of steps.entries()) {
-        if (options.runs === undefined && (samples[i]?.wallMs ?? 0) >= LONG_SAMPLE_MS) continue;
-        const stage = `${MEASURES[measures[0]].title} (${prover}), run ${round + 1} of ${runs}`;
-        context.onProgress((round + i / steps.length) / runs, stage);
-        samples.push({ prover, measures, ...(await sample(round)) });
-      }
-    }
-  } finally {
-    for (const step of steps) await step.close?.();
-  }
+  const measures = measuresOf(options);
+  const commands = commandsOf(paths, options, context).filter(
+    (command) => isSelected(command.prover, options) && measures.includes(command.measure),
+  );
+  const steps: Step[] = [
+    ...commands.map(({ call, ...command }) => ({
+      title: `${MEASURES[command.measure].title} of ${command.prover}`,
+      take: async () => [{ ...command, ...(await call()) }],
+    })),
+    ...WARM_MEASURES.filter((measure) => measures.includes(measure)).map((measure) => ({
+      title: `${MEASURES[measure].title}s`,
+      take: () => sampleWarm(measure, paths, options, context.signal),
+    })),
+  ];
+  const series = await interleave(
+    steps.map((step) => () => takeWithLoad(step)),
+    0,
+    options.runs ?? { budgetMs: BUDGET_MS },
+    (fraction, i) => context.onProgress(fraction, `timing ${steps[i]?.title}`),
+  );
+  const samples = series.flat().flatMap(({ value }) => value);
   context.onProgress(1, 'verifying the proofs');
-  const proofs = samples.filter(({ measures }) => !measures.includes('witness'));
+  const proofs = samples.filter(({ measure }) => measure !== 'witness');
   await checkProofs(paths, proofs);
   return samples;
 }
 
-/** Returns the steps that time a whole process. */
-function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Step[] {
+const isSelected = (prover: ProverName, { contenders }: CircuitsOptions): boolean =>
+  prover === 'rapidsnark' || contenders.includes(prover === 'snarkjs' ? prover : 'zkraft');
+
+/** Adds the load of other processes to the samples of a step, where the system reports the CPU time of children. */
+async function takeWithLoad(step: Step): Promise<CircuitSample[]> {
+  const [otherLoad, childrenCpu] = [watchOtherLoad(), watchChildrenCpu()];
+  const samples = await step.take();
+  const ownCpuMs = childrenCpu();
+  const otherLoadPercent = ownCpuMs === undefined ? undefined : otherLoad(ownCpuMs);
+  return samples.map((sample) => ({ ...sample, otherLoadPercent }));
+}
+
+/** Returns the commands whose whole process is timed. */
+function commandsOf(paths: CircuitPaths, options: CircuitsOptions, context: MeasureContext): Command[] {
   const { node = process.execPath, threads = allCores(), rapidsnark = '' } = options;
   const { workDir, main, signal } = context;
-  const [out, dataDir] = [join(workDir, 'out'), join(workDir, 'data')];
+  const out = join(workDir, 'out');
   const [proofPath, publicPath] = [join(out, 'proof.json'), join(out, 'public.json')];
 
   async function call(name: string, command: string, args: readonly string[]) {
@@ -125,20 +130,10 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
     const { stdout, ...sample } = await call(`zkraft ${VERSION}`, node, [
       ...[...main.args, 'prove', '--zkey', paths.zkey, ...witness, '--out', out],
       // The proofs are discarded, so a development key is harmless.
-      ...['--allow-insecure-key', '--threads', `${threads}`, '--zkp-kernel', kernel, '--data-dir', dataDir, '--json'],
+      ...['--allow-insecure-key', '--threads', `${threads}`, '--zkp-kernel', kernel, '--data-dir', workDir, '--json'],
     ]);
     const printed = JSON.parse(stdout) as Pick<Prover, 'backend' | 'kernel'> & { timings_ms: { loadMs: number } };
     return { ...sample, ...describeOurs(printed), loadMs: printed.timings_ms.loadMs };
-  }
-
-  async function firstCall(kernel: KernelChoice, witness?: string[]) {
-    await rm(dataDir, { recursive: true, force: true });
-    return await callZkraft(kernel, witness);
-  }
-
-  async function repeatCall(kernel: KernelChoice, round: number) {
-    if (round === 0 && !measuresOf(options).includes('first')) await firstCall(kernel);
-    return await callZkraft(kernel);
   }
 
   async function callSnarkjs() {
@@ -148,55 +143,77 @@ function commandSteps(paths: CircuitPaths, options: CircuitsOptions, context: Me
 
   const callRapidsnark = () => call('rapidsnark', rapidsnark, [paths.zkey, paths.wtns, proofPath, publicPath]);
 
-  const ours = (measure: Measure, sample: (kernel: KernelChoice, round: number) => ReturnType<Step['sample']>) =>
-    tiersOf(options).map(
-      ([prover, kernel]): Step => ({ prover, measures: [measure], sample: (round) => sample(kernel, round) }),
-    );
+  const ours = (measure: Measure, callWith: (kernel: KernelChoice) => ReturnType<Command['call']>): Command[] =>
+    tiersOf(options).map(([prover, kernel]) => ({ prover, measure, call: () => callWith(kernel) }));
 
   return [
-    ...ours('first', (kernel) => firstCall(kernel)),
-    { prover: 'snarkjs', measures: ['first', 'repeat'], sample: callSnarkjs },
-    ...ours('repeat', repeatCall),
-    ...ours('wtns', (kernel) => firstCall(kernel, ['--wtns', paths.wtns])),
-    { prover: 'rapidsnark', measures: ['wtns'], sample: callRapidsnark },
+    ...ours('first', callZkraft),
+    { prover: 'snarkjs', measure: 'first', call: callSnarkjs },
+    ...ours('wtns', (kernel) => callZkraft(kernel, ['--wtns', paths.wtns])),
+    { prover: 'rapidsnark', measure: 'wtns', call: callRapidsnark },
   ];
 }
 
-/** Returns a step that times an operation in one long-running process, which starts in the first round. */
-function warmStep(
-  [measure, prover, contender, kernel]: WarmStep,
-  paths: CircuitPaths,
-  { node = process.execPath, threads = allCores(), kernel: [first = 'auto'] }: CircuitsOptions,
-  signal: AbortSignal,
-): Step {
-  const params = { ...paths, measure, prover };
-  // `sampleAfterWarmUp` replaces the contender's own warm-up.
-  const request = { contender, params, threads, kernel: kernel ?? first, circuitDir: '', warmUp: 0 } as const;
-  let started: RunningContender | undefined;
-  return {
-    prover,
-    measures: [measure],
-    async sample(round) {
-      started ??= await startContender(request, node, signal);
-      const sample = await (round === 0 ? sampleAfterWarmUp(started) : started.sample(round));
-      return { ...sample, name: started.ready.name, ...JSON.parse((await started.result()) ?? '') };
-    },
-    close: async () => await started?.close(),
-  };
+const WARM_MEASURES = ['witness', 'task'] as const;
+
+/** Returns the provers of a warm measure, each with the contender that its process runs and its kernel tier. */
+function warmProvers(measure: Measure, options: CircuitsOptions): (readonly [ProverName, string, KernelChoice])[] {
+  if (measure === 'witness') {
+    return (['zkraft', 'original calculator'] as const).map((prover) => [prover, 'circuit witness', 'auto']);
+  }
+  const ours = tiersOf(options).map(([prover, kernel]) => [prover, 'circuit', kernel] as const);
+  return [...ours, ['snarkjs', 'snarkjs circuit', 'auto'] as const].filter(([prover]) => isSelected(prover, options));
 }
 
-/** Warms up a new contender process and returns its first sample. */
-export async function sampleAfterWarmUp(contender: Pick<RunningContender, 'sample'>): Promise<Sample> {
+/** Starts a process for each prover, lets them take samples in turn, and returns the summary of each process. */
+async function sampleWarm(
+  measure: Measure,
+  paths: CircuitPaths,
+  options: CircuitsOptions,
+  signal: AbortSignal,
+): Promise<CircuitSample[]> {
+  const { node = process.execPath, threads = allCores() } = options;
+  const sides: { prover: ProverName; running: RunningContender; taken: Sample[] }[] = [];
+  try {
+    for (const [prover, contender, kernel] of warmProvers(measure, options)) {
+      // `warmUp` below replaces the contender's own warm-up.
+      const request = { contender, params: { ...paths, prover }, threads, kernel, circuitDir: '', warmUp: 0 };
+      const side = { prover, running: await startContender(request, node, signal), taken: [] as Sample[] };
+      sides.push(side);
+      side.taken.push(...(await warmUp(side.running)));
+    }
+    const endMs = performance.now() + ALTERNATION_MS;
+    const needsSample = ({ taken: [first] }: (typeof sides)[number]): boolean =>
+      first === undefined || (first.wallMs < LONG_SAMPLE_MS && performance.now() < endMs);
+    for (let waiting = sides.filter(needsSample); waiting.length > 0; waiting = sides.filter(needsSample)) {
+      for (const { running, taken } of waiting) taken.push(await running.sample(0));
+    }
+    const samples: CircuitSample[] = [];
+    for (const { prover, running, taken } of sides) {
+      const result = JSON.parse((await running.result()) ?? '');
+      samples.push({ prover, measure, name: running.ready.name, ...summaryOf(taken), ...result });
+    }
+    return samples;
+  } finally {
+    for (const { running } of sides) await running.close();
+  }
+}
+
+/** Warms up a new contender process. Returns its first operation as a sample if that was too long to need a warm-up. */
+export async function warmUp(contender: Pick<RunningContender, 'sample'>): Promise<Sample[]> {
   for (let taken = 0, elapsedMs = 0; taken < WARM_UP_SAMPLES && elapsedMs < WARM_UP_MS; taken++) {
     const sample = await contender.sample(0);
-    if (taken === 0 && sample.wallMs >= LONG_SAMPLE_MS) return sample;
+    if (taken === 0 && sample.wallMs >= LONG_SAMPLE_MS) return [sample];
     elapsedMs += sample.wallMs;
   }
-  return await contender.sample(0);
+  return [];
 }
 
 /** Throws `bench_failed` unless snarkjs accepts every proof and all proofs have the same public signals. */
-export async function checkProofs(paths: CircuitPaths, samples: readonly (Claim & { name: string })[]): Promise<void> {
+export async function checkProofs(
+  paths: Pick<CircuitPaths, 'verificationKey'>,
+  samples: readonly (Claim & { name: string })[],
+): Promise<void> {
   const verificationKey = await readJson(paths.verificationKey);
   const { snarkjs } = await loadSnarkjs(1);
   for (const { name, proof, publicSignals } of samples) {

@@ -1,16 +1,15 @@
 /** Turns the samples of `zkraft bench circuits` into results, one for each circuit and measure. */
 import type { KernelChoice } from '../../src/prover/internal.ts';
-import { stallWarnings } from '../harness/machine.ts';
-import type { Findings, Headline, Result, Row } from '../harness/report.ts';
-import { comparisonText, median, type Sample, significant, timingOf } from '../harness/statistics.ts';
+import { answersOf, summaryOf } from '../harness/comparison.ts';
+import { peakOtherLoad } from '../harness/machine.ts';
+import type { Findings, Result } from '../harness/report.ts';
+import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
 
 /** The measures. All rows of a measure do the same work. */
 export const MEASURES = {
   first: { title: 'first call', note: 'A first call is a whole process that computes the witness and the proof.' },
-  repeat: { title: 'repeat call', note: 'A repeat call is a whole process with the cache that the first call left.' },
   wtns: { title: 'call with a finished witness', note: 'A call with a finished witness is a whole process.' },
   witness: { title: 'warm witness', note: 'A warm witness uses one thread, and is byte-identical to that of snarkjs.' },
-  warm: { title: 'warm proof', note: 'A warm proof excludes the witness, and the key is already loaded.' },
   task: {
     title: 'warm task',
     note: 'A warm task is a witness and its proof in a running process that has the key loaded, as on a worker.',
@@ -18,17 +17,17 @@ export const MEASURES = {
 } as const;
 export type Measure = keyof typeof MEASURES;
 
-/** zkraft and its baselines. The last three are zkraft without one of its optimizations, or with a further kernel tier. */
-export type ProverName =
-  | 'zkraft'
-  | 'snarkjs'
-  | 'rapidsnark'
-  | 'original calculator'
-  | 'zkraft without tables'
-  | `zkraft with ${KernelChoice}`;
+/** zkraft and its baselines. The last two are zkraft without its faster witness calculator, and with a further kernel tier. */
+export type ProverName = 'zkraft' | 'snarkjs' | 'rapidsnark' | 'original calculator' | `zkraft with ${KernelChoice}`;
 
 /** Whether a prover's row comes first, in zkraft's colour. */
 const isOurs = (prover: ProverName): boolean => prover.startsWith('zkraft');
+
+/** Returns the provers that have samples, zkraft first. */
+function proversOf(samples: readonly CircuitSample[]): ProverName[] {
+  const provers = samples.map(({ prover }) => prover);
+  return [...new Set([...provers.filter(isOurs), ...provers])];
+}
 
 /** A proof and its public signals, as a prover wrote them. */
 export interface Claim {
@@ -40,15 +39,12 @@ export interface CircuitSample extends Sample, Claim {
   readonly prover: ProverName;
   /** The prover's name with its version, if the version is known. */
   readonly name: string;
-  /**
-   * The measures that include this sample. If a prover has no disk cache, its first and repeat calls do the same work,
-   * so one sample counts for both.
-   */
-  readonly measures: readonly Measure[];
+  readonly measure: Measure;
   /** Time to load the proving key. Only `zkraft prove` reports this time. */
   readonly loadMs?: number;
   /** Time that the process needed to open the files, start a prover and warm it. */
   readonly readyMs?: number;
+  readonly otherLoadPercent?: number | undefined;
 }
 
 export interface CircuitRun {
@@ -58,12 +54,17 @@ export interface CircuitRun {
   readonly threads: number;
 }
 
-export function circuitResult(run: CircuitRun, measure: Measure, all: readonly CircuitSample[]): Result {
-  const samples = all.filter(({ measures }) => measures.includes(measure));
+/** The samples of one circuit. Those of each prover and measure are in the order of the rounds. */
+export interface CircuitSamples {
+  readonly run: CircuitRun;
+  readonly samples: readonly CircuitSample[];
+}
+
+export function circuitResult({ run, samples: all }: CircuitSamples, measure: Measure): Result {
+  const samples = all.filter((sample) => sample.measure === measure);
   const samplesOf = (prover: ProverName) => samples.filter((sample) => sample.prover === prover);
   const ours = samplesOf('zkraft');
-  const provers = samples.map(({ prover }) => prover);
-  const rows = [...new Set(['zkraft' as const, ...provers.filter(isOurs), ...provers])].flatMap((prover) => {
+  const rows = proversOf(samples).flatMap((prover) => {
     const own = samplesOf(prover);
     if (own[0] === undefined) return [];
     const baseline = !isOurs(prover);
@@ -74,47 +75,24 @@ export function circuitResult(run: CircuitRun, measure: Measure, all: readonly C
       ready_ms: own[0].readyMs && significant(own[0].readyMs),
       runs: own.length,
     };
-    return { name: own[0].name, baseline, figures };
+    // Two rows can have the same kernel tier, to show the noise of the machine.
+    const isRepeated = prover !== 'zkraft' && own[0].name === ours[0]?.name;
+    return { name: isRepeated ? `${own[0].name} again` : own[0].name, baseline, figures };
   });
   return { title: `${MEASURES[measure].title} of ${run.circuit}`, params: { measure, ...run }, rows };
 }
 
-/** Builds the findings from the results of each circuit, which are in the order of `measures`. */
-export function circuitFindings(node: string, measures: readonly Measure[], circuits: readonly Result[][]): Findings {
-  const headlines = (circuits[0] ?? []).map(({ title, rows }) => ({
-    subject: title,
-    figure: comparisonText(rows.filter(({ baseline }, i) => i === 0 || baseline)),
-  }));
-  const summary = circuits.flatMap((results): Row[] => {
-    const [task, first] = [results[measures.indexOf('task')], results[measures.indexOf('first')]];
-    if (task?.rows[0]?.baseline !== false) return [];
-    const speedupOf = (result?: Result) =>
-      result?.rows.find(({ name }) => name.startsWith('snarkjs'))?.figures.ratio_wall;
-    const taskMs = task.rows[0].figures.wall_ms;
-    const figures = {
-      warm_task_ms: taskMs,
-      warm_task_speedup: speedupOf(task),
-      proofs_per_s: taskMs && significant(1_000 / taskMs),
-      first_call_ms: first?.rows[0]?.figures.wall_ms,
-      first_call_speedup: speedupOf(first),
-    };
-    return [{ name: `${task.params.circuit}`, figures }];
-  });
-  const results = circuits.flat();
-  const notes: string[] = measures.map((measure) => MEASURES[measure].note);
-  if (summary.length > 0) {
-    results.unshift({ title: 'summary for zkraft', params: {}, rows: summary });
-    notes.push(
-      "Speedup: snarkjs's time divided by zkraft's.",
-      'Proofs/s: warm tasks, one at a time. To size a host, run zkraft bench worker.',
-    );
-  }
+export function circuitFindings(
+  node: string,
+  measures: readonly Measure[],
+  circuits: readonly CircuitSamples[],
+): Findings {
+  const results = circuits.flatMap((circuit) => measures.map((measure) => circuitResult(circuit, measure)));
   return {
     node,
-    headline: headlines[0] as Headline,
-    beside: measures[0] === 'first' ? undefined : headlines[measures.indexOf('first')],
-    results,
-    notes,
-    warnings: stallWarnings(results),
+    answers: results.flatMap(answersOf),
+    results: [summaryOf(results), ...results],
+    notes: [...measures.map((measure) => MEASURES[measure].note), "Only zkraft's times include verifying the proof."],
+    otherLoadPercent: peakOtherLoad(circuits.flatMap(({ samples }) => samples)),
   };
 }

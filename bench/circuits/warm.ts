@@ -6,9 +6,9 @@ import type { CircuitInput } from '../../src/prover/internal.ts';
 import { failure } from '../harness/benchmark.ts';
 import type { Contender, ContenderFactory } from '../prover/contender.ts';
 import type { CircuitPaths } from './files.ts';
-import type { Claim, Measure, ProverName } from './report.ts';
+import type { Claim, ProverName } from './report.ts';
 
-type WarmParams = CircuitPaths & { readonly measure: Measure; readonly prover: ProverName };
+type WarmParams = CircuitPaths & { readonly prover: ProverName };
 
 /** Size of the largest file that `readFile` accepts. */
 const READ_BYTES_MAX = 2 ** 31 - 1;
@@ -55,19 +55,16 @@ export const makeCalculator: ContenderFactory = async ({ params }) => {
 export const makeOurs: ContenderFactory = async ({ params, threads, kernel }) => {
   const { circuitFromFiles, createProver } = await import('../../src/prover/internal.ts');
   const { describeOurs } = await import('../prover/ours.ts');
-  const { measure, prover: name, zkey, wasm, ...paths } = params as WarmParams;
-  const wtns = measure === 'warm' ? await readFile(paths.wtns) : undefined;
+  const { zkey, wasm, ...paths } = params as WarmParams;
   const input = await readInput(paths.input);
   const startedMs = performance.now();
-  const circuit = await circuitFromFiles({ zkey, ...(!wtns && { wasm }), allowInsecureKey: true });
-  const prover = await createProver({ threads, kernel, ...(name === 'zkraft without tables' && { tableBytesMax: 0 }) });
+  const circuit = await circuitFromFiles({ zkey, wasm, allowInsecureKey: true });
+  const prover = await createProver({ threads, kernel });
   await prover.warm(circuit);
   const readyMs = performance.now() - startedMs;
   return {
-    ...(name === 'zkraft without tables' ? { name } : describeOurs(prover)),
-    ...(wtns
-      ? timeProofs(() => prover.proveWitness(circuit, wtns))
-      : timeProofs(() => prover.prove(circuit, input), readyMs)),
+    ...describeOurs(prover),
+    ...timeProofs(() => prover.prove(circuit, input), readyMs),
     close: () => prover.close(),
   };
 };
@@ -75,12 +72,11 @@ export const makeOurs: ContenderFactory = async ({ params, threads, kernel }) =>
 export const makeSnarkjs: ContenderFactory = async ({ params, threads }) => {
   const { loadSnarkjs } = await import('../prover/snarkjs-curve.ts');
   const { snarkjs, curve, name } = await loadSnarkjs(threads);
-  const { measure, ...paths } = params as WarmParams;
+  const paths = params as WarmParams;
   const inMemory = async (path: string) => ({ type: 'mem', data: await readFile(path) }) as const;
   const zkey = (await stat(paths.zkey)).size > READ_BYTES_MAX ? paths.zkey : await inMemory(paths.zkey);
-  const file = await inMemory(measure === 'warm' ? paths.wtns : paths.wasm);
+  const wasm = await inMemory(paths.wasm);
   const input = await readInput(paths.input);
-  const prove = () =>
-    measure === 'warm' ? snarkjs.groth16.prove(zkey, file) : snarkjs.groth16.fullProve(input, file, zkey);
+  const prove = () => snarkjs.groth16.fullProve(input, wasm, zkey);
   return { name, ...timeProofs(prove), close: () => curve.terminate() };
 };

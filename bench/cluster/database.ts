@@ -1,4 +1,4 @@
-/** Queries task timings and disk usage from the cluster's database and generates historical task rows. */
+/** Queries task timings and disk usage from the cluster's database. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { ZkraftError } from '../../src/common/index.ts';
@@ -27,7 +27,6 @@ export interface DiskBytes {
 }
 
 const POLL_MS = 20;
-const HISTORY_BATCH_ROWS = 20_000;
 
 export class BenchDatabase {
   readonly #client: Client;
@@ -47,11 +46,6 @@ export class BenchDatabase {
   async serverPid(): Promise<number | undefined> {
     const { rows } = await this.#client.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
     return rows[0] && parentOf(rows[0].pid);
-  }
-
-  async count(): Promise<number> {
-    const { rows } = await this.#client.query<{ total: string }>('SELECT count(*) AS total FROM tasks');
-    return Number(rows[0]?.total);
   }
 
   /** Throws `bench_failed` if any task failed or was cancelled. */
@@ -82,13 +76,18 @@ export class BenchDatabase {
     return Number(rows[0]?.open);
   }
 
-  /** Returns the size of the tree tables, including their indexes and TOAST data, and the current WAL position. */
-  async treeBytes(): Promise<DiskBytes> {
+  /** Returns the size of the tables whose names begin with `prefix`, with their indexes, and the current WAL position. */
+  async diskBytes(prefix = ''): Promise<DiskBytes> {
     const { rows } = await this.#client.query<Record<keyof DiskBytes, string>>(
       `SELECT sum(pg_total_relation_size(relid)) AS tables, pg_current_wal_insert_lsn() - '0/0' AS wal
-       FROM pg_stat_user_tables WHERE relname LIKE 'tree%'`,
+       FROM pg_stat_user_tables WHERE starts_with(relname, $1)`,
+      [prefix],
     );
     return { tables: Number(rows[0]?.tables), wal: Number(rows[0]?.wal) };
+  }
+
+  treeBytes(): Promise<DiskBytes> {
+    return this.diskBytes('tree');
   }
 
   async completionStats(from: Date, to: Date): Promise<CompletionStats> {
@@ -136,33 +135,6 @@ export class BenchDatabase {
        FROM task_events JOIN tasks ON tasks.id = task_id WHERE kind = 'assigned' GROUP BY owner, log_index`,
     );
     return rows.map(({ owner, started, ended }) => ({ owner, startedMs: started.getTime(), endedMs: ended.getTime() }));
-  }
-
-  /** Inserts backdated copies of a completed task, with their events, to simulate a large history. */
-  async addHistory(rows: number, signal: AbortSignal): Promise<void> {
-    for (let done = 0; done < rows; done += HISTORY_BATCH_ROWS) {
-      signal.throwIfAborted();
-      const count = Math.min(HISTORY_BATCH_ROWS, rows - done);
-      const { rowCount } = await this.#client.query(
-        `WITH model AS (SELECT * FROM tasks WHERE status = 'completed' ORDER BY created_at LIMIT 1), old AS (
-           INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key,
-             priority, request_id, created_at, status, attempt, worker_id, started_at, completed_at, proof,
-             public_signals, fence_generation, fence_index)
-           SELECT gen_random_uuid(), owner, content_hash, true, circuit_id, circuit_digest, payload, group_key,
-             priority, request_id, created_at - n * interval '1 second', status, attempt,
-             worker_id, started_at - n * interval '1 second', completed_at - n * interval '1 second', proof,
-             public_signals, fence_generation, fence_index
-           FROM model, generate_series($1::int, $2::int) AS n RETURNING id, completed_at, worker_id, request_id
-         )
-         INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, worker_id, request_id)
-         SELECT id, 1, 1, kind, completed_at, 1, worker_id, request_id
-         FROM old, unnest(ARRAY['assigned', 'started', 'completed']) AS kind`,
-        [done + 1, done + count],
-      );
-      if (rowCount !== 3 * count)
-        throw new ZkraftError('bench_failed', 'cannot generate the task history: there is no completed task to copy');
-    }
-    await this.#client.query('VACUUM (ANALYZE) tasks, task_events');
   }
 
   async close(): Promise<void> {

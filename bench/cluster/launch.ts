@@ -21,7 +21,7 @@ export interface BenchCluster extends RunningCluster {
   usage(): Map<string, Usage>;
 }
 
-export interface ClusterShape {
+export interface ClusterShape extends Pick<ClusterOptions, 'reusedKeysDir'> {
   /** Depths of the Merkle circuits to publish. */
   readonly depths: readonly number[];
   /** Threads of the one worker that generates real proofs. If undefined, the cluster has no worker. */
@@ -45,7 +45,7 @@ const POLL_MS = 50;
 
 /** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
 export async function withCluster<Result>(
-  { depths, workerThreads, settings, prepare }: ClusterShape,
+  { depths, workerThreads, settings, prepare, reusedKeysDir }: ClusterShape,
   { workDir, main, signal, onProgress }: Pick<BenchContext, 'workDir' | 'main' | 'signal' | 'onProgress'>,
   body: (cluster: BenchCluster) => Promise<Result>,
 ): Promise<Result> {
@@ -64,6 +64,7 @@ export async function withCluster<Result>(
     workers: workerThreads === undefined ? 0 : 1,
     workerConcurrency: workerThreads ?? 1,
     depths,
+    ...(reusedKeysDir !== undefined && { reusedKeysDir }),
     main,
     signal,
     onProgress: () => {},

@@ -6,8 +6,9 @@ import type { Client } from '../../src/client/index.ts';
 import { VERSION, ZkraftError } from '../../src/common/index.ts';
 import type { Config, SettingKey } from '../../src/config/index.ts';
 import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
-import { describeMachine, loadWarnings, otherLoadPercent } from './machine.ts';
+import { describeMachine, disturbanceWarnings, probeOtherLoad } from './machine.ts';
 import type { Findings, Report } from './report.ts';
+import { mean } from './statistics.ts';
 
 export interface Environment {
   /** The command that starts another `zkraft` process. */
@@ -63,10 +64,11 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
       const options = parseFlags(definition.options, flags);
       const measure = await load();
       const date = new Date().toISOString();
-      const loads = [await otherLoadPercent()];
-      const reportOf = async (findings: Findings): Promise<Report> => {
-        loads.push(await otherLoadPercent());
-        const other_load_percent = Math.round(loads.reduce((sum, percent) => sum + percent) / loads.length);
+      const probes = [await probeOtherLoad()];
+      const reportOf = async ({ otherLoadPercent, ...findings }: Findings): Promise<Report> => {
+        if (otherLoadPercent === undefined) probes.push(await probeOtherLoad());
+        const other_load_percent = otherLoadPercent ?? Math.round(mean(probes));
+        const disturbingLoad = findings.isRemote ? 0 : other_load_percent;
         return {
           bench: definition.name,
           version: VERSION,
@@ -74,7 +76,7 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
           machine: { ...describeMachine(), other_load_percent },
           node: process.versions.node,
           ...findings,
-          warnings: [...loadWarnings(other_load_percent), ...(findings.warnings ?? [])],
+          warnings: [...disturbanceWarnings(disturbingLoad, findings.results[0]), ...(findings.warnings ?? [])],
         };
       };
       const workDir = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
@@ -84,7 +86,8 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
         await onReport(report);
         return report;
       } catch (error) {
-        throw environment.signal.aborted ? new ZkraftError('cancelled', 'the benchmark was cancelled') : error;
+        const isCancelled = environment.signal.aborted && !(error instanceof CleanUpError);
+        throw isCancelled ? new ZkraftError('cancelled', 'the benchmark was cancelled') : error;
       } finally {
         await rm(workDir, { recursive: true, force: true, maxRetries: 3 });
       }
@@ -97,5 +100,8 @@ export const partOf = (context: BenchContext, index: number, parts: number): Ben
   ...context,
   onProgress: (fraction, stage) => context.onProgress((index + fraction) / parts, stage),
 });
+
+/** Says what a benchmark has left behind. It is reported also after a cancellation. */
+export class CleanUpError extends ZkraftError {}
 
 export const failure = (message: string): ZkraftError => new ZkraftError('bench_failed', message);

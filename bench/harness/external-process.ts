@@ -32,7 +32,7 @@ export async function runMeasured(
   signal: AbortSignal,
 ): Promise<Sample & { readonly stdout: string }> {
   signal.throwIfAborted();
-  const ticksBefore = childrenTicks();
+  const childrenCpu = watchChildrenCpu();
   const startedMs = performance.now();
   const output = { stdout: '', stderr: '' };
   let peakKb: number | undefined;
@@ -70,14 +70,10 @@ export async function runMeasured(
     });
   });
   const wallMs = performance.now() - startedMs;
-  const ticksAfter = childrenTicks();
   return {
     stdout: output.stdout,
     wallMs,
-    cpuMs:
-      ticksBefore === undefined || ticksAfter === undefined
-        ? undefined
-        : ((ticksAfter - ticksBefore) * 1000) / TICKS_PER_SECOND,
+    cpuMs: childrenCpu(),
     peakRssMb: peakKb === undefined ? undefined : peakKb / 1024,
   };
 }
@@ -86,10 +82,14 @@ export async function runMeasured(
 export const readIntoPageCache = (path: string, signal: AbortSignal): Promise<void> =>
   finished(createReadStream(path, { signal, highWaterMark: 2 ** 20 }).resume());
 
-/** Returns the user and system CPU time of all reaped children, in clock ticks. */
-function childrenTicks(): number | undefined {
-  const fields = processStatFields('self');
-  return fields && Number(fields[13]) + Number(fields[14]);
+/** Returns a function that gives the CPU time, in milliseconds, of the child processes that have exited since this call. */
+export function watchChildrenCpu(): () => number | undefined {
+  const readMs = (): number | undefined => {
+    const fields = processStatFields('self');
+    return fields && ((Number(fields[13]) + Number(fields[14])) * 1000) / TICKS_PER_SECOND;
+  };
+  const beforeMs = readMs();
+  return () => (beforeMs === undefined ? undefined : (readMs() ?? beforeMs) - beforeMs);
 }
 
 /** Returns the peak memory of this process. On Linux, `maxRSS` would be at least the size of the parent at the fork. */

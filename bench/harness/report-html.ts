@@ -1,19 +1,19 @@
-/** Renders a report as one HTML file that needs neither scripts nor other files. */
-
+/**
+ * Renders a report as one HTML file that needs neither scripts nor other files. The first screen has the cautions, the
+ * answers and a chart of the summary. The tables and the explanations follow.
+ */
 import {
-  capitalized,
+  type Answer,
   cautionsOf,
   columnsOf,
   dateText,
-  formatNumber,
+  estimateIn,
   gpuTexts,
-  type Headline,
   headingOf,
   machineText,
   paramsText,
   type Report,
   type Result,
-  sharesOf,
 } from './report.ts';
 import { explanationsOf } from './terms.ts';
 
@@ -21,123 +21,139 @@ import { explanationsOf } from './terms.ts';
 const STYLE = `
 :root {
   color-scheme: light dark;
-  --page: #f7f7f9; --surface: #ffffff; --line: #e5e5ec; --text: #1b1b24; --muted: #626273;
-  --link: #4338ca; --busy-mark: #6366f1; --neutral-mark: #9696a6;
+  --page: #f7f7f9; --surface: #ffffff; --line: #e5e5ec; --text: #1b1b24; --muted: #626273; --link: #4338ca;
+  --busy-mark: #6366f1; --neutral-mark: #9696a6;
+  --warning-text: #80500a; --warning-fill: #fdf3dc; --bad-text: #ad1f2b; --bad-fill: #fdebec;
 }
 @media (prefers-color-scheme: dark) {
   :root {
-    --page: #111116; --surface: #19191f; --line: #2b2b35; --text: #e9e9ef; --muted: #a0a0b0;
-    --link: #a9b0fc; --busy-mark: #7f83f7; --neutral-mark: #7c7c8c;
+    --page: #111116; --surface: #19191f; --line: #2b2b35; --text: #e9e9ef; --muted: #a0a0b0; --link: #a9b0fc;
+    --busy-mark: #7f83f7; --neutral-mark: #7c7c8c;
+    --warning-text: #f2c56b; --warning-fill: #332813; --bad-text: #fba1a5; --bad-fill: #3a1b1f;
   }
 }
 body {
-  display: grid; grid-template-columns: minmax(0, 1fr); gap: 1rem; max-width: 68rem; margin: 2rem auto; padding: 0 1rem;
-  background: var(--page); color: var(--text); font: 0.875rem / 1.5 Inter, system-ui, sans-serif;
+  max-width: 74rem; margin: 1.5rem auto; padding: 0 1rem; background: var(--page); color: var(--text);
+  font: 0.875rem / 1.5 Inter, system-ui, sans-serif; overflow-wrap: anywhere; print-color-adjust: exact;
 }
-h1, h2, p { margin: 0; }
+body, .overview { display: grid; grid-template-columns: minmax(0, 1fr); gap: 1rem; }
+.overview { grid-auto-flow: column; grid-auto-columns: minmax(0, 1fr); }
+header { display: flex; flex-wrap: wrap; gap: 0 0.75rem; align-items: baseline; justify-content: space-between; }
+h1, h2, p, dl, dd, figure { margin: 0; }
 h1 { font-size: 1.375rem; font-weight: 600; letter-spacing: -0.01em; }
 h2 { font-size: 0.9375rem; font-weight: 600; }
-p, summary { color: var(--muted); }
-section { padding: 1rem 1.25rem; overflow-x: auto; border: 1px solid var(--line); border-radius: 0.625rem; background: var(--surface); }
-.headline { color: var(--link); font-size: 1.5rem; font-weight: 650; letter-spacing: -0.02em; }
-table { width: 100%; margin-top: 0.5rem; border-collapse: collapse; font-variant-numeric: tabular-nums; }
-th, td { padding: 0.5rem 0 0.5rem 1rem; text-align: right; white-space: nowrap; }
+p, dt, summary { color: var(--muted); }
+section, figure { padding: 1rem 1.25rem; border: 1px solid var(--line); border-radius: 0.625rem; background: var(--surface); }
+.caution { padding: 0.5rem 1.25rem; border-radius: 0.625rem; background: var(--warning-fill); color: var(--warning-text); font-weight: 500; }
+.failure { background: var(--bad-fill); color: var(--bad-text); }
+dl div + div { margin-top: 0.4375rem; padding-top: 0.4375rem; border-top: 1px solid var(--line); }
+dt { font-size: 0.8125rem; }
+dd { font-size: 0.9375rem; font-weight: 600; line-height: 1.35; }
+dl div:first-child dd { color: var(--link); font-size: 1.375rem; letter-spacing: -0.02em; line-height: 1.25; }
+code, pre { font: 0.8125rem / 1.5 ui-monospace, Menlo, Consolas, monospace; white-space: pre-wrap; }
+code { display: block; margin-top: 0.25rem; padding: 0.375rem 0.625rem; border-radius: 0.375rem; background: var(--page); user-select: all; }
+figure { display: flex; flex-direction: column; gap: 0.75rem; }
+figure p { font-size: 0.8125rem; }
+.row { display: grid; flex: 1; grid-template-columns: minmax(0, 1fr) auto; gap: 0.125rem 0.75rem; align-content: center; align-items: end; max-height: 5rem; }
+.row b { font-weight: 600; font-variant-numeric: tabular-nums; }
+.track { position: relative; grid-column: 1 / -1; height: 1.25rem; border-left: 1px solid var(--muted); }
+.bar { height: 100%; min-width: 2px; border-radius: 0 0.25rem 0.25rem 0; background: var(--busy-mark); }
+.baseline { background: var(--neutral-mark); }
+.interval {
+  position: absolute; top: 20%; height: 60%; box-sizing: border-box; border: solid var(--text); border-width: 0 2px;
+  background: linear-gradient(var(--text), var(--text)) center / 100% 2px no-repeat;
+}
+.cut { border-right: 0; mask: linear-gradient(to left, transparent, black 3rem); }
+section:has(table) { overflow-x: auto; }
+table { width: 100%; margin-top: 0.5rem; border-collapse: collapse; font-variant-numeric: tabular-nums; overflow-wrap: normal; }
+th, td { padding: 0.5rem 0 0.5rem 1rem; text-align: right; }
+td { white-space: nowrap; }
 thead th { color: var(--muted); font-size: 0.75rem; font-weight: 500; }
 tbody tr { border-top: 1px solid var(--line); }
 tbody th { padding-left: 0; font-weight: 500; text-align: left; }
-.chart { width: 100%; min-width: 5rem; }
-.bar { height: 0.625rem; min-width: 2px; border-radius: 0.25rem; background: var(--busy-mark); print-color-adjust: exact; }
-.baseline { background: var(--neutral-mark); }
-.headlines { display: flex; flex-wrap: wrap; gap: 1rem; }
-.headlines section { flex: 1 1 auto; }
-.headlines section + section .headline { color: var(--text); font-size: 1.125rem; line-height: 2.25rem; }
-.caution { border-left: 0.25rem solid var(--text); font-weight: 500; }
-.plot { margin: 2.5rem 1rem 3.25rem 2.75rem; }
-svg { overflow: visible; fill: var(--muted); font-size: 0.75rem; }
-svg line { stroke: var(--line); }
-.series { color: var(--busy-mark); fill: currentColor; }
-.series + .series { color: var(--text); }
-.series + .series + .series { color: var(--neutral-mark); }
-.series line { stroke: currentColor; stroke-width: 2; }
-.series text { font-weight: 600; }
 footer { display: grid; gap: 0.25rem; }
-pre { margin: 0.75rem 0 0; overflow-x: auto; }
 @media screen and (max-width: 60rem) {
   thead { display: none; }
-  tbody tr { display: grid; grid-template-columns: repeat(auto-fill, minmax(5.5rem, 1fr)); gap: 0.25rem 0.5rem; padding: 0.75rem 0; }
-  th, td { padding: 0; text-align: left; white-space: normal; }
-  tbody th, .chart { grid-column: 1 / -1; overflow-wrap: anywhere; }
-  td[data-title]::before { content: attr(data-title); display: block; color: var(--muted); font-size: 0.75rem; }
+  tbody tr { display: grid; grid-template-columns: repeat(auto-fill, minmax(8.5rem, 1fr)); gap: 0.25rem 0.5rem; padding: 0.75rem 0; }
+  th, td { padding: 0; text-align: left; white-space: normal; overflow-wrap: anywhere; }
+  tbody th { grid-column: 1 / -1; font-weight: 600; }
+  td::before { content: attr(data-title); display: block; color: var(--muted); font-size: 0.75rem; }
   td:empty { display: none; }
+}
+@media (max-width: 44rem) {
+  body { margin: 0.625rem auto; padding: 0 0.625rem; font-size: 0.8125rem; line-height: 1.35; }
+  body, .overview { grid-auto-flow: row; gap: 0.5rem; }
+  h1, dl div:first-child dd { font-size: 1.0625rem; }
+  h2 { font-size: 0.875rem; }
+  header p, figure p { font-size: 0.75rem; }
+  section, figure, .caution { padding: 0.625rem 0.75rem; }
+  dl div + div { margin-top: 0.25rem; padding-top: 0.25rem; }
+  dl div + div :is(dt, dd) { display: inline; font-size: 0.8125rem; }
+  dl div + div dt::after { content: ": "; }
+  figure { gap: 0.3125rem; }
+  .track { height: 0.75rem; }
 }`;
+
+/** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
+const SCALE_MAX = 3;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
 
-/** Plots the main figure against `axis`, with a line for each series. Percentages make it fit any width. */
-function chartHtml(result: Result, axis: string): string {
-  const { key = '', title = '' } = columnsOf(result)[0] ?? {};
-  const points = result.rows.map(({ series = '', figures }) => ({
-    series,
-    x: figures[axis] ?? 0,
-    y: figures[key] ?? 0,
-  }));
-  const xMax = Math.max(...points.map(({ x }) => x));
-  const yMax = Math.max(...points.map(({ y }) => y)) || 1;
-  const power = 10 ** Math.floor(Math.log10(yMax));
-  const step = power * ([0.2, 0.5, 1].find((factor) => 5 * factor * power >= yMax) ?? 2);
-  const steps = Math.ceil(yMax / step);
-  const left = (x: number): string => `${((100 * x) / xMax).toFixed(1)}%`;
-  const top = (y: number): string => `${(100 - (100 * y) / (steps * step)).toFixed(1)}%`;
-  const label = (x: number, y: number, dx: number, dy: number, anchor: string, text: string): string =>
-    `<text x="${left(x)}" y="${top(y)}" dx="${dx}" dy="${dy}" text-anchor="${anchor}">${html(text)}</text>`;
-  const line = (x1: number, y1: number, x2: number, y2: number): string =>
-    `<line x1="${left(x1)}" y1="${top(y1)}" x2="${left(x2)}" y2="${top(y2)}"/>`;
-  const grid = Array.from({ length: steps + 1 }, (_, i) => i * step).map(
-    (y) => line(0, y, xMax, y) + label(0, y, -8, 4, 'end', formatNumber(y)),
-  );
-  const ticks = [...new Set(points.map(({ x }) => x))].map((x) => label(x, 0, 0, 20, 'middle', `${x}`));
-  const lines = [...new Set(points.map(({ series }) => series))].map((name) => {
-    const own = points.filter(({ series }) => series === name);
-    const marks = own.map(({ x, y }, i) => {
-      const next = own[i + 1];
-      const after = next
-        ? line(x, y, next.x, next.y)
-        : x > xMax / 2
-          ? label(x, y, 4, -10, 'end', name)
-          : label(x, y, 24, -2, 'start', name);
-      return `<circle cx="${left(x)}" cy="${top(y)}" r="4"/>${after}`;
-    });
-    return `<g class="series">${marks.join('')}</g>`;
-  });
-  return `<div class="plot"><svg width="100%" height="240" role="img" aria-label="${html(`${title} against ${axis}`)}">
-${label(0, steps * step, -44, -16, 'start', title)}${label(xMax / 2, 0, 0, 40, 'middle', capitalized(axis))}
-${[...grid, ...ticks, ...lines].join('\n')}
-</svg></div>`;
+const cautionHtml = (text: string): string =>
+  `<p class="caution${text.startsWith('FAILED') ? ' failure' : ''}">${html(text)}</p>`;
+
+const answerHtml = ({ subject, figure, simulated }: Answer): string =>
+  `<div><dt>${html(headingOf(subject, simulated))}</dt><dd>${html(figure)}</dd></div>`;
+
+/** Says which bars are better, if the unit of the figure determines that. */
+function directionOf(key: string): string {
+  if (/(_per_s|speedup)$/.test(key)) return ' (longer is better)';
+  return /_(ms|mb|kb|bytes|per_million)$/.test(key) ? ' (shorter is better)' : '';
 }
 
-const headlineHtml = ({ subject, figure, simulated }: Headline): string =>
-  `<section><h2>${html(headingOf(subject, simulated))}</h2><p class="headline">${html(figure)}</p></section>`;
+/** Draws the first figure of each row that has it as a bar from zero, and its interval as an error bar. */
+function chartHtml(result: Result): string {
+  const [column] = columnsOf(result);
+  if (column === undefined) return '';
+  const bars = result.rows.flatMap((row, i) => {
+    const estimate = estimateIn(row.figures, column.key);
+    return estimate === undefined ? [] : [{ ...row, ...estimate, text: column.cells[i] }];
+  });
+  const longest = Math.max(...bars.map(({ value }) => value));
+  const highest = Math.max(...bars.map(({ value, high }) => high ?? value));
+  const scale = Math.min(highest, SCALE_MAX * longest);
+  const percent = (length: number): string => `${((100 * length) / (scale || 1)).toFixed(1)}%`;
+  const rows = bars.map(({ name, baseline, text, value, low, high }) => {
+    const bar = `<div class="bar${baseline ? ' baseline' : ''}" style="width:${percent(value)}"></div>`;
+    const interval =
+      low === undefined || high === undefined
+        ? ''
+        : `<div class="interval${high > scale ? ' cut' : ''}" style="left:${percent(low)};width:${percent(Math.min(high, scale) - low)}"></div>`;
+    return `<div class="row"><span>${html(name)}</span><b>${text}</b><div class="track">${bar}${interval}</div></div>`;
+  });
+  const legend = [
+    `${headingOf(result.title, result.simulated)}. Bars start at zero.`,
+    ...(bars.some(({ high }) => high !== undefined) ? ['Lines show 95% confidence intervals.'] : []),
+    ...(highest > scale ? ['A line that fades continues beyond the chart.'] : []),
+  ];
+  return `<figure>
+<figcaption><h2>${html(column.title)}${directionOf(column.key)}</h2><p>${html(legend.join(' '))}</p></figcaption>
+${rows.join('\n')}
+</figure>`;
+}
 
-/**
- * Renders a result as a table. If there are several rows, bars compare the figures of the first column. On a narrow
- * screen, the cells of a row wrap, and each shows its column's title.
- */
-function resultHtml(result: Result): string {
+/** Renders a result as a table. On a narrow screen, the cells of a row wrap, and each shows its column's title. */
+function tableHtml(result: Result): string {
   const columns = columnsOf(result);
-  const shares = sharesOf(result);
-  const rows = result.rows.map(({ name, baseline }, i) => {
-    const width = (100 * (shares[i] ?? 0)).toFixed(1);
-    const bar =
-      shares.length > 1 ? `<div class="bar${baseline ? ' baseline' : ''}" style="width:${width}%"></div>` : '';
+  const rows = result.rows.map(({ name }, i) => {
     const cells = columns.map(({ title, cells }) => `<td data-title="${html(title)}">${cells[i]}</td>`).join('');
-    return `<tr><th scope="row">${html(name)}</th><td class="chart">${bar}</td>${cells}</tr>`;
+    return `<tr><th scope="row">${html(name)}</th>${cells}</tr>`;
   });
   return `<section>
 <h2>${html(headingOf(result.title, result.simulated))}</h2>
 <p>${html(paramsText(result.params))}</p>
-${result.axis === undefined ? '' : chartHtml(result, result.axis)}
 <table>
-<thead><tr><td colspan="2"></td>${columns.map(({ title }) => `<th scope="col">${html(title)}</th>`).join('')}</tr></thead>
+<thead><tr><td></td>${columns.map(({ title }) => `<th scope="col">${html(title)}</th>`).join('')}</tr></thead>
 <tbody>
 ${rows.join('\n')}
 </tbody>
@@ -146,7 +162,8 @@ ${rows.join('\n')}
 }
 
 export function reportHtml(report: Report): string {
-  const { bench, headline, beside, results, command } = report;
+  const { bench, answers, results, command } = report;
+  const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -157,17 +174,17 @@ export function reportHtml(report: Report): string {
 <style>${STYLE}</style>
 </head>
 <body>
-<header><h1>zkraft bench ${html(bench)}</h1><p>${html(dateText(report))} · ${html(machineText(report))}</p></header>
-${cautionsOf(report)
-  .map((caution) => `<section class="caution">${html(caution)}</section>`)
-  .join('\n')}
-<div class="headlines">
-${headlineHtml(headline)}
-${beside === undefined ? '' : headlineHtml(beside)}
-${command === undefined ? '' : `<section><h2>Recommended command</h2><pre>${html(command)}</pre></section>`}
+<header><h1>zkraft bench ${html(bench)}</h1><p>${html(dateText(report))}</p></header>
+${cautionsOf(report).map(cautionHtml).join('\n')}
+<div class="overview">
+<section><dl>
+${answers.map(answerHtml).join('\n')}
+${command === undefined ? '' : `<div><dt>Recommended command</dt><dd><code>${html(command)}</code></dd></div>`}
+</dl></section>
+${results[0] === undefined ? '' : chartHtml(results[0])}
 </div>
-${results.map(resultHtml).join('\n')}
-<footer>${[...gpuTexts(report), ...explanationsOf(report)].map((note) => `<p>${html(note)}</p>`).join('\n')}</footer>
+${results.map(tableHtml).join('\n')}
+<footer>${notes.map((note) => `<p>${html(note)}</p>`).join('\n')}</footer>
 <details><summary>JSON report</summary><pre>${html(JSON.stringify(report, null, 2))}</pre></details>
 </body>
 </html>

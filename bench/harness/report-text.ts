@@ -1,4 +1,4 @@
-/** Renders a report as text of 80 columns. The conclusions come last, where a terminal leaves them in view. */
+/** Renders a report as text of 100 columns, with the answers first. */
 import { wrapText } from '../../src/common/index.ts';
 import {
   cautionsOf,
@@ -10,14 +10,12 @@ import {
   paramsText,
   type Report,
   type Result,
-  sharesOf,
 } from './report.ts';
-import { explanationsOf } from './terms.ts';
+import { explanationsOf, methodOf } from './terms.ts';
 
-const COLUMNS = 80;
+const COLUMNS = 100;
 /** A longer row name is wrapped, to leave room for the figures. */
 const NAME_COLUMNS_MAX = 44;
-const BAR_COLUMNS = 16;
 const GAP = '  ';
 
 /** Wraps a text, and indents the lines after the first. */
@@ -30,16 +28,26 @@ const widthOf = (cells: readonly string[]): number => Math.max(...cells.map(({ l
 const separated = (blocks: readonly string[][]): string[] =>
   blocks.flatMap((lines) => (lines.length > 0 ? ['', ...lines] : [])).slice(1);
 
-export function reportLines(report: Report): string[] {
-  const { headline, beside, results, command } = report;
-  const headlines = beside ? [headline, beside] : [headline];
+/** Returns the answers, the cautions and the summary. With `details`, it adds the other tables and the explanations. */
+export function reportLines(report: Report, details = false): string[] {
+  const { answers, results, command } = report;
+  const shown = details ? results : results.slice(0, 1);
+  const footer = details
+    ? [...gpuTexts(report), ...explanationsOf(report)]
+    : [...methodOf(report), 'Add --details for every table and its terms, or --html FILE for a report with a chart.'];
   return separated([
-    paragraphs([`zkraft bench ${report.bench}, ${dateText(report)}`, machineText(report), ...gpuTexts(report)]),
-    ...results.map(resultLines),
-    paragraphs(explanationsOf(report)),
-    paragraphs(cautionsOf(report)),
-    paragraphs(headlines.map(({ subject, simulated, figure }) => `${headingOf(subject, simulated)}: ${figure}`)),
-    command === undefined ? [] : [GAP + command],
+    [
+      ...paragraphs(answers.map(({ subject, simulated, figure }) => `${headingOf(subject, simulated)}: ${figure}`)),
+      // The command is not wrapped, so that it can be copied.
+      ...(command === undefined ? [] : [`Recommended: ${command}`]),
+      ...paragraphs(cautionsOf(report)),
+    ],
+    ...shown.map(resultLines),
+    paragraphs([
+      machineText(report),
+      ...(details ? [`zkraft bench ${report.bench}, ${dateText(report)}`] : []),
+      ...footer,
+    ]),
   ]);
 }
 
@@ -48,10 +56,6 @@ function resultLines(result: Result): string[] {
   const names = [[''], ...result.rows.map(({ name }) => paragraph(name, NAME_COLUMNS_MAX))];
   const nameColumns = widthOf(names.flat());
   const columns = columnsOf(result).map(({ title, cells }) => [title, ...cells]);
-  if (result.axis !== undefined) {
-    const bars = sharesOf(result).map((share) => '■'.repeat(Math.ceil(share * BAR_COLUMNS)).padEnd(BAR_COLUMNS));
-    columns.unshift(['', ...bars]);
-  }
   const parts: string[][] = [];
   for (const column of columns) {
     const cells = column.map((cell) => GAP + cell.padStart(widthOf(column)));

@@ -5,16 +5,30 @@ export type Params = Readonly<Record<string, string | number>>;
 
 /**
  * Measured values. The end of a key gives the unit: `_ms`, `_mb` (MiB), `_kb` (kB), `_bytes`, `_percent` or `_per_s`.
- * Any other key is a count or a ratio. A value that was not measured is undefined.
+ * Any other key is a count, a ratio, or names its unit. A value that was not measured is undefined. `KEY_low` and
+ * `KEY_high` are the bounds of the 95% confidence interval of `KEY`.
  */
 export type Figures = Readonly<Record<string, number | undefined>>;
+
+/** A positive value, with its 95% confidence interval if it has one. */
+export interface Estimate {
+  readonly value: number;
+  readonly low?: number | undefined;
+  readonly high?: number | undefined;
+}
+
+export const figuresOf = <Key extends string>(key: Key, { value, low, high }: Estimate) =>
+  ({ [key]: value, [`${key}_low`]: low, [`${key}_high`]: high }) as Record<Key, number>;
+
+export function estimateIn(figures: Figures, key: string): Estimate | undefined {
+  const value = figures[key];
+  return value === undefined ? undefined : { value, low: figures[`${key}_low`], high: figures[`${key}_high`] };
+}
 
 export interface Row {
   readonly name: string;
   /** True if the row is what zkraft is compared with. */
   readonly baseline?: boolean;
-  /** The line of the chart that the row belongs to, if the result has an `axis`. */
-  readonly series?: string;
   /** The first figure is the main one, which the HTML report draws as a bar. */
   readonly figures: Figures;
 }
@@ -25,15 +39,13 @@ export interface Result {
   readonly title: string;
   readonly params: Params;
   readonly rows: readonly Row[];
-  /** Key of the figure against which a chart plots the main figure. It has no column, so the row names must give it. */
-  readonly axis?: string;
   readonly simulated?: boolean;
 }
 
-/** A main result, such as "395 tasks/s", and a phrase that says what it measures. */
-export interface Headline {
-  readonly figure: string;
+/** A main result: what was measured, as a noun phrase, and what was found, such as "395 tasks/s". */
+export interface Answer {
   readonly subject: string;
+  readonly figure: string;
   readonly simulated?: boolean;
 }
 
@@ -41,12 +53,16 @@ export interface Headline {
 export interface Findings {
   /** Node version of the measured processes, if it can differ from that of the CLI. */
   readonly node?: string;
-  readonly headline: Headline;
-  /** A second result, without which the headline could mislead. */
-  readonly beside?: Headline | undefined;
+  /** True if the measured work ran elsewhere, so that the report's machine is only the client. */
+  readonly isRemote?: boolean;
+  /** The answers to the benchmark's question, the most important first. */
+  readonly answers: readonly Answer[];
+  /** The first result is the summary, which the default output prints and the HTML report draws as its chart. */
   readonly results: readonly Result[];
-  /** Conditions that a reader needs to interpret the results. */
+  /** Conditions that a reader needs to interpret the results. The default output omits them. */
   readonly notes: readonly string[];
+  /** The result of `peakOtherLoad`, if the benchmark measured the load during its samples. */
+  readonly otherLoadPercent?: number | undefined;
   /** Reasons to doubt the results. */
   readonly warnings?: readonly string[];
   /** What failed or gave an incorrect result. The report is still written, but the command exits with an error. */
@@ -59,7 +75,7 @@ export interface Findings {
   readonly command?: string | undefined;
 }
 
-export interface Report extends Findings {
+export interface Report extends Omit<Findings, 'otherLoadPercent'> {
   readonly bench: string;
   /** Version of zkraft. Some saved reports have none. */
   readonly version?: string;
@@ -73,35 +89,35 @@ export interface Report extends Findings {
     readonly platform: string;
     /** Release of the operating system's kernel. */
     readonly os_release?: string;
-    /** Mean share of the CPUs that other processes used before, between and after the steps. */
+    /** Share of the CPUs that other processes used: the peak during the samples, or else the mean around the steps. */
     readonly other_load_percent?: number;
   };
   readonly node: string;
 }
 
-/** Marks the report, its headline and each table, so that no figure can be quoted without the mark. */
-export const asSimulated = (reason: string, findings: Omit<Findings, 'beside'>): Findings => ({
+/** Marks the report, its answers and each table, so that no figure can be quoted without the mark. */
+export const asSimulated = (reason: string, findings: Findings): Findings => ({
   simulated: reason,
   ...findings,
-  headline: { ...findings.headline, simulated: true },
+  answers: findings.answers.map((answer) => ({ simulated: true, ...answer })),
   results: findings.results.map((result) => ({ simulated: true, ...result })),
 });
 
 /** Column titles that do not follow from the key. */
 const TITLES: Readonly<Record<string, string>> = {
-  wall_ms: 'Median',
+  wall_ms: 'Time',
   min_ms: 'Fastest',
   max_ms: 'Slowest',
   cpu_ms: 'CPU time',
   rss_mb: 'Memory',
   peak_rss_mb: 'Peak memory',
   ratio_wall: 'Time ratio',
-  ratio_cpu: 'CPU ratio',
+  core_hours_per_million: 'Core-hours per million',
   wal_bytes: 'WAL',
   gpu_share_percent: 'GPU share',
 };
-/** Figures that only the JSON report contains, so that a table fits on a terminal. */
-const DETAILS = /^(q[13]|(submit|assign|total)_max)_ms$/;
+/** Figures without a column of their own. A bound appears in its figure's cell, and the others only in the JSON report. */
+const WITHOUT_COLUMN = /_(low|high)$|^(submit|assign|total)_max_ms$/;
 
 export const capitalized = (text: string): string => text.replace(/^./, (letter) => letter.toUpperCase());
 
@@ -118,16 +134,48 @@ export const cautionsOf = ({ simulated, warnings = [], failures = [] }: Findings
 export const formatNumber = (value: number): string =>
   value.toLocaleString('en', value >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
 
-/** Formats a duration with three significant digits, in a unit from nanoseconds to seconds. */
-export function duration(ms: number): string {
+/** Returns the size in milliseconds and the symbol of the unit that suits a duration. */
+function timeUnitOf(ms: number): readonly [number, string] {
   const units = [
     [1000, 's'],
     [1, 'ms'],
     [1e-3, 'us'],
     [1e-6, 'ns'],
   ] as const;
-  const [size, unit] = units.find(([min]) => ms >= min) ?? [1, 'ms'];
+  return units.find(([min]) => ms >= min) ?? [1, 'ms'];
+}
+
+/** Formats a duration with three significant digits, in a unit from nanoseconds to seconds. */
+export function duration(ms: number): string {
+  const [size, unit] = timeUnitOf(ms);
   return `${Number((ms / size).toPrecision(3))} ${unit}`;
+}
+
+/**
+ * Formats a figure with its interval, as in "9.6 (8.9 to 10.4)". The last digit is in the place of the first digit of
+ * the uncertainty, so that the text has no digit that the samples do not support. The bounds are rounded outwards.
+ */
+export function formatEstimate(key: string, { value, low, high }: Estimate): string {
+  const isRatio = /^ratio|(ratio|speedup)$/.test(key);
+  if (low === undefined || high === undefined)
+    return isRatio ? `about ${Number(value.toPrecision(1)).toLocaleString('en')}` : formatFigure(key, value);
+  const [size, unit] = key.endsWith('_ms') ? timeUnitOf(Math.min(high, 2 * value)) : [1, undefined];
+  const placeOf = (number: number): number => Math.floor(Math.log10(number / size));
+  const lastPlace = Math.max(placeOf(value - low), placeOf(value) - 2);
+  const rounded = (number: number, round: (steps: number) => number): string => {
+    // A number keeps its first digit, even in a very wide interval.
+    let place = Math.min(lastPlace, placeOf(number));
+    // If the interval of a ratio excludes 1, so must its rounded bounds.
+    if (isRatio && (low > 1 || high < 1)) place = Math.min(place, placeOf(Math.abs(number - 1)));
+    const steps = round(Number((number / size / 10 ** place).toPrecision(12)));
+    const decimals = Math.min(20, Math.max(0, -place));
+    return (steps * 10 ** place).toLocaleString('en', {
+      minimumFractionDigits: decimals,
+      maximumFractionDigits: decimals,
+    });
+  };
+  const bounds = `${rounded(low, Math.floor)} to ${rounded(high, Math.ceil)}`;
+  return `${rounded(value, Math.round)}${unit ? ` ${unit}` : ''} (${bounds})`;
 }
 
 function formatFigure(key: string, value: number): string {
@@ -144,33 +192,29 @@ const wordsOf = (key: string): string =>
     .replaceAll('_', ' ');
 
 /** Returns the columns of a result, each with one cell of text per row. Omits figures that no row has. */
-export function columnsOf({ rows, axis }: Result): { key: string; title: string; cells: string[] }[] {
+export function columnsOf({ rows }: Result): { key: string; title: string; cells: string[] }[] {
   const keys = rows.flatMap(({ figures }) => Object.keys(figures));
   return [...new Set(keys)]
-    .filter((key) => !DETAILS.test(key) && key !== axis && rows.some(({ figures }) => figures[key] !== undefined))
+    .filter((key) => !WITHOUT_COLUMN.test(key) && rows.some(({ figures }) => figures[key] !== undefined))
     .map((key) => ({
       key,
       title: TITLES[key] ?? (key.endsWith('_speedup') ? 'Speedup' : capitalized(wordsOf(key))),
-      cells: rows.map(({ figures }) => (figures[key] === undefined ? '' : formatFigure(key, figures[key]))),
+      cells: rows.map(({ figures }) => {
+        const estimate = estimateIn(figures, key);
+        return estimate === undefined ? '' : formatEstimate(key, estimate);
+      }),
     }));
-}
-
-/** Returns the main figure of each row as a part of the largest, from 0 to 1. */
-export function sharesOf(result: Result): number[] {
-  const key = columnsOf(result)[0]?.key ?? '';
-  const values = result.rows.map(({ figures }) => figures[key] ?? 0);
-  return values.map((value) => value / (Math.max(...values) || 1));
 }
 
 /** Formats the parameters, except those that the title of a result already gives. */
 export const paramsText = (params: Params): string =>
   Object.entries(params)
-    .filter(([key]) => !['measure', 'circuit', 'browser'].includes(key))
+    .filter(([key]) => !['measure', 'circuit'].includes(key))
     .map(([key, value]) => `${wordsOf(key)} ${typeof value === 'number' ? formatFigure(key, value) : value}`)
     .join(', ');
 
-export const machineText = ({ machine, node }: Report): string =>
-  `${machine.cpu}, ${plural(machine.cores, 'core')}, ${machine.memory_gb} GiB, ${machine.platform}, Node ${node}`;
+export const machineText = ({ machine, node, isRemote }: Report): string =>
+  `${isRemote ? 'Client only: ' : ''}${machine.cpu}, ${plural(machine.cores, 'core')}, ${machine.memory_gb} GiB, ${machine.platform}, Node ${node}`;
 
 /** Returns a line about the GPU, if the report has one. */
 export const gpuTexts = ({ gpu }: Report): string[] => (gpu === undefined ? [] : [`GPU: ${paramsText(gpu)}`]);

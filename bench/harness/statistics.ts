@@ -1,9 +1,16 @@
 /**
- * Takes and summarises samples. Reports use the median because background load produces slow outliers. The quartiles
- * show the variation.
+ * Takes and summarises samples.
+ *
+ * An estimate is the geometric mean of the samples, with the 95% confidence interval of Student's t on their logarithms.
+ * A ratio uses the same method on the ratios of samples from the same round, which is the paired t interval. The method
+ * needs independent samples. Memory layout can make a process faster or slower for its whole life, so where programs are
+ * compared, a sample summarises one new process (Georges, Buytaert and Eeckhout, "Statistically rigorous Java performance
+ * evaluation", OOPSLA 2007).
  */
 import { invariant } from '../../src/common/core/index.ts';
-import { duration, formatNumber, type Row } from './report.ts';
+import { type Estimate, figuresOf, formatEstimate } from './report.ts';
+
+export const METHOD = "In parentheses: 95% confidence intervals of geometric means (Student's t, paired for ratios).";
 
 export interface Sample {
   /** Elapsed time per operation. */
@@ -14,12 +21,15 @@ export interface Sample {
   readonly peakRssMb?: number | undefined;
 }
 
-/** Returns a quantile (0 to 1) by linear interpolation between the two nearest samples (Hyndman and Fan, type 7). */
-export function quantile(samples: readonly number[], part: number): number {
+const assertSamples = (samples: readonly number[]): void =>
   invariant(
     samples.length > 0 && samples.every(Number.isFinite),
     'statistics require at least one sample, and all samples must be finite',
   );
+
+/** Returns a quantile (0 to 1) by linear interpolation between the two nearest samples (Hyndman and Fan, type 7). */
+export function quantile(samples: readonly number[], part: number): number {
+  assertSamples(samples);
   const sorted = [...samples].sort((a, b) => a - b);
   const position = (sorted.length - 1) * part;
   const below = sorted[Math.floor(position)] ?? 0;
@@ -28,64 +38,114 @@ export function quantile(samples: readonly number[], part: number): number {
 }
 
 export const median = (samples: readonly number[]): number => quantile(samples, 0.5);
+export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
+export const mean = (values: readonly number[]): number => sum(values) / values.length;
+export const geometricMean = (values: readonly number[]): number => Math.exp(mean(values.map(Math.log)));
 
 /** Rounds `value` to `digits` significant digits. Fixed decimal places would not suit both nanoseconds and minutes. */
 export const significant = (value: number, digits = 5): number => Number(value.toPrecision(digits));
 
+/** The 97.5% quantiles of Student's t distribution with 1 to 10 degrees of freedom. */
+const T_QUANTILES = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228];
+
+/** Beyond the table, Fisher's expansion is within 0.1% (Abramowitz and Stegun, 26.7.5). */
+const tQuantile = (degrees: number): number =>
+  T_QUANTILES[degrees - 1] ?? 1.96 + 2.372 / degrees + 2.823 / degrees ** 2;
+
+/** Returns the geometric mean of positive samples, with its 95% confidence interval. One sample gives no interval. */
+export function estimateOf(samples: readonly number[]): Estimate {
+  const logs = samples.map(Math.log);
+  assertSamples(logs);
+  const centre = mean(logs);
+  const value = significant(Math.exp(centre));
+  if (logs.length === 1) return { value };
+  const variance = sum(logs.map((log) => (log - centre) ** 2)) / (logs.length - 1);
+  const margin = tQuantile(logs.length - 1) * Math.sqrt(variance / logs.length);
+  return { value, low: significant(Math.exp(centre - margin)), high: significant(Math.exp(centre + margin)) };
+}
+
+/** A figure is of little use for planning if its interval reaches this multiple of it. */
+export const UNCERTAIN_FACTOR = 1.5;
+
+/** Estimates `samples` divided by `reference`. Samples with the same index must come from the same round. */
+export const ratioOf = (samples: readonly number[], reference: readonly number[]): Estimate =>
+  estimateOf(samples.slice(0, reference.length).map((sample, round) => sample / (reference[round] as number)));
+
 /**
- * Summarises samples as the figures of a row. With a `reference`, the figures include the ratios of these medians to
- * the reference's. CPU time and memory are omitted if any sample lacks them, because the rest would be biased.
+ * Summarises samples as the figures of a row. With the `reference` samples of the same rounds, the figures include the
+ * ratio of the elapsed times. CPU time and memory are omitted if any sample lacks them, because the rest would be biased.
  */
 export function timingOf(samples: readonly Sample[], reference?: readonly Sample[]) {
-  const over = (of: readonly Sample[] | undefined, key: keyof Sample, part: number): number | undefined => {
-    const values = of?.flatMap((sample) => sample[key] ?? []) ?? [];
-    return values.length === of?.length ? significant(quantile(values, part)) : undefined;
+  const over = (key: keyof Sample, part: number): number | undefined => {
+    const values = samples.flatMap((sample) => sample[key] ?? []);
+    return values.length === samples.length ? significant(quantile(values, part)) : undefined;
   };
-  const ratioOf = (key: keyof Sample): number | undefined => {
-    const [own, other] = [over(samples, key, 0.5), over(reference, key, 0.5)];
-    return own && other ? significant(own / other, 4) : undefined;
-  };
-  const peak = over(samples, 'peakRssMb', 1);
+  const timesOf = (some: readonly Sample[]): number[] => some.map(({ wallMs }) => wallMs);
+  const peak = over('peakRssMb', 1);
   return {
-    wall_ms: significant(median(samples.map(({ wallMs }) => wallMs))),
-    ratio_wall: ratioOf('wallMs'),
-    min_ms: over(samples, 'wallMs', 0),
-    q1_ms: over(samples, 'wallMs', 0.25),
-    q3_ms: over(samples, 'wallMs', 0.75),
-    max_ms: over(samples, 'wallMs', 1),
-    cpu_ms: over(samples, 'cpuMs', 0.5),
+    ...figuresOf('wall_ms', estimateOf(timesOf(samples))),
+    ...(reference && figuresOf('ratio_wall', ratioOf(timesOf(samples), timesOf(reference)))),
+    min_ms: over('wallMs', 0),
+    max_ms: over('wallMs', 1),
+    cpu_ms: over('cpuMs', 0.5),
     peak_rss_mb: peak && Math.round(peak),
-    ratio_cpu: ratioOf('cpuMs'),
   };
 }
 
-/** Describes the first row's time, and compares it with the second row's if that row has a ratio. */
-export function comparisonText([first, second]: readonly Row[]): string {
-  const time = duration(first?.figures.wall_ms ?? 0);
-  const ratio = second?.figures.ratio_wall;
-  if (second === undefined || ratio === undefined) return `${time} with ${first?.name}`;
-  const factor = ratio >= 1 ? `${formatNumber(ratio)} times as fast` : `${formatNumber(1 / ratio)} times as long`;
-  return `${time}, ${factor} as ${second.name}`;
+export const inverseOf = ({ value, low, high }: Estimate): Estimate => ({
+  value: 1 / value,
+  low: high && 1 / high,
+  high: low && 1 / low,
+});
+
+/** Describes a speedup, which is above 1 if the subject is faster than `other`. A clear one exceeds the factor `margin`. */
+export function speedupText(speedup: Estimate, other: string, margin = 1): string {
+  const { low, high } = speedup;
+  const times = (ratio: Estimate): string => `${formatEstimate('ratio', ratio)} times`;
+  if (low === undefined || high === undefined) return `${times(speedup)} as fast as ${other} in a single run`;
+  if (low > margin) return `${times(speedup)} as fast as ${other}`;
+  if (high < 1 / margin) return `${times(inverseOf(speedup))} as slow as ${other}`;
+  return `${times(speedup)} as fast as ${other} (inconclusive)`;
 }
+
+/** A number of rounds, or as many as fit in a time, within `ROUNDS`. */
+export type Rounds = number | { readonly budgetMs: number };
+
+/** With fewer than three rounds, an interval is too wide to be of use. */
+const ROUNDS = { min: 3, max: 10 };
 
 /**
  * Times each operation once per round, and reverses the order after each round, so that a change in background load
  * affects all operations alike. Returns the samples of each operation, without those of the warm-up rounds.
+ * `onTurn` is called before each operation, with the part of the work that is done and the operation's index.
  */
 export async function interleave<Value>(
   operations: readonly (() => Promise<Value>)[],
   warmUpRounds: number,
-  rounds: number,
+  rounds: Rounds,
+  onTurn?: (fraction: number, index: number) => void,
 ): Promise<{ readonly wallMs: number; readonly value: Value }[][]> {
-  const series = operations.map((operation) => ({ operation, samples: [] as { wallMs: number; value: Value }[] }));
-  const order = [...series];
-  for (let round = -warmUpRounds; round < rounds; round++) {
-    for (const { operation, samples } of order) {
+  const series = operations.map(() => [] as { wallMs: number; value: Value }[]);
+  const order = [...operations.entries()];
+  const beginMs = performance.now();
+  let [turns, fraction] = [0, 0];
+  const plannedRounds = (): number => {
+    if (typeof rounds === 'number') return rounds;
+    const roundMs = ((performance.now() - beginMs) * order.length) / turns;
+    const fitting = Math.floor(rounds.budgetMs / roundMs) - warmUpRounds;
+    return Math.min(ROUNDS.max, Math.max(ROUNDS.min, fitting || 0));
+  };
+  for (let round = -warmUpRounds; round < plannedRounds(); round++) {
+    for (const [index, operation] of order) {
+      // The plan can change, but progress must not go back.
+      fraction = Math.max(fraction, turns / (order.length * (warmUpRounds + Math.max(round + 1, plannedRounds()))));
+      onTurn?.(fraction, index);
       const startMs = performance.now();
       const value = await operation();
-      if (round >= 0) samples.push({ wallMs: performance.now() - startMs, value });
+      if (round >= 0) series[index]?.push({ wallMs: performance.now() - startMs, value });
+      turns += 1;
     }
     order.reverse();
   }
-  return series.map(({ samples }) => samples);
+  return series;
 }

@@ -1,5 +1,6 @@
 /** Explains the terms of row names and column titles. A report lists those that its tables use. */
 import { columnsOf, type Findings } from './report.ts';
+import { METHOD } from './statistics.ts';
 
 /** Each entry is a pattern for a row's name or a figure's key, and the explanation. */
 const TERMS: readonly (readonly [RegExp, string])[] = [
@@ -10,13 +11,9 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
   [/\(avx2\)/, 'avx2: zkraft proved with its optional native addon, and verified with WebAssembly.'],
   [/rewritten\)/, "rewritten: zkraft replaced the witness calculator's field routines with faster ones."],
   [/^original calculator$/, 'original calculator: the .wasm file as circom compiled it.'],
-  [
-    /without tables$/,
-    "without tables: zkraft with the least memory. It precomputes no multiples of the key's points, and reads the key from its file for each proof.",
-  ],
   [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],
   [/^peak_rss_mb$/, 'Peak memory: the largest resident size of the process.'],
-  [/^ratio_/, "Ratio: the row's median over that of the row without a ratio. Above 1, it is the slower of the two."],
+  [/^ratio_/, "Ratio: the row's time over that of the row without a ratio. Above 1, it is the slower of the two."],
   [/^(later|first|warmed)_speedup$/, "Speedup: snarkjs's time divided by zkraft's."],
   [/^code_kb$/, "Code: the gzipped size of the library's files that the page downloaded."],
   [
@@ -32,16 +29,25 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
     "Submit, Assign, Total: the time from submission until the gateway's response, the assignment to a worker, and the accepted proof.",
   ],
   [/^longest_gap_ms$/, 'Longest gap: the longest time in which no proof was accepted.'],
-  [/^longest_delay_ms$/, 'Longest delay: the slowest sample, less the median on the idle cluster (Idle).'],
+  [/^longest_delay_ms$/, 'Longest delay: the slowest sample, less the usual time on the idle cluster (Idle).'],
   [/^documented_mb$/, 'Documented: the memory that the capacity guide allows for the process.'],
   [/^wal_bytes$/, "Tables, WAL: the growth of PostgreSQL's tables and of its write-ahead log."],
 ];
 
-/** Returns the notes of a report, followed by the explanations of its terms. */
-export function explanationsOf({ results, notes }: Findings): string[] {
-  const used = results.flatMap((result) => [
+/** Names the statistical method, if the report has an interval. statistics.ts describes it. */
+export function methodOf({ results }: Findings): string[] {
+  const hasInterval = results.some(({ rows }) =>
+    rows.some(({ figures }) => Object.keys(figures).some((key) => figures[`${key}_low`] !== undefined)),
+  );
+  return hasInterval ? [METHOD] : [];
+}
+
+/** Returns the method and the notes of a report, followed by the explanations of its terms. */
+export function explanationsOf(findings: Findings): string[] {
+  const used = findings.results.flatMap((result) => [
     ...result.rows.map(({ name }) => name),
     ...columnsOf(result).map(({ key }) => key),
   ]);
-  return [...notes, ...TERMS.filter(([pattern]) => used.some((word) => pattern.test(word))).map(([, text]) => text)];
+  const terms = TERMS.filter(([pattern]) => used.some((word) => pattern.test(word))).map(([, text]) => text);
+  return [...methodOf(findings), ...findings.notes, ...terms];
 }

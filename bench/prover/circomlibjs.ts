@@ -30,17 +30,3 @@ export async function loadCircomlibjs(): Promise<CircomlibPoseidon> {
     toNumber: (element) => poseidon.F.toObject(element),
   };
 }
-
-type Point = readonly [CircomlibElement, CircomlibElement];
-
-/**
- * Returns a function that maps a Semaphore secret to its identity commitment, which is the hash of the Baby Jubjub
- * public key derived from the secret.
- */
-export async function loadIdentityCommitment(): Promise<(secret: bigint) => bigint> {
-  const { buildBabyjub } = (await import('circomlibjs')) as unknown as {
-    buildBabyjub(): Promise<{ readonly Base8: Point; mulPointEscalar(point: Point, scalar: bigint): Point }>;
-  };
-  const [curve, { hash, toNumber }] = [await buildBabyjub(), await loadCircomlibjs()];
-  return (secret) => toNumber(hash(...curve.mulPointEscalar(curve.Base8, secret)));
-}

@@ -4,11 +4,12 @@
  *
  * Taking turns exposes both contenders to the same background load, so the ratio of their times is more stable than the
  * times themselves. Several launches are needed because code and memory layout can make a process faster or slower for
- * its entire lifetime.
+ * its entire lifetime. A launch therefore counts as one sample.
  */
 import { failure } from '../harness/benchmark.ts';
 import { Child } from '../harness/child.ts';
-import type { Sample } from '../harness/statistics.ts';
+import type { Row } from '../harness/report.ts';
+import { mean, type Sample, timingOf } from '../harness/statistics.ts';
 import type { ContenderMethods, ContenderRequest, ReadyContender } from './contender-server.ts';
 
 /** A contender in its own process, after its warm-up. */
@@ -50,6 +51,7 @@ export interface Sampling {
 
 export interface Side {
   readonly ready: ReadyContender;
+  /** One sample for each launch. */
   readonly samples: Sample[];
 }
 
@@ -64,19 +66,39 @@ export async function compare(
     try {
       // Start sequentially, so that the warm-ups do not compete for the CPU.
       for (const start of starts) contenders.push(await start());
+      const taken = contenders.map((): Sample[] => []);
       for (let run = 0; run < runs; run++) {
-        for (const [i, { ready, sample }] of contenders.entries()) {
-          sides[i] ??= { ready, samples: [] };
-          sides[i].samples.push(await sample(run));
-        }
+        for (const [i, { sample }] of contenders.entries()) taken[i]?.push(await sample(run));
         if (run === 0) await assertSameOutput(contenders);
         onRound((launch + (run + 1) / runs) / launches);
+      }
+      for (const [i, { ready }] of contenders.entries()) {
+        sides[i] ??= { ready, samples: [] };
+        sides[i].samples.push(summaryOf(taken[i] ?? []));
       }
     } finally {
       for (const contender of contenders) await contender.close();
     }
   }
   return sides;
+}
+
+/** Returns a row for each side. The first is zkraft, and the others are its baselines. */
+export const rowsOf = (sides: readonly Side[]): Row[] =>
+  sides.map(({ ready, samples }, i) => ({
+    name: ready.name,
+    baseline: i > 0,
+    figures: timingOf(samples, i === 0 ? undefined : sides[0]?.samples),
+  }));
+
+/** Summarises the samples of one process as one. */
+export function summaryOf(samples: readonly Sample[]): Sample {
+  const cpuTimes = samples.flatMap(({ cpuMs }) => cpuMs ?? []);
+  return {
+    wallMs: mean(samples.map(({ wallMs }) => wallMs)),
+    cpuMs: cpuTimes.length > 0 ? mean(cpuTimes) : undefined,
+    peakRssMb: samples.at(-1)?.peakRssMb,
+  };
 }
 
 /** Throws `bench_failed` unless all contenders that report an output report the same output. */

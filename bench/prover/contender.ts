@@ -14,7 +14,7 @@ export interface ContenderSpec {
   readonly threads: number;
   /** One of the kernel tiers requested with `--kernel`. Only contenders that generate proofs use this field. */
   readonly kernel: KernelChoice;
-  /** Directory written by `prepareCircuitFiles`, for contenders that need a circuit. */
+  /** Directory of a built-in circuit, for contenders that need one. */
   readonly circuitDir: string;
 }
 

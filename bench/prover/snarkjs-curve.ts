@@ -30,7 +30,6 @@ export interface SnarkjsModule {
       wasm: InMemory,
       zkey: InMemory | string,
     ): Promise<{ proof: unknown; publicSignals: unknown }>;
-    prove(zkey: InMemory | string, wtns: InMemory): Promise<{ proof: unknown; publicSignals: unknown }>;
     verify(verificationKey: unknown, publicSignals: unknown, proof: unknown): Promise<boolean>;
   };
 }

@@ -8,9 +8,10 @@ import { fromBytesBE, PACKAGE_ROOT, VERSION, ZkraftError } from '../../src/commo
 import { findBrowser, runInBrowser } from '../browser/launch.ts';
 import { withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
+import { answersOf } from '../harness/comparison.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import { type Findings, formatNumber, type Result } from '../harness/report.ts';
-import { comparisonText, interleave, median, significant, timingOf } from '../harness/statistics.ts';
+import { interleave, median, significant, timingOf } from '../harness/statistics.ts';
 import { versionOf } from '../prover/snarkjs-curve.ts';
 
 const BASELINE = '@zk-kit/lean-imt';
@@ -94,16 +95,15 @@ export async function measureBlocks(
       const figures = { ...timingOf(own, i === 0 ? undefined : series[0]), longest_stall_ms: stallMs };
       return { name, baseline: i > 0, figures };
     });
-    paths.push({ title: `finding a path among ${leaves} in ${browser.title}`, params: { runs }, rows });
+    paths.unshift({ title: `finding a path among ${leaves} in ${browser.title}`, params: { runs }, rows });
     exports.push({
       title: `exporting ${leaves} as blocks`,
       params: { runs: 1 },
       rows: Object.entries(tree.exports).map(([name, sample]) => ({ name, figures: timingOf([sample]) })),
     });
   }
-  const { rows, title } = paths.at(-1) as Result;
   return {
-    headline: { figure: comparisonText(rows), subject: title },
+    answers: paths.flatMap(answersOf),
     results: [...paths, ...exports],
     notes: [
       'Each path is found in a new browser. Its time includes downloading all leaves from the loopback address, but not loading the library.',

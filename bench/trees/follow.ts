@@ -6,8 +6,9 @@ import { TreeHasher } from '../../src/prover/internal.ts';
 import { withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import { formatNumber, type Result } from '../harness/report.ts';
-import { interleave, timingOf } from '../harness/statistics.ts';
+import { type Findings, formatNumber } from '../harness/report.ts';
+import { interleave } from '../harness/statistics.ts';
+import { comparedRows, timeText } from './report.ts';
 import { CONTRACT, type SimulatedEvent, serveNode, simulatedNode } from './simulated-chain.ts';
 
 const EVENT = 'Added(uint256 index, uint256 leaf, uint256 root)';
@@ -20,9 +21,10 @@ const ROOT_FLAGS = { 'without roots': ['--root-call', 'root()'], 'with roots': [
 export async function measureFollowing(
   { events: count, depth, runs }: { readonly events: number; readonly depth: number; readonly runs: number },
   context: BenchContext,
-): Promise<Result> {
+): Promise<Findings> {
   const { main, signal, onProgress } = context;
-  onProgress(1, 'following a contract');
+  const onTurn = (fraction: number): void => onProgress(fraction, 'following a contract');
+  onTurn(0);
   const chain = await appendHistory(count, depth, signal);
   const node = await serveNode(simulatedNode(chain));
   const shape = { depths: [], settings: { gateway: { rate_limit: { enabled: true } } } };
@@ -42,14 +44,21 @@ export async function measureFollowing(
       Object.values(ROOT_FLAGS).map((flags) => () => follow(flags)),
       0,
       runs,
+      onTurn,
     );
   }).finally(node.close);
   const series = samples.map((own) => own.map(({ value }) => value));
-  const rows = Object.keys(ROOT_FLAGS).map((name, i) => ({
-    name,
-    figures: timingOf(series[i] ?? [], i === 0 ? undefined : series[0]),
-  }));
-  return { title: `following ${formatNumber(count)} events of a simulated chain`, params: { depth, runs }, rows };
+  const rows = comparedRows(Object.keys(ROOT_FLAGS), series);
+  const title = `following ${formatNumber(count)} events of a chain`;
+  return {
+    answers: [
+      { subject: title, figure: rows.map((row) => `${timeText(row)} ${row.name}`).join(', '), simulated: true },
+    ],
+    results: [{ title, params: { depth, runs }, rows, simulated: true }],
+    notes: [
+      "A follower reads from a simulated node on the loopback address, and meets the gateway's default rate limit.",
+    ],
+  };
 }
 
 /** Returns a chain whose events append `count` random leaves to a fixed tree. All of them are confirmed. */

@@ -1,6 +1,6 @@
 /**
  * The baseline process of `bench trees --kind sparse`: `node library-process.js FILE DEPTH`. It adds the `key,value` lines
- * of the file to a tree in memory, and prints the root and the time of the additions alone as JSON.
+ * of the file to a tree in memory, and prints the root as JSON.
  *
  * The library is a development dependency, and its peer `@iden3/js-crypto` is under the AGPL, so no other process loads it.
  */
@@ -11,7 +11,5 @@ const [file = '', depth] = process.argv.slice(2);
 const lines = (await readFile(file, 'utf8')).trim().split('\n');
 const entries = lines.map((line) => line.split(',').map(BigInt) as [key: bigint, value: bigint]);
 const tree = new Merkletree(new InMemoryDB(new Uint8Array()), true, Number(depth));
-const startMs = performance.now();
 for (const [key, value] of entries) await tree.add(key, value);
-const wallMs = performance.now() - startMs;
-process.stdout.write(JSON.stringify({ root: String((await tree.root()).bigInt()), wallMs }));
+process.stdout.write(JSON.stringify({ root: String((await tree.root()).bigInt()) }));

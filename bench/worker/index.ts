@@ -1,63 +1,69 @@
 /**
- * `zkraft bench worker`: the throughput, latency and memory of this host as a worker, and the correctness of its GPU.
- * bench/results/README.md describes the method.
+ * `zkraft bench worker`: what a million proofs cost on this host, which settings are fastest, and whether its GPU
+ * computes correctly. bench/results/README.md describes the method.
  */
-import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { messageOf, PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
-import { type Config, flagOf } from '../../src/config/index.ts';
-import {
-  describeBackends,
-  type KernelChoice,
-  selectKernels,
-  selectProvingKernels,
-  type WitnessLimits,
-  witnessBytesMax,
-} from '../../src/prover/internal.ts';
-import { WitnessCalculator } from '../../src/prover/witness/index.ts';
+import { messageOf, PACKAGE_ROOT, plural, ZkraftError } from '../../src/common/index.ts';
+import { flagOf } from '../../src/config/index.ts';
+import { describeBackends, type KernelChoice, selectProvingKernels } from '../../src/prover/internal.ts';
 import { readBudget } from '../../src/worker/index.ts';
-import type { CircuitPaths } from '../circuits/files.ts';
-import { selectedCircuits } from '../circuits/selection.ts';
-import { type BenchContext, partOf } from '../harness/benchmark.ts';
+import { selectCircuits } from '../circuits/selection.ts';
+import type { BenchContext } from '../harness/benchmark.ts';
 import { names } from '../harness/flags.ts';
-import { describeMachine } from '../harness/machine.ts';
 import type { Findings } from '../harness/report.ts';
+import { interleave } from '../harness/statistics.ts';
 import { type Options, WORKER_SETTINGS } from '../options.ts';
 import { examineGpu } from './gpu.ts';
-import { type CircuitSteps, nameOf, proverOf, type Setup, type Step, withoutPaths, workerFindings } from './report.ts';
-import { measureSteps } from './steps.ts';
+import { type CircuitTurns, type Setup, withoutPaths, workerFindings } from './report.ts';
+import { Side } from './side.ts';
+import { prepareTasks } from './workloads.ts';
 
-/** The length of the deadline does not affect the cost of enforcing it. */
-const WITNESS_TIMEOUT_MS = 10 * 60_000;
-/** snarkjs is about ten times as slow as `wasm`, so by default it runs only if `wasm` reaches this rate per thread. */
-const SNARKJS_PROOFS_PER_S_MIN = 1;
+/** The time for the rounds of one circuit. With the preparation, a default run stays below two minutes. */
+const BUDGET_MS = 80_000;
+const UNFINISHED: Findings = { answers: [{ subject: 'unfinished run', figure: 'no result' }], results: [], notes: [] };
 
 export async function worker(options: Options<'worker'>, context: BenchContext): Promise<Findings> {
   const { config, signal } = context;
-  const { threads = threadCounts(readBudget().concurrency), seconds } = options;
+  const selected = selectCircuits(options, 'merkle-20', context);
+  const { concurrency, cpus: cores, memoryBytes } = readBudget();
   const gpuAdapter = config.get('zkp.gpu_adapter');
   const [warnings, failures] = [new Set<string>(), new Set<string>()];
   const onWarning = (message: string): void => void warnings.add(message);
   const described = await describeBackends({ gpuAdapter, onWarning, command: config.get('zkp.command') });
-  const { hasAvx2, tierNotes } = await planTiers(config.get('zkp.kernel'));
-  const { setups, notes, device } = planSteps(described, options.backends, threads, hasAvx2);
-  notes.push(...tierNotes);
+  const withoutAvx2 = await whyNotAvx2(config.get('zkp.kernel'));
+  const plan = planSetups(described, options, concurrency, withoutAvx2 === undefined);
+  const [standard] = plan.setups;
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
   // Only the setups select the native tier, so that the others measure WebAssembly.
   if (config.get('zkp.kernel') === 'avx2') flags['zkp-kernel'] = 'auto';
   // The program's paths can be private, so they stay out of the report.
-  const { 'zkp-command': program, ...publicFlags } = flags;
-  if (program !== undefined) notes.push('With backend command, give the worker the same zkp.command as this run.');
-  const memory_limit_mb = config.get('worker.memory_mb');
+  const { 'zkp-command': _, ...publicFlags } = flags;
 
-  const circuits: CircuitSteps[] = [];
-  const gpu: Record<string, string | number> | undefined = device === undefined ? undefined : { adapter: device };
-  const findings = (): Findings => {
-    const found = workerFindings(circuits, { flags: publicFlags, isGpuEmulated: isEmulated(device) });
+  const circuits: CircuitTurns[] = [];
+  /** The setups that have failed. They take no further turn, and their earlier turns are discarded. */
+  const failed = new Set<Setup>();
+  const dropGpu = (): void => {
+    for (const setup of plan.setups.filter(({ backend }) => backend === 'webgpu')) failed.add(setup);
+  };
+  const gpu: Record<string, string | number> | undefined =
+    plan.device === undefined ? undefined : { adapter: plan.device };
+  const completed = (found: Findings): Findings => {
     const known = [options.zkey, options.wasm, options.input, options['cache-dir'], context.dataDir, homedir()];
-    const shown = (texts: Set<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
-    return { ...found, gpu, notes: [...found.notes, ...notes], warnings: shown(warnings), failures: shown(failures) };
+    const shown = (texts: Iterable<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
+    return {
+      ...found,
+      answers: withoutAvx2 ? [...found.answers, { subject: 'AVX2', figure: withoutAvx2 }] : found.answers,
+      gpu,
+      notes: [...found.notes, ...plan.notes],
+      warnings: [...(found.warnings ?? []), ...shown(warnings)],
+      failures: shown(failures),
+    };
+  };
+  const findings = (): Findings => {
+    const setups = [standard, ...plan.setups.slice(1).filter((setup) => !failed.has(setup))] as const;
+    const isGpuEmulated = isEmulated(plan.device);
+    return completed(workerFindings(circuits, { setups, cores, flags: publicFlags, isGpuEmulated }));
   };
 
   if (gpu !== undefined) {
@@ -65,136 +71,130 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     await examineGpu({ signal, onWarning, adapter: gpuAdapter || undefined }, gpu).catch((cause: unknown) => {
       signal.throwIfAborted();
       failures.add(`the test of the GPU failed: ${messageOf(cause)}`);
+      dropGpu();
     });
+    await context.save(completed(UNFINISHED));
   }
-  const unusable = failures.size > 0 ? ['webgpu'] : [];
-  for await (const { paths, facts, part } of selectedCircuits(options, ['merkle-20'], context)) {
-    const witnessLimits = await witnessLimitsOf(paths, config);
-    const request = { flags, paths, witnessLimits, durationMs: 1_000 * seconds, onWarning };
-    const steps: Step[] = [];
-    circuits.push({ params: { ...facts, seconds, ...(memory_limit_mb > 0 && { memory_limit_mb }) }, steps });
-    const dropped = new Set(unusable);
-    for (const [i, setup] of setups.entries()) {
-      const prover = proverOf(setup);
-      const isSlow = (steps[0]?.figures.proofs_per_s ?? 0) < SNARKJS_PROOFS_PER_S_MIN * setup.threads;
-      if (dropped.has(prover) || (prover === 'snarkjs' && isSlow && options.backends === undefined)) continue;
-      try {
-        const rivals = rivalsOf(setup, steps, Math.max(...threads));
-        const measured = await measureSteps([...rivals, setup], request, partOf(part, i, setups.length));
-        for (const rival of rivals) steps[steps.indexOf(rival)] = measured.shift() as Step;
-        steps.push(...measured);
-      } catch (cause) {
+  for (const circuit of selected) {
+    const { tasks, workloads, facts } = await prepareTasks(circuit);
+    // A GPU's process is about as large as a prover, and the system needs memory too.
+    const residentMbMax = memoryBytes / 2 ** 20 / (2 * plan.setups.length);
+    const durationMs = 1_000 * options.seconds;
+    const request = {
+      flags: { ...flags, 'data-dir': context.workDir },
+      tasks,
+      durationMs,
+      residentMbMax,
+      signal,
+      onWarning,
+    };
+    const sides = plan.setups.map((setup) => new Side(setup, request));
+    const attempt = async <Value>(side: Side, step: () => Promise<Value>): Promise<Value | undefined> => {
+      if (failed.has(side.setup)) return undefined;
+      return await step().catch(async (cause: unknown) => {
         const { code, message, field, ...quotes } = ZkraftError.from(cause);
-        const text = `${facts.circuit} failed with ${nameOf(setup)}: ${message}`;
-        steps.splice(0, steps.length, ...steps.filter((step) => proverOf(step) !== prover));
-        if (steps.length === 0 || signal.aborted) throw new ZkraftError(code, text, { field, cause, quotes });
+        const text = `${circuit.name} failed with ${side.setup.name}: ${message}`;
+        if (side.setup === standard || signal.aborted) throw new ZkraftError(code, text, { field, cause, quotes });
         failures.add(text);
-        dropped.add(prover);
+        failed.add(side.setup);
+        if (side.setup.backend === 'webgpu') dropGpu();
+        await side.close();
+        return undefined;
+      });
+    };
+    try {
+      for (const side of sides) {
+        circuit.part.onProgress(0, `loading the key for ${side.setup.name}`);
+        await attempt(side, () => side.load());
       }
-      // An interrupted run has not compared all setups, so its report recommends none.
-      const headline = { subject: 'unfinished run', figure: 'no recommendation' };
-      await context.save({ ...findings(), headline, command: undefined });
+      // The turns that are compared follow each other, so that the machine's speed changes little between them.
+      const steps = workloads.flatMap((workload) => sides.map((side) => ({ workload, side })));
+      const series = await interleave(
+        steps.map(
+          ({ workload, side }) =>
+            () =>
+              attempt(side, () => side.turn(workload)),
+        ),
+        0,
+        options.runs ?? { budgetMs: BUDGET_MS },
+        (fraction, i) => circuit.part.onProgress(fraction, `timing ${steps[i]?.side.setup.name}`),
+      );
+      const measured = steps.map(({ workload, side: { setup } }, i) => ({
+        workload,
+        setup,
+        turns: series[i]?.flatMap(({ value }) => value ?? []) ?? [],
+      }));
+      circuits.push({ facts, series: measured });
+    } finally {
+      for (const side of sides) await side.close();
     }
+    // An interrupted run has not compared the setups on all circuits, so its report recommends none.
+    await context.save({ ...findings(), command: undefined });
   }
   return findings();
 }
 
 /**
- * Decides whether to measure the native tier beside WebAssembly, and returns notes on the tiers. Rejects with
- * `backend_unavailable` if `choice` is a tier that cannot run.
+ * Returns the reason why the native tier is not measured, or undefined if it is. Rejects with `backend_unavailable` if
+ * `choice` is that tier, and it cannot run.
  */
-async function planTiers(choice: KernelChoice): Promise<{ hasAvx2: boolean; tierNotes: string[] }> {
-  const tierNotes = [`wasm: the wasm backend with the WebAssembly kernel tier ${(await selectKernels(choice)).tier}.`];
-  if (choice !== 'auto' && choice !== 'avx2') return { hasAvx2: false, tierNotes };
+async function whyNotAvx2(choice: KernelChoice): Promise<string | undefined> {
+  if (choice !== 'auto' && choice !== 'avx2') return `not measured, because zkp.kernel is ${choice}`;
   try {
     await selectProvingKernels('avx2');
-    return { hasAvx2: true, tierNotes };
+    return undefined;
   } catch (error) {
     if (choice === 'avx2') throw error;
-    const reason = withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT]);
-    return { hasAvx2: false, tierNotes: [...tierNotes, `The native tier is left out: ${reason}.`] };
+    return `not measured: ${withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT])}`;
   }
-}
-
-/**
- * Returns the steps of the `wasm` backend to repeat in turns with a setup, if the memory suffices for all of them. Turns
- * are slow, so only the native tier and the shared GPU take them, and only with the most threads.
- */
-function rivalsOf({ backend, threads, kernel, forceGpu }: Setup, steps: readonly Step[], threadsMax: number): Step[] {
-  if (threads < threadsMax || (backend === 'webgpu' ? forceGpu : kernel === undefined)) return [];
-  const rivals = steps.filter((step) => step.backend === 'wasm' && step.threads === threads);
-  // A GPU's process is about as large as a prover.
-  const roomMb = (1_024 * describeMachine().memory_gb) / (rivals.length + 2);
-  return rivals.every((step) => (step.figures.peak_rss_mb ?? 0) < roomMb) ? rivals : [];
 }
 
 const isEmulated = (device = ''): boolean => device.endsWith(', software');
 
-/** Returns 1 and the quarters of `most`, so that a large host needs no more steps than one with eight cores. */
-export const threadCounts = (most: number): number[] => [
-  ...new Set([1, ...[1, 2, 3, 4].map((quarters) => Math.ceil((most * quarters) / 4))]),
-];
-
 /**
- * Returns the setups to measure, notes that say what is left out, and the GPU's name if a setup uses it. Throws `usage`
- * or `backend_unavailable` if a backend in `requested`, the value of `--backends`, is unknown or cannot run.
+ * Returns the setups to measure, notes that say what is left out, and the GPU's name if a setup uses it. The first setup
+ * is a worker's default, with `threads` threads, and each other changes one setting. Throws `usage` or
+ * `backend_unavailable` if a backend in `--backends` is unknown or cannot run.
  */
-export function planSteps(
+export function planSetups(
   described: Awaited<ReturnType<typeof describeBackends>>,
-  requested: string | undefined,
-  counts: readonly number[],
-  hasAvx2 = false,
-): { setups: Setup[]; notes: string[]; device: string | undefined } {
-  const selected = requested && names(described.map(({ name }) => name))(requested, 'backends');
+  options: Partial<Pick<Options<'worker'>, 'backends' | 'threads'>>,
+  threads: number,
+  hasAvx2: boolean,
+): { setups: [Setup, ...Setup[]]; notes: string[]; device: string | undefined } {
+  const standard = { name: 'the default', backend: 'wasm', threads };
+  const native = hasAvx2 && ({ kernel: 'avx2' } as const);
+  const setups: [Setup, ...Setup[]] = [standard];
+  if (native) setups.push({ ...standard, ...native, name: 'AVX2' });
+  // Two hardware threads often share a core, so half of them may prove as fast as all.
+  for (const count of options.threads ?? [Math.ceil(threads / 2)]) {
+    if (count !== threads) setups.push({ ...standard, name: plural(count, 'thread'), threads: count });
+  }
+
+  const selected = options.backends && names(described.map(({ name }) => name))(options.backends, 'backends');
   const notes: string[] = [];
   let device: string | undefined;
-  const setups = described.flatMap(({ name: backend, available, detail, code, device: name = 'unknown' }): Setup[] => {
-    const all = counts.map((threads) => ({ backend, threads }));
-    if (selected && !selected.includes(backend)) {
-      // The GPU is always compared with the CPU.
-      return backend === 'wasm' && selected.includes('webgpu') ? all.slice(-1) : [];
-    }
+  for (const { name: backend, available, detail, code, device: adapter = 'unknown' } of described) {
+    // snarkjs is a slow reference, which `bench circuits` compares.
+    const isWanted = selected ? selected.includes(backend) : backend !== 'snarkjs';
+    if (backend === standard.backend || !isWanted) continue;
     // A driver that crashes belongs in the report, to which the test of the GPU adds it.
     if (!available && code !== 'prover_crashed') {
       const message = `${backend} is not available: ${detail}`;
       if (selected) throw new ZkraftError('backend_unavailable', message, { field: 'backends' });
       notes.push(`Backend ${backend} is not available; zkraft info gives the reason.`);
-      return [];
-    }
-    if (backend === 'webgpu') {
-      if (!selected && isEmulated(name)) {
-        notes.push(
-          'Backend webgpu is left out, because its adapter only emulates a GPU. To measure it, add --backends wasm,webgpu.',
-        );
-        return [];
-      }
-      device = name;
-      return all.slice(-1).flatMap((setup) => [{ ...setup, forceGpu: true }, setup]);
-    }
-    if (!selected && backend === 'snarkjs') {
+    } else if (backend !== 'webgpu') {
+      setups.push({ ...standard, name: `backend ${backend}`, backend });
+      if (backend === 'command') notes.push("The memory of backend command excludes the program's.");
+    } else if (!selected && isEmulated(adapter)) {
       notes.push(
-        'Backend snarkjs is a slow reference, so it gets one step, and none on a slow circuit. For all steps, add --backends wasm,snarkjs.',
+        'Backend webgpu is left out, because its adapter only emulates a GPU. To measure it, add --backends webgpu.',
       );
-      return all.slice(0, 1);
+    } else {
+      device = adapter;
+      const shared = { ...standard, ...native, backend, name: 'GPU and CPU' };
+      setups.push({ ...shared, name: 'GPU alone', forceGpu: true }, shared);
     }
-    if (backend === 'command') notes.push("The memory of backend command excludes the program's own.");
-    return all;
-  });
-  if (!hasAvx2) return { setups, notes, device };
-  const withAvx2 = setups.flatMap((setup): Setup[] => {
-    const native = { ...setup, kernel: 'avx2' } as const;
-    return setup.backend === 'wasm' ? [setup, native] : [setup.backend === 'webgpu' ? native : setup];
-  });
-  return { setups: withAvx2, notes, device };
-}
-
-/** Returns the limits of the calculator, with the memory that it would get if it were registered with this input. */
-async function witnessLimitsOf(paths: CircuitPaths, config: Config): Promise<WitnessLimits | undefined> {
-  const rewrite = config.get('zkp.rewrite_calculators');
-  const wasm = await readFile(paths.wasm);
-  const calculator = new WitnessCalculator(wasm, undefined, { rewrite });
-  calculator.run(JSON.parse(await readFile(paths.input, 'utf8')));
-  const cost = { witnessBytes: calculator.memoryBytes, measured: true };
-  const memoryBytes = witnessBytesMax({ circuitType: 'custom', files: { wasm } }, cost);
-  return memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };
+  }
+  return { setups, notes, device };
 }

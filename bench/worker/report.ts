@@ -1,10 +1,23 @@
-/** Turns the steps of `zkraft bench worker` into one table for each circuit, and a recommendation. */
+/** Turns the samples of `zkraft bench worker` into the cost of a million proofs, comparisons and a recommendation. */
 import { plural } from '../../src/common/index.ts';
-import { type Figures, type Findings, formatNumber, type Headline, type Params } from '../harness/report.ts';
-import { significant } from '../harness/statistics.ts';
+import { CORE_HOURS_NOTE, costFigures, costText } from '../harness/cost.ts';
+import { disturbanceWarnings, peakOtherLoad } from '../harness/machine.ts';
+import {
+  type Answer,
+  type Estimate,
+  type Findings,
+  figuresOf,
+  type Params,
+  type Result,
+  type Row,
+} from '../harness/report.ts';
+import { estimateOf, geometricMean, mean, ratioOf, speedupText } from '../harness/statistics.ts';
+import type { Turn } from './prover-process.ts';
 
 /** The settings that the benchmark varies. */
 export interface Setup {
+  /** Says how the setup differs from a worker's default. */
+  readonly name: string;
   readonly backend: string;
   readonly threads: number;
   /** Set if the threads prove with the native tier instead of WebAssembly. */
@@ -13,115 +26,135 @@ export interface Setup {
   readonly forceGpu?: boolean;
 }
 
-export interface Step extends Setup {
-  readonly figures: Figures & { readonly proofs_per_s: number };
+export interface CircuitTurns {
+  readonly facts: Params & { readonly circuit: string };
+  /** The turns of each workload and setup, in the order of the rounds. */
+  readonly series: readonly { readonly workload: string; readonly setup: Setup; readonly turns: readonly Turn[] }[];
 }
-
-export interface CircuitSteps {
-  readonly params: Params & { readonly circuit: string };
-  readonly steps: Step[];
-}
-
-/** More threads cost memory, so a smaller gain than this does not justify them. */
-const TOLERANCE_PERCENT = 5;
-/** A smaller gain than this can be noise, and does not justify depending on a GPU driver. */
-const GPU_GAIN_PERCENT = 10;
-
-const NOTES = [
-  'Proofs/s, Loaded: the rate, and the median time of a task, under an endless backlog. Alone: the time of a task on an idle worker.',
-  'A task is a witness, its proof and the verification, for a registered circuit whose key is loaded. Batches of similar inputs and built-in circuits can be faster. The network is not included.',
-  `The recommendation has the fewest threads within ${TOLERANCE_PERCENT}% of the best rate. On a host that has not joined a network, add --join TOKEN.`,
-];
-const AVX2_NOTE =
-  'avx2: the wasm backend with the native kernel tier, which the threads of any GPU row use too. Its speedup is the rate over that of wasm with the same threads.';
-const GPU_NOTES = [
-  'GPU alone: the GPU gets every proof, and the threads only compute witnesses, blind and verify. webgpu: the GPU and the threads share the proofs, as on a worker.',
-  "Speedup of a GPU row: the rate over that of the same threads alone. GPU share: the GPU's part of the proofs. Slots: the number of tasks in progress. The memory excludes the GPU and its process.",
-  `snarkjs accepted the last proofs from the GPU. webgpu is recommended only on hardware, and if it gains at least ${GPU_GAIN_PERCENT}%.`,
-];
-
-/** Names what proves in a setup. If one of its steps fails, all of them are discarded. */
-export const proverOf = ({ backend, kernel }: Setup): string => (backend === 'wasm' && kernel) || backend;
-const seriesOf = (setup: Setup): string => (setup.forceGpu ? 'GPU alone' : proverOf(setup));
-export const nameOf = (setup: Setup): string => `${seriesOf(setup)}, ${plural(setup.threads, 'thread')}`;
-
-const rateOf = (setup: Setup, { steps }: CircuitSteps): number =>
-  steps.find((step) => nameOf(step) === nameOf(setup))?.figures.proofs_per_s ?? 0;
-
-/** Compares a GPU's step with the same threads and tier alone, and the native tier with WebAssembly. */
-function speedupOf({ backend, threads, kernel, figures }: Step, circuit: CircuitSteps): number | undefined {
-  const isGpu = backend === 'webgpu';
-  const cpuRate = rateOf({ backend: 'wasm', threads, ...(isGpu && kernel && { kernel }) }, circuit);
-  return (isGpu || kernel) && cpuRate > 0 ? significant(figures.proofs_per_s / cpuRate, 3) : undefined;
-}
-
-/** Compares the GPU and the threads together with the threads alone, if both were measured. */
-function gpuHeadline(circuit: CircuitSteps): Headline | undefined {
-  const shared = circuit.steps.find((step) => seriesOf(step) === 'webgpu');
-  const speedup = shared && speedupOf(shared, circuit);
-  if (speedup === undefined) return undefined;
-  const share = significant(shared?.figures.gpu_share_percent ?? 0, 2);
-  return {
-    subject: 'the GPU and the CPU together',
-    figure: `${speedup} times the CPU's rate, with ${share}% of the proofs from the GPU and ${significant(100 - share)}% from the CPU`,
-  };
-}
-
-const shellWord = (text: string): string => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
 export interface Conditions {
+  /** The setups that every circuit has. The first is a worker's default. */
+  readonly setups: readonly [Setup, ...Setup[]];
+  readonly cores: number;
   /** The settings of the run that a worker needs too, by the names of their flags. */
   readonly flags?: Readonly<Record<string, unknown>>;
   readonly isGpuEmulated?: boolean;
 }
 
-/** Builds the findings. Every circuit must have a step that does not use the GPU. */
-export function workerFindings(
-  circuits: readonly CircuitSteps[],
-  { flags = {}, isGpuEmulated = false }: Conditions = {},
-): Findings {
-  const first = circuits[0] as CircuitSteps;
-  // The geometric mean gives slow and fast circuits the same weight. A setup that lacks a circuit scores 0.
-  const scoreOf = (setup: Setup): number =>
-    circuits.reduce((product, circuit) => product * rateOf(setup, circuit) ** (1 / circuits.length), 1);
-  const onCpu = first.steps.filter(({ backend }) => backend !== 'webgpu');
-  const worthGpu = Math.max(...onCpu.map(scoreOf)) * (1 + GPU_GAIN_PERCENT / 100);
-  const onGpu = first.steps.filter((step) => seriesOf(step) === 'webgpu' && scoreOf(step) >= worthGpu);
-  const steps = isGpuEmulated ? onCpu : [...onCpu, ...onGpu];
-  const enough = Math.max(...steps.map(scoreOf)) * (1 - TOLERANCE_PERCENT / 100);
-  const best = steps
-    .filter((step) => scoreOf(step) >= enough)
-    .sort((a, b) => a.threads - b.threads || scoreOf(b) - scoreOf(a))[0] as Step;
-  const settings = Object.entries({ ...flags, ...(best.kernel && { 'zkp-kernel': best.kernel }) }).map(
-    ([flag, value]) => ` --${flag}=${shellWord(String(value))}`,
-  );
-  const provers = circuits.flatMap((circuit) => circuit.steps.map(proverOf));
-  return {
-    headline: {
-      subject: `throughput of ${first.params.circuit} with the recommended command`,
-      figure: `${formatNumber(best.figures.proofs_per_s)} proofs/s`,
-    },
-    beside: gpuHeadline(first),
-    results: circuits.map((circuit) => ({
-      title: `a worker that proves ${circuit.params.circuit}`,
-      params: circuit.params,
-      axis: 'threads',
-      rows: circuit.steps.map((step) => {
-        const { proofs_per_s, gpu_share_percent, ...others } = step.figures;
-        const speedup = speedupOf(step, circuit);
-        return {
-          name: nameOf(step),
-          series: seriesOf(step),
-          figures: { proofs_per_s, speedup, gpu_share_percent, ...others, threads: step.threads },
-        };
-      }),
+/** A setup keeps one process, so its interval omits the few percent by which equal processes differ. */
+const SPEEDUP_MIN = 1.05;
+/** A smaller gain than this does not justify depending on a GPU driver. */
+const GPU_SPEEDUP_MIN = 1.1;
+
+const NOTES = [
+  'Proofs/s: the rate with all slots full. A task is a witness, its proof and the verification, with the key loaded. The network is not included.',
+  'Merkle tasks run in chunks of up to 16, as a leader assigns them, and with the keys that zkraft setup makes. Adjacent leaves share more work than random ones. Other circuits prove one input repeatedly.',
+  CORE_HOURS_NOTE,
+  "Speedup: the rate over the default's in the same round.",
+  `The recommendation departs from the default only if the whole interval of a speedup is above ${SPEEDUP_MIN}, and the machine was idle. On a host that has not joined a network, add --join TOKEN.`,
+];
+const GPU_NOTES = [
+  'GPU alone: the GPU gets every proof, and the threads only compute witnesses, blind and verify. GPU and CPU: both share the proofs, as on a worker. Their threads use AVX2 if it can run.',
+  `The memory and the core-hours exclude the GPU. It is recommended only on hardware, and if it is at least ${GPU_SPEEDUP_MIN} times as fast as the best other setup.`,
+];
+
+const seriesOf = (setup: Setup, { series }: CircuitTurns) => series.filter((each) => each.setup === setup);
+const ratesOf = (turns: readonly Turn[]): number[] => turns.map(({ proofsPerSecond }) => proofsPerSecond);
+
+/** Compares two setups on all workloads of the circuits. Geometric means give slow and fast ones the same weight. */
+function speedupOf(setup: Setup, reference: Setup, circuits: readonly CircuitTurns[]): Estimate {
+  const scoresOf = (each: Setup): number[] => {
+    const rates = circuits.flatMap((circuit) => seriesOf(each, circuit)).map(({ turns }) => ratesOf(turns));
+    const rounds = Math.min(...rates.map(({ length }) => length));
+    return Array.from({ length: rounds }, (_, round) => geometricMean(rates.map((own) => own[round] as number)));
+  };
+  return ratioOf(scoresOf(setup), scoresOf(reference));
+}
+
+/** Returns the default, unless the intervals show that another setup is faster. */
+function fastestSetup(circuits: readonly CircuitTurns[], { setups, isGpuEmulated }: Conditions): Setup {
+  const [standard, ...others] = setups;
+  const leastSpeedup = (setup: Setup, reference: Setup): number => speedupOf(setup, reference, circuits).low ?? 0;
+  const onCpu = others.filter((setup) => setup.backend !== 'webgpu' && leastSpeedup(setup, standard) > SPEEDUP_MIN);
+  const [best = standard] = onCpu.sort((a, b) => leastSpeedup(b, standard) - leastSpeedup(a, standard));
+  const onGpu = others.find(({ backend, forceGpu }) => backend === 'webgpu' && !forceGpu && !isGpuEmulated);
+  return onGpu && leastSpeedup(onGpu, best) >= GPU_SPEEDUP_MIN ? onGpu : best;
+}
+
+const shellWord = (text: string): string => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+function commandOf({ backend, threads, kernel }: Setup, { setups: [standard], flags }: Conditions): string {
+  const settings = {
+    ...(threads !== standard.threads && { threads }),
+    ...(backend !== standard.backend && { backend }),
+    // The program's paths can be private, so the user fills them in.
+    ...(backend === 'command' && { 'zkp-command': 'COMMAND' }),
+    ...flags,
+    ...(kernel && { 'zkp-kernel': kernel }),
+  };
+  const words = Object.entries(settings).map(([flag, value]) => `--${flag}=${shellWord(String(value))}`);
+  return ['zkraft worker', ...words].join(' ');
+}
+
+function comparisonResult(circuit: CircuitTurns, { setups }: Conditions): Result {
+  const [standard] = setups;
+  const rows = setups.map((setup) => {
+    const series = seriesOf(setup, circuit);
+    const rates = series.map(({ workload, turns }) =>
+      figuresOf(`${workload.replace(' ', '_')}_per_s`, estimateOf(ratesOf(turns))),
+    );
+    const turns = series.flatMap((each) => each.turns);
+    const figures = {
+      ...Object.assign({}, ...rates),
+      ...(setup === standard ? { speedup: undefined } : figuresOf('speedup', speedupOf(setup, standard, [circuit]))),
+      gpu_share_percent: setup.backend === 'webgpu' ? Math.round(mean(turns.map((t) => t.gpuSharePercent))) : undefined,
+      peak_rss_mb: Math.round(Math.max(...turns.map(({ peakRssMb }) => peakRssMb))),
+    };
+    return { name: setup.name, baseline: setup === standard, figures };
+  });
+  const params = { ...circuit.facts, runs: circuit.series[0]?.turns.length ?? 0 };
+  return { title: `settings of a worker that proves ${circuit.facts.circuit}`, params, rows };
+}
+
+export function workerFindings(circuits: readonly CircuitTurns[], conditions: Conditions): Findings {
+  const { setups, cores } = conditions;
+  const [standard, ...others] = setups;
+  const otherLoadPercent = peakOtherLoad(circuits.flatMap(({ series }) => series.flatMap(({ turns }) => turns)));
+  const costsWith = (setup: Setup) =>
+    circuits.flatMap((circuit) =>
+      seriesOf(setup, circuit).map(({ workload, turns }) => ({
+        circuit: circuit.facts.circuit,
+        workload,
+        figures: costFigures(ratesOf(turns), Math.min(cores, setup.threads)),
+      })),
+    );
+  const costRows = (setup: Setup): Row[] =>
+    costsWith(setup).map(({ circuit, workload, figures }) => {
+      const words = [circuits.length > 1 && circuit, workload, setup !== standard && setup.name];
+      return { name: words.filter(Boolean).join(', '), figures };
+    });
+  const title = `this host, by default with ${plural(standard.threads, 'thread')} of WebAssembly`;
+  const summary: Result = { title, params: {}, rows: costRows(standard) };
+  const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
+  const recommended = isDisturbed ? standard : fastestSetup(circuits, conditions);
+  const rows = recommended === standard ? summary.rows : [...summary.rows, ...costRows(recommended)];
+  const answers: Answer[] = [
+    ...costsWith(standard).map(({ circuit, workload, figures }) => ({
+      subject: `${workload} of ${circuit}`,
+      figure: costText(figures, 'host'),
     })),
-    notes: [
-      ...NOTES,
-      ...(provers.includes('avx2') ? [AVX2_NOTE] : []),
-      ...(provers.includes('webgpu') ? GPU_NOTES : []),
-    ],
-    command: `zkraft worker --threads ${best.threads} --backend ${best.backend}${settings.join('')}`,
+    ...others.map((setup) => ({
+      subject: setup.name,
+      figure: speedupText(speedupOf(setup, standard, circuits), standard.name, SPEEDUP_MIN),
+    })),
+  ];
+  return {
+    answers,
+    results: [{ ...summary, rows }, ...circuits.map((circuit) => comparisonResult(circuit, conditions))],
+    notes: setups.some(({ backend }) => backend === 'webgpu') ? [...NOTES, ...GPU_NOTES] : NOTES,
+    warnings: isDisturbed ? ['the run was disturbed, so the recommendation is the default.'] : [],
+    otherLoadPercent,
+    command: commandOf(recommended, conditions),
   };
 }
 

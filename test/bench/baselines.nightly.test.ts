@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fieldInstance, outputDigest } from '../../bench/kernels/field/instance.ts';
-import { makeWasmcurves } from '../../bench/kernels/field/wasmcurves.ts';
+import { fieldInstance, outputDigest } from '../../bench/internal/kernels/field/instance.ts';
+import { makeWasmcurves } from '../../bench/internal/kernels/field/wasmcurves.ts';
 import { makeBaseline as makeHash } from '../../bench/prover/hash/baseline.ts';
 import { hashesText, PAIRS, pairBytes } from '../../bench/prover/hash/instance.ts';
 import { Q, readInteger, viewOf, writeInteger } from '../../src/common/index.ts';

@@ -11,7 +11,7 @@ import { startService } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
 import { twistPointOutsideG2 } from '../support/twist-point.ts';
-import { directory, paths, SECRET, writeCircuit } from './browser-circuit.ts';
+import { directory, pageFlags, paths, SECRET, writeCircuit } from './browser-circuit.ts';
 
 const bundle = (path: string): string => readFileSync(join(PACKAGE_ROOT, 'dist/bundles', path), 'utf8');
 const ROW = String.raw`^zkraft on WebGPU \(google swiftshader.*, a software adapter\): `;
@@ -22,7 +22,11 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
   let browser: Browser;
   before(async () => {
     const flags = ['--enable-unsafe-webgpu', '--use-webgpu-adapter=swiftshader', '--disable-gpu-watchdog'];
-    [server, browser] = await Promise.all([startService('bench', ['page']), launchBrowser(flags), writeCircuit()]);
+    [server, browser] = await Promise.all([
+      startService('bench', ['page', ...pageFlags()]),
+      launchBrowser(flags),
+      writeCircuit(),
+    ]);
   });
   after(() => Promise.all([browser?.close(), server?.stop('SIGINT')]));
 
@@ -38,6 +42,9 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     if (fault) await page.route('**/gpu-worker.js', (route) => route.fulfill({ body, contentType: 'text/javascript' }));
     if (hasFakeClock) await page.clock.install();
     await page.goto(`${server.ready.url}`);
+    await page.getByLabel('Your own').check();
+    await page.getByText('Options').click();
+    await page.getByLabel('Rounds').fill('1');
     await page.getByLabel('Proving key').setInputFiles(zkey);
     await page.getByLabel('Witness calculator').setInputFiles(paths.wasm);
     await page.getByLabel('Input').setInputFiles(paths.input);
@@ -77,7 +84,7 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('button', { name: 'Time the proofs' }).click();
     const { report, errors } = await finish(page);
     assert.equal(errors, '');
-    assert.match(report, new RegExp(`${ROW}first proof [\\d.]+ .*, later proofs`, 'm'));
+    assert.match(report, new RegExp(`${ROW}first proof [\\d.]+ .*; later proofs`, 'm'));
     assert.match(await page.getByRole('row', { name: 'WebGPU' }).innerText(), /a software adapter/);
     const screenshots = process.env.ZKRAFT_SCREENSHOTS;
     await page.setViewportSize({ width: 375, height: 740 });

@@ -5,13 +5,12 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { findBrowser, type PageRequest, runInBrowser } from '../../bench/browser/launch.ts';
 import { serveSite } from '../../bench/browser/server.ts';
-import { writeTimingPage } from '../../bench/browser/site.ts';
 import type { Report } from '../../bench/index.ts';
 import { processStatFields, tryReadFile } from '../../src/common/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { send, TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
-import { CIRCUIT_FLAGS, directory, writeCircuit } from './browser-circuit.ts';
+import { CIRCUIT_FLAGS, directory, pageFlags, writeCircuit } from './browser-circuit.ts';
 import { assertAbove, rowsOf } from './reports.ts';
 
 const { signal } = new AbortController();
@@ -50,18 +49,16 @@ const NAMES = ['chromium', 'firefox', 'webkit'] as const;
 const browsers = await Promise.all(NAMES.map((name) => findBrowser(name, signal).catch(() => undefined)));
 const [chromium] = browsers;
 
-/** Fills in the form of the timing page with the files in `params`, and returns the report. */
+/** Times the sample circuit of the timing page in two rounds, and returns the report. */
 const USE_TIMING_PAGE = `const frame = document.documentElement.appendChild(document.createElement('iframe'));
   await new Promise((onload) => Object.assign(frame, { onload, src: 'timing/index.html' }));
   const page = frame.contentDocument;
-  for (const [name, url] of Object.entries(params)) {
-    const transfer = new DataTransfer();
-    transfer.items.add(new File([await (await fetch(url)).blob()], url));
-    page.forms[0][name].files = transfer.files;
-  }
+  page.getElementById('rounds').value = 2;
   page.forms[0].requestSubmit();
   while (page.getElementById('start').disabled) await new Promise((resolve) => setTimeout(resolve, 100));
   return page.getElementById('report').value + page.getElementById('errors').textContent;`;
+
+const PAGE = ['bench', 'page', ...pageFlags()];
 
 before(writeCircuit);
 
@@ -70,12 +67,13 @@ for (const [i, name] of NAMES.entries()) {
   const skip = !browser && `${name} is not installed, or has no display`;
 
   it(`bench circuits takes every measure in ${name}, and leaves no process or file`, { skip }, async () => {
-    const args = ['bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', name, '--runs', '1', '--json'];
+    const args = ['bench', 'circuits', ...CIRCUIT_FLAGS, '--browser', name, '--runs', '2', '--json'];
+    args.push('--measures', 'later,first,warmed,memory');
     const { code, stdout } = await zkraft(args, { TMPDIR: temporary, DISPLAY: process.env.DISPLAY });
     assert.equal(code, 0, stdout);
     const report: Report = JSON.parse(stdout);
-    for (const key of ['later_speedup', 'first_speedup', 'warmed_speedup'])
-      assertAbove(rowsOf(report, /summary/), key, 0);
+    for (const title of [/^later/, /^first/, /^warmed/])
+      assertAbove(rowsOf(report, title).slice(1), 'ratio_wall_low', 0);
     assertAbove(rowsOf(report, /costs/), 'code_kb', 100);
     if (name === 'chromium') assertAbove(rowsOf(report, /costs/), 'added_memory_mb', 5);
     assertNothingLeft();
@@ -109,9 +107,8 @@ for (const [i, name] of NAMES.entries()) {
 
     it('the written timing page works below any path of a static host', async () => {
       const timing = join(directory, name);
-      await writeTimingPage(timing);
-      const files = { zkey: 'circuit.zkey', wasm: 'circuit.wasm', input: 'input.json' };
-      const { value } = await run(USE_TIMING_PAGE, { site: { '.': directory, timing }, params: files });
+      assert.equal((await zkraft([...PAGE, '--out', timing])).code, 0);
+      const { value } = await run(USE_TIMING_PAGE, { site: { '.': directory, timing } });
       assert.match(`${value}`, /^zkraft \(.*first proof.*\nsnarkjs \(.*first proof/m);
     });
 
@@ -172,11 +169,18 @@ it('a missing browser is named with its Debian package, before a circuit is prep
 
 it('bench page writes a complete static site, and refuses a directory with files or a port in use', async () => {
   const out = join(directory, 'site');
-  assert.equal((await zkraft(['bench', 'page', '--out', out])).code, 0);
-  for (const file of ['index.html', 'frame.js', 'snarkjs.min.js', 'snarkjs-licence.txt', 'zkraft/prover-worker.js']) {
+  assert.equal((await zkraft([...PAGE, '--out', out])).code, 0);
+  for (const file of [
+    'index.html',
+    'sample.zkey',
+    'frame.js',
+    'snarkjs.min.js',
+    'snarkjs-licence.txt',
+    'zkraft/prover-worker.js',
+  ]) {
     assert.ok(existsSync(join(out, file)), file);
   }
-  assert.match((await zkraft(['bench', 'page', '--out', out])).stderr, /file_exists/);
+  assert.match((await zkraft([...PAGE, '--out', out])).stderr, /file_exists/);
   using server = await serveSite({});
-  assert.match((await zkraft(['bench', 'page', '--port', server.url.port])).stderr, /port_in_use/);
+  assert.match((await zkraft([...PAGE, '--port', server.url.port])).stderr, /port_in_use/);
 });

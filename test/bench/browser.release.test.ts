@@ -1,40 +1,54 @@
 /** Runs `bench circuits --browser` and the timing page in Chromium. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import type { Browser, Page } from 'playwright-core';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { benchCircuit } from '../support/bench-circuits.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { startService } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
-import { CIRCUIT_FLAGS, directory, paths, SECRET, writeCircuit } from './browser-circuit.ts';
+import { CIRCUIT_FLAGS, directory, pageFlags, paths, SECRET, writeCircuit } from './browser-circuit.ts';
 import { assertAbove, benchReport, rowsOf, valuesOf } from './reports.ts';
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const SLOW_FRAME = `const now = performance.now.bind(performance);
+  performance.now = () => 1000 * now();
+  await import('./frame.js?real');`;
 
 describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
+  let sampleBytes = 0;
   let server: TestProcess;
   let browser: Browser;
   before(async () => {
-    [server, browser] = await Promise.all([startService('bench', ['page']), launchBrowser(), writeCircuit()]);
+    const sample = await benchCircuit('merkle-20');
+    for (const file of [sample.zkey, sample.wasm, sample.input]) sampleBytes += statSync(file).size;
+    [server, browser] = await Promise.all([
+      startService('bench', ['page', ...pageFlags(sample)]),
+      launchBrowser(),
+      writeCircuit(),
+    ]);
   });
   after(async () => {
     await browser.close();
     assert.equal(await server.stop('SIGINT'), 0);
   });
 
-  async function openPage(): Promise<Page> {
+  async function openPage(rounds = 1): Promise<Page> {
     const page = await browser.newPage({ permissions: ['clipboard-read', 'clipboard-write'] });
     page.setDefaultTimeout(120_000);
     await page.goto(`${server.ready.url}`);
+    await page.getByText('Options').click();
+    await page.getByLabel('Rounds').fill(`${rounds}`);
     return page;
   }
 
   async function start(page: Page, { zkey = paths.zkey, wasm = paths.wasm, input = paths.input } = {}): Promise<void> {
+    await page.getByLabel('Your own').check();
     await page.getByLabel('Proving key').setInputFiles(zkey);
     await page.getByLabel('Witness calculator').setInputFiles(wasm);
     await page.getByLabel('Input').setInputFiles(input);
@@ -51,7 +65,7 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
   }, async () => {
     const flags = ['--browser', 'chromium', '--runs', '1', '--measures', 'first,later', '--threads', '1'];
     const report = await benchReport('circuits', ...CIRCUIT_FLAGS, ...flags);
-    for (const title of [/^first proof of circuit in Chromium \d/, /^later proof/]) {
+    for (const title of [/^first proof of circuit in Chromium$/, /^later proof/]) {
       const rows = rowsOf(report, title);
       assert.match(rows.map(({ name }) => name).join(), /^zkraft \S+ \((fma|int)2\),snarkjs 0\.7\.6$/);
       assert.deepEqual(valuesOf(rows, 'threads'), [1, 1]);
@@ -63,8 +77,35 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     assert.equal(ours?.figures.code_kb, Number((sizes.reduce((sum, size) => sum + size) / 1000).toPrecision(4)));
   });
 
-  it('the page refuses bad files, can be cancelled, and then gives both times and a report, without uploading', async () => {
+  it('the page times its sample without any file, and shows the answer on the first screen of a phone', async () => {
     const page = await openPage();
+    await page.setViewportSize({ width: 390, height: 844 });
+    assert.match(
+      await page.locator('form').innerText(),
+      new RegExp(`Downloads ${(sampleBytes / 2 ** 20).toFixed(1)} MiB`),
+    );
+    const press = () => page.getByRole('button', { name: 'Time the proofs' }).click();
+    await page.route('**/sample.zkey', (route) => route.fulfill({ status: 404 }));
+    await press();
+    await page.getByText('cannot load sample.zkey').waitFor();
+    await page.unrouteAll();
+
+    await press();
+    await page.getByText('Finished. All proofs are valid.').waitFor();
+    assert.match(
+      await page.getByLabel('Report text').inputValue(),
+      /^Circuit: the sample merkle-20, [\d,]{4,} constr/m,
+    );
+    assert.equal(await page.getByText('Warning').count(), 0);
+    const box = await page
+      .getByText(/^Once loaded, zkraft proves in .* snarkjs in a single run/)
+      .first()
+      .boundingBox();
+    assert.ok(box && box.y >= 0 && box.y + box.height <= 844, JSON.stringify(box));
+  });
+
+  it('the page refuses bad files, can be cancelled, and then times the provers in turns, without uploading', async () => {
+    const page = await openPage(2);
     const requests: string[] = [];
     page.on('request', (request) => requests.push(`${request.method()} ${request.url()}`));
     await start(page, { input: fileWith(`{"a": ${SECRET}x`) });
@@ -75,30 +116,41 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     // Without its kernel, the prover waits with a running worker.
     await page.route('**/*2.wasm', () => {});
     await start(page);
-    await page.getByText('zkraft: proof 1 of 5').waitFor();
+    await page.getByText('Round 1, zkraft: proof 1').waitFor();
     await page.getByRole('button', { name: 'Cancel' }).click();
     await page.getByText('Cancelled.').waitFor();
     assert.equal(await page.locator('iframe').count(), 0);
     await page.unrouteAll();
 
+    await page.evaluate(`globalThis.statuses = [];
+      new MutationObserver(([{ target }]) => statuses.push(target.textContent))
+        .observe(document.getElementById('status'), { childList: true });`);
     await start(page);
     await page.getByText('Finished. All proofs are valid.').waitFor();
+    const statuses = await page.evaluate<string[]>('statuses');
+    const turns = new Set(statuses.flatMap((text) => /^Round (\d, \w+)/.exec(text)?.[1] ?? []));
+    assert.deepEqual([...turns], ['1, zkraft', '1, snarkjs', '2, snarkjs', '2, zkraft']);
+    assert.match(statuses.join('\n'), /^Round 2.*about \d+ s left$/m);
     await until(() => page.workers().length === 0, 'the workers to end');
+    const interval = String.raw`\([\d.,]+ to [\d.,]+\)`;
+    const time = String.raw`[\d.]+ m?s ${interval}`;
+    const ratio = String.raw`[\d.]+ ${interval} times as (fast|slow) as snarkjs( \(inconclusive\))?`;
     assert.match(
-      await page.getByRole('row', { name: 'zkraft' }).innerText(),
-      /(\d m?s\s+(About the same|[\d.]+ times as \w+)\s*[\d.]*){2}/,
+      await page.getByRole('row', { name: /^zkraft/ }).innerText(),
+      new RegExp(String.raw`(${time}\s+${ratio}\s*){2}`),
     );
     await page.getByRole('button', { name: 'Copy the report' }).click();
     await page.getByText('Copied.').waitFor();
     const report = await page.evaluate<string>('navigator.clipboard.readText()');
-    const times = String.raw`first proof [\d.]+ m?s, later proofs [\d.]+ m?s \(median of 4\)`;
     const lines = [
+      `Once loaded, zkraft proves in ${time}. That is ${ratio}.(\nWarning: the samples vary.*)?`,
       String.raw`zkraft \d\S+ beside snarkjs 0\.7\.6, [\d-]+`,
       'Browser: Mozilla.*',
       String.raw`Cores: \d+`,
-      String.raw`Circuit: 1 constraint, 3 wires, key of [\d.]+ KiB`,
-      String.raw`zkraft \(\d+ threads?, (fma|int)2 kernel\): ${times}`,
-      String.raw`snarkjs \(\d+ threads?\): ${times}`,
+      String.raw`Circuit: 1 constraint, 3 wires, key of [\d.]+ KiB\.`,
+      "Rounds: 2. In parentheses: 95% .*Student's t.*",
+      String.raw`zkraft \(\d+ threads?, (fma|int)2 kernel\): first proof ${time}, ${ratio}; later proofs ${time}, ${ratio}`,
+      String.raw`snarkjs \(\d+ threads?\): first proof ${time}; later proofs ${time}`,
     ];
     assert.match(report, new RegExp(`^${lines.join('\n')}$`));
     const isOwnFile = (line: string) => new RegExp(`^GET (blob:|data:|${server.ready.url}[\\w/.-]+$)`).test(line);
@@ -128,8 +180,8 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     assert.doesNotMatch(await page.locator('main').innerText(), new RegExp(SECRET));
   });
 
-  it('the page gives no time for a prover whose proof is invalid', async () => {
-    const page = await openPage();
+  it('the page gives no time and no further turn to a prover whose proof is invalid', async () => {
+    const page = await openPage(2);
     const body = `import { createProver as create } from './prover.js?real';
       export async function createProver() {
         const prover = await create();
@@ -139,6 +191,18 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     await start(page);
     await page.getByText('Finished with errors.').waitFor();
     assert.match(await page.getByLabel('Report text').inputValue(), /zkraft: failed with proof_invalid\nsnarkjs \(/);
+    assert.equal(await page.getByRole('alert').locator('p').count(), 1);
+  });
+
+  it('the page warns if the samples vary widely', async () => {
+    const page = await openPage(2);
+    // In the first frame only, every time appears a thousand times as long.
+    await page.route('**/frame.js', (route) => route.fulfill({ body: SLOW_FRAME, contentType: 'text/javascript' }), {
+      times: 1,
+    });
+    await start(page);
+    await page.getByText('Finished. All proofs are valid.').waitFor();
+    assert.match(await page.getByRole('region', { name: 'Results' }).innerText(), /^Warning: the samples vary widely/);
   });
 
   it('under a policy that blocks the workers of snarkjs, the page says so and times zkraft', async () => {

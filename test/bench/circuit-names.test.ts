@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parseFlags } from '../../bench/harness/flags.ts';
+import { INTERNAL_OPTIONS } from '../../bench/internal/options.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { builtInCircuit } from '../../src/prover/circuits/built-in.ts';
 
@@ -22,6 +23,9 @@ for (const bench of ['circuits', 'worker'] as const) {
   });
 }
 
-it('bench ceremony rejects authv2, which has no source', () => {
-  assert.throws(() => parseFlags(OPTIONS.ceremony, { circuits: 'authv2' }), { code: 'usage', field: 'circuits' });
+it('the ceremony benchmark rejects authv2, which has no source', () => {
+  assert.throws(() => parseFlags(INTERNAL_OPTIONS.ceremony, { circuits: 'authv2' }), {
+    code: 'usage',
+    field: 'circuits',
+  });
 });

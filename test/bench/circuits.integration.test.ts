@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { measuresOf, sampleAfterWarmUp } from '../../bench/circuits/measure.ts';
+import { measuresOf, warmUp } from '../../bench/circuits/measure.ts';
 import {
   type CircuitSample,
   circuitFindings,
@@ -15,17 +15,17 @@ import { OPTIONS } from '../../bench/options.ts';
 import { circuitsChart } from '../../scripts/docs/circuits-chart.ts';
 
 it('the warm-up ends after 12 proofs or 3 s, and a proof that takes 20 s is used as a sample without a warm-up', async () => {
-  const countProofs = async (wallMs: number): Promise<number> => {
+  const countProofs = async (wallMs: number): Promise<string> => {
     let proofs = 0;
-    await sampleAfterWarmUp({
+    const kept = await warmUp({
       sample: async () => {
         proofs += 1;
         return { wallMs, cpuMs: 1, peakRssMb: 1 };
       },
     });
-    return proofs;
+    return `${proofs} ${kept.length}`;
   };
-  assert.deepEqual(await Promise.all([10, 1_000, 19_000, 20_000].map(countProofs)), [13, 4, 2, 1]);
+  assert.deepEqual(await Promise.all([10, 1_000, 19_000, 20_000].map(countProofs)), ['12 0', '3 0', '1 0', '1 1']);
 });
 
 describe('runMeasured', () => {
@@ -44,88 +44,95 @@ describe('runMeasured', () => {
 });
 
 describe('circuits reports', () => {
-  const sample = (prover: ProverName, measures: Measure[], wallMs: number): CircuitSample => ({
+  const sample = (prover: ProverName, measure: Measure, wallMs: number): CircuitSample => ({
     prover,
     name: prover,
-    measures,
+    measure,
     wallMs,
   });
   const samples = [
-    ...[900, 200, 100].map((wallMs) => ({ ...sample('zkraft', ['first'], wallMs), loadMs: wallMs / 2 })),
-    sample('snarkjs', ['first', 'repeat'], 400),
-    sample('zkraft', ['repeat'], 80),
-    sample('zkraft', ['wtns'], 150),
-    sample('rapidsnark', ['wtns'], 50),
-    sample('zkraft', ['task'], 30),
-    sample('snarkjs', ['task'], 300),
+    ...[200, 400, 100].map((wallMs) => ({ ...sample('zkraft', 'first', wallMs), loadMs: wallMs / 2 })),
+    sample('snarkjs', 'first', 400),
+    sample('zkraft', 'wtns', 150),
+    sample('rapidsnark', 'wtns', 50),
+    sample('zkraft', 'task', 30),
+    sample('snarkjs', 'task', 300),
   ];
   const reportOf = (taken: readonly CircuitSample[]): Report => ({
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
-    headline: { subject: '', figure: '' },
-    results: (['first', 'repeat', 'wtns', 'task'] as const).map((measure) =>
-      circuitResult({ circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, measure, taken),
+    answers: [],
+    results: (['first', 'wtns', 'task'] as const).map((measure) =>
+      circuitResult(
+        { run: { circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, samples: taken },
+        measure,
+      ),
     ),
     notes: [],
   });
   const report = reportOf(samples);
 
-  it('each measure has medians, ratios, the load time and the number of runs, with zkraft in the first row', () => {
+  it('each measure has times, ratios, the load time and the number of runs, with zkraft in the first row', () => {
     assert.deepEqual(
       report.results
-        .slice(0, 3)
+        .slice(0, 2)
         .flatMap(({ rows }) =>
           rows.map(({ name, figures: f }) => [name, f.wall_ms, f.ratio_wall, f.key_load_ms, f.runs]),
         ),
       [
         ['zkraft', 200, undefined, 100, 3],
         ['snarkjs', 400, 2, undefined, 1],
-        ['zkraft', 80, undefined, undefined, 1],
-        ['snarkjs', 400, 5, undefined, 1],
         ['zkraft', 150, undefined, undefined, 1],
-        ['rapidsnark', 50, 0.3333, undefined, 1],
+        ['rapidsnark', 50, 0.33333, undefined, 1],
       ],
     );
   });
 
-  function findingsOf(taken: readonly CircuitSample[]) {
-    const measures = measuresOf(parseFlags(OPTIONS.circuits, { measures: 'first,task', rapidsnark: process.execPath }));
-    const run = { circuit: 'c', constraints: 1, zkey_bytes: 1, threads: 2 };
-    return circuitFindings('20.19.0', measures, [measures.map((measure) => circuitResult(run, measure, taken))]);
-  }
+  const run = { circuit: 'c', constraints: 1, zkey_bytes: 1, threads: 2 };
+  const rounds = (prover: ProverName, measure: Measure, timesMs: number[]) =>
+    timesMs.map((wallMs) => sample(prover, measure, wallMs));
+  const compared = [
+    ...rounds('zkraft', 'task', [100, 120, 110]),
+    ...rounds('snarkjs', 'task', [1_000, 1_250, 1_050]),
+    ...rounds('zkraft with avx2', 'task', [66, 80, 75]),
+    ...rounds('zkraft', 'first', [900, 1_000, 1_100]),
+    ...rounds('snarkjs', 'first', [1_100, 1_000, 1_000]),
+  ];
+  const linesOf = (taken: readonly CircuitSample[]) => {
+    const measures = measuresOf(parseFlags(OPTIONS.circuits, {}));
+    return reportLines({ ...report, ...circuitFindings('20.19.0', measures, [{ run, samples: taken }]) });
+  };
 
-  it('zkraft without tables follows zkraft in its colour, and the headline still compares with snarkjs', () => {
-    const { results, headline } = findingsOf([...samples, sample('zkraft without tables', ['task'], 60)]);
-    assert.deepEqual(
-      results[1]?.rows.map(({ name, baseline, figures }) => [name, baseline, figures.ratio_wall]),
-      [
-        ['zkraft', false, undefined],
-        ['zkraft without tables', false, 2],
-        ['snarkjs', true, 10],
-      ],
-    );
-    assert.match(headline.figure, /10 times as fast as snarkjs/);
+  it('the default output compares each prover with zkraft, and has one row for each', () => {
+    assert.deepEqual(linesOf(compared).slice(0, 9), [
+      'Warm task of c: zkraft with avx2 is 1.49 (1.43 to 1.56) times as fast as zkraft',
+      'Warm task of c: zkraft is 10 (8 to 12) times as fast as snarkjs',
+      'First call of c: zkraft is 1.0 (0.7 to 1.6) times as fast as snarkjs (inconclusive)',
+      '',
+      'Times for c (constraints 1, threads 2)',
+      '                             Warm task          First call',
+      '  zkraft            110 ms (80 to 140)  1.0 s (0.7 to 1.3)',
+      '  zkraft with avx2   70 ms (50 to 100)',
+      '  snarkjs           1.1 s (0.8 to 1.5)  1.0 s (0.9 to 1.2)',
+    ]);
   });
 
-  it('the summary and the headline give the warm task, and then the first call', () => {
-    const whole = { ...report, ...findingsOf(samples) };
-    const lines = reportLines(whole);
-    assert.deepEqual(
-      [...lines.slice(4, 6), ...lines.slice(-2)],
-      [
-        '     Warm task  Speedup  Proofs/s  First call  Speedup',
-        '  c      30 ms       10      33.3      200 ms        2',
-        'Warm task of c: 30 ms, 10 times as fast as snarkjs',
-        'First call of c: 200 ms, 2 times as fast as snarkjs',
-      ],
-    );
+  it('zkraft beside itself keeps a row for each side', () => {
+    const same = compared.filter(({ prover }) => prover !== 'snarkjs').map((each) => ({ ...each, name: 'zkraft' }));
+    assert.match(linesOf(same).join('\n'), /^ {2}zkraft {2,}110 ms.*\n {2}zkraft again {2,}70 ms/m);
   });
 
-  it('the report warns if the elapsed time far exceeds the CPU time', () => {
-    const warnings = (ratio: number) => findingsOf(samples.map((s) => ({ ...s, cpuMs: s.wallMs / ratio }))).warnings;
-    assert.deepEqual(warnings(1.1), []);
-    assert.match(`${warnings(6)}`, /busy: elapsed time was up to 6 times the CPU time/);
+  it('without another prover, the answers are the times', () => {
+    assert.deepEqual(linesOf(compared.filter(({ prover }) => prover === 'zkraft')).slice(0, 2), [
+      'Warm task of c: 110 ms (80 to 140) with zkraft',
+      'First call of c: 1.0 s (0.7 to 1.3) with zkraft',
+    ]);
+  });
+
+  it('the findings give the highest load of other processes in any round', () => {
+    const loaded = compared.map((each, i) => ({ ...each, otherLoadPercent: i === 4 ? 40 : 1 }));
+    assert.equal(circuitFindings('', ['task'], [{ run, samples: loaded }]).otherLoadPercent, 40);
   });
 
   it('circuitsChart compares like with like, and marks the fastest prover even if that prover is not zkraft', () => {

@@ -46,19 +46,13 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     await closeSnarkjs();
   });
 
-  /**
-   * Measures a fake `zkraft prove`. In place of a load time, the fake reports how many calls have used the data
-   * directory.
-   */
+  /** Measures a fake `zkraft prove`. */
   function measureFake(flags: Record<string, string | undefined>) {
     const script = `const fs = require('node:fs');
       const flag = (name) => process.argv[process.argv.indexOf(name) + 1];
-      fs.mkdirSync(flag('--data-dir'), { recursive: true });
-      fs.mkdtempSync(flag('--data-dir') + '/call');
       fs.writeFileSync(flag('--out') + '/proof.json', '${proofs.get(9)}');
       fs.writeFileSync(flag('--out') + '/public.json', '["9"]');
-      const loadMs = fs.readdirSync(flag('--data-dir')).length;
-      console.log(JSON.stringify({ kernel: flag('--zkp-kernel'), timings_ms: { loadMs } }));`;
+      console.log(JSON.stringify({ kernel: flag('--zkp-kernel'), timings_ms: { loadMs: 1 } }));`;
     const options = parseFlags(OPTIONS.circuits, { contenders: 'zkraft', measures: 'first', runs: '1', ...flags });
     return measureCircuit(paths, options, {
       main: { command: process.execPath, args: ['-e', script] },
@@ -68,23 +62,43 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     });
   }
 
-  const worker = ['worker', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--seconds', '1'];
+  const worker = [
+    'worker',
+    '--zkey',
+    paths.zkey,
+    '--wasm',
+    paths.wasm,
+    '--input',
+    paths.input,
+    '--seconds',
+    '1',
+    '--runs',
+    '1',
+  ];
 
-  it('bench worker measures the rate, latency and memory with real proofs, and recommends a measured setup', async () => {
-    const report = await benchReport(...worker, '--threads', '2', '--backends', 'wasm');
+  it("bench worker gives the cost of the user's circuit with real proofs, and compares the settings", async () => {
+    const report = await benchReport(...worker, '--threads', '3');
+    assertAbove(rowsOf(report, /this host/), 'core_hours_per_million', 0);
     const rows = rowsOf(report, /worker that proves circuit/);
-    for (const key of ['proofs_per_s', 'loaded_ms', 'alone_ms', 'peak_rss_mb']) assertAbove(rows, key, 0);
+    for (const key of ['tasks_per_s', 'peak_rss_mb']) assertAbove(rows, key, 0);
+    assert.equal(rows[1]?.name === 'AVX2', !AVX2_SKIP);
+    assert.equal(report.command, 'zkraft worker');
+  });
+
+  it('bench worker proves Merkle tasks for random and for adjacent leaves', async () => {
+    const flags = ['--circuits', 'merkle-3', '--cache-dir', directory, '--zkp-kernel', 'fma2', '--seconds', '1'];
+    const rows = rowsOf(await benchReport('worker', ...flags, '--runs', '2'), /this host/);
     assert.deepEqual(
-      rows.map(({ series }) => series),
-      AVX2_SKIP ? ['wasm'] : ['wasm', 'avx2'],
+      rows.slice(0, 2).map(({ name }) => name),
+      ['random leaves', 'adjacent leaves'],
     );
-    assert.match(`${report.command}`, /^zkraft worker --threads 2 --backend wasm( --zkp-kernel=avx2)?$/);
+    assertAbove(rows, 'core_hours_per_million_low', 0);
   });
 
   it("bench worker counts the calculator's memory limit against the worker's, and names the step that fails", async () => {
     const { code, stderr } = await zkraft(['bench', ...worker, '--threads', '1', '--worker-memory-mb', '64']);
     assert.notEqual(code, 0);
-    assert.match(stderr, /circuit failed with wasm, 1 thread: .*memory/);
+    assert.match(stderr, /circuit failed with the default: .*memory/);
   });
 
   it('bench worker reports a backend that writes wrong proofs as a failure, without its path', async () => {
@@ -93,19 +107,19 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     const { code, stdout } = await zkraft(args);
     const report: Report = JSON.parse(stdout);
     assert.equal(code, 1);
-    assert.match(`${report.failures}`, /failed with command, 1 thread/);
+    assert.match(`${report.failures}`, /failed with backend command/);
     assert.ok(!stdout.includes(directory));
     assert.deepEqual(
-      rowsOf(report, /worker/).filter(({ series }) => series === 'command'),
+      rowsOf(report, /worker/).filter(({ name }) => name === 'backend command'),
       [],
     );
-    assert.equal((await zkraft([...args, '--backends', 'command'])).json().success, false);
   });
 
   it('bench circuits reports every measurement of every prover for a circuit given with --zkey, --wasm and --input', async () => {
     const out = join(directory, 'report.json');
     const report = await benchReport(
       ...['circuits', '--zkey', paths.zkey, '--wasm', paths.wasm, '--input', paths.input, '--runs', '1'],
+      ...['--measures', 'task,first,witness'],
       ...['--threads', '1', '--rapidsnark', fakeRapidsnark(writesProof(9)), '--out', out],
     );
     assert.deepEqual(JSON.parse(readFileSync(out, 'utf8')), report);
@@ -114,19 +128,17 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
         .slice(1)
         .map(({ params, rows }) => [params.measure, ...rows.map(({ name }) => name.replace(/ \d.*/, ''))]),
       [
-        ['task', 'zkraft', 'zkraft without tables', 'snarkjs'],
+        ['task', 'zkraft', 'snarkjs'],
         ['first', 'zkraft', 'snarkjs'],
-        ['repeat', 'zkraft', 'snarkjs'],
         ['witness', 'zkraft', 'original calculator'],
-        ['warm', 'zkraft', 'snarkjs'],
         ['wtns', 'zkraft', 'rapidsnark'],
       ],
     );
     for (const { params } of report.results.slice(1))
       assert.deepEqual([params.constraints, params.zkey_bytes], [1, readFileSync(paths.zkey).length]);
-    const ourTasks = rowsOf(report, /task/).filter(({ name }) => !name.startsWith('snarkjs'));
+    const ourTasks = rowsOf(report, /warm task/).filter(({ name }) => !name.startsWith('snarkjs'));
     for (const key of ['ready_ms', 'peak_rss_mb']) assertAbove(ourTasks, key, 0);
-    const first = rowsOf(report, /first/);
+    const first = rowsOf(report, /first call/);
     if (process.platform === 'linux')
       for (const key of ['cpu_ms', 'peak_rss_mb']) assertAbove(first.slice(0, 2), key, 0);
     assert.equal(typeof first[0]?.figures.key_load_ms, 'number');
@@ -134,27 +146,10 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
 
   it('further kernel tiers take turns with the first, in whole processes and in warm ones', async () => {
     const samples = await measureFake({ measures: 'first,task', kernel: 'int2,auto', runs: '2', threads: '1' });
-    assert.match(
-      samples.map(({ name }) => name).join(),
-      /^(zkraft \S+ \(int2\),zkraft \S+ \(auto\),zkraft \S+ \(int2\),zkraft \S+ \(fma2\),zkraft without tables,?){2}$/,
+    assert.deepEqual(
+      samples.map(({ name }) => /\((.*)\)/.exec(name)?.[1]),
+      ['int2', 'int2', 'auto', 'auto', 'int2', 'fma2', 'int2', 'fma2'],
     );
-  });
-
-  it('the benchmark alternates between provers, and gives each first call an empty data directory that the repeat call reuses', async () => {
-    const order = async (flags: Record<string, string>) =>
-      (await measureFake(flags)).map(({ prover, loadMs }) => loadMs ?? prover);
-    const rapidsnark = fakeRapidsnark(writesProof(9));
-    const round = [1, 2, 1, 'rapidsnark'];
-    assert.deepEqual(await order({ measures: 'first,repeat', runs: '2', rapidsnark }), [...round, ...round]);
-    assert.deepEqual(await order({ measures: 'repeat' }), [2]);
-  });
-
-  it('a sample that takes 20 s is repeated only if --runs is set', async (t) => {
-    assert.equal((await measureFake({ runs: undefined })).length, 3);
-    let nowMs = 0;
-    t.mock.method(performance, 'now', () => (nowMs += 20_000));
-    assert.equal((await measureFake({ runs: undefined })).length, 1);
-    assert.equal((await measureFake({ runs: '2' })).length, 2);
   });
 
   it('the benchmark rejects measures that none of the selected provers has', async () => {

@@ -1,24 +1,20 @@
-/** Runs the measures of `bench cluster` at a small size. The tests check the reports, not the speed. */
+/** Runs the measures of `npm run bench:internal -- cluster` at a small size. The tests check the reports, not the speed. */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { semaphoreWorkload } from '../../bench/cluster/proving.ts';
 import type { Report } from '../../bench/index.ts';
-import { circuitFromFiles, createProver } from '../../src/prover/index.ts';
-import { BENCH_CACHE } from '../support/bench-circuits.ts';
-import { zkraft } from '../support/cli.ts';
-import { assertAbove, benchReport, rowsOf, valuesOf } from './reports.ts';
+import { assertAbove, internalReport, rowsOf, valuesOf } from './reports.ts';
 
-describe('bench cluster: throughput', () => {
+describe('the throughput measure', () => {
   let report: Report;
   before(async () => {
-    report = await benchReport('cluster', '--seconds', '3', '--workers', '1,3', '--history', '2000', '--tasks', '200');
+    report = await internalReport('cluster', '--seconds', '3', '--workers', '1,3');
   });
 
-  it('the report has results for each --workers count, for a fixed submission rate, and for --history and --tasks', () => {
+  it('the report has results for each --workers count and for a fixed submission rate', () => {
     const steps = rowsOf(report, /throughput and latency/);
     assert.match(
       steps.map(({ name }) => name).join('; '),
-      /^maximum rate, 1 worker; maximum rate, 3 workers; \d+ tasks\/s offered; maximum rate, 2,000 stored tasks$/,
+      /^maximum rate, 1 worker; maximum rate, 3 workers; \d+ tasks\/s offered$/,
     );
     assertAbove(steps, 'tasks_per_s', 0);
     for (const { figures } of steps) {
@@ -27,7 +23,6 @@ describe('bench cluster: throughput', () => {
         assert.ok(ms(`${name}_p50`) <= ms(`${name}_p99`) && ms(`${name}_p99`) <= ms(`${name}_max`), name);
       assert.ok(ms('total_p50') >= ms('assign_p50'), 'a task is assigned before it is proved');
     }
-    assert.equal(rowsOf(report, /long run/).at(-1)?.name, 'after 200 tasks');
   });
 
   it('the report counts the election and the reconnections after the leader was killed', () => {
@@ -40,7 +35,7 @@ describe('bench cluster: throughput', () => {
 
   it('the report marks all its figures as simulated', () => {
     assert.match(report.simulated ?? '', /precomputed proofs/);
-    assert.ok([report.headline, ...report.results].every(({ simulated }) => simulated));
+    assert.ok([...report.answers, ...report.results].every(({ simulated }) => simulated));
   });
 
   it('the report gives the CPU time per task and the memory use of each process', {
@@ -63,8 +58,8 @@ describe('bench cluster: throughput', () => {
 });
 
 it('the job measure gives the simulated rate of each fleet, and the CPU time of each part', async () => {
-  const report = await benchReport('cluster', '--measures', 'job', '--workers', '1,2', '--tasks', '1000');
-  assert.ok([report.headline, ...report.results].every(({ simulated }) => simulated));
+  const report = await internalReport('cluster', '--measures', 'job', '--workers', '1,2', '--tasks', '1000');
+  assert.ok([...report.answers, ...report.results].every(({ simulated }) => simulated));
   const fleets = rowsOf(report, /rate of one job/);
   assert.equal(fleets.map(({ name }) => name).join(), '1 host,2 hosts');
   for (const figure of ['rows_per_s', 'capacity_percent', 'items_per_assignment']) assertAbove(fleets, figure, 0);
@@ -79,7 +74,7 @@ it('the job measure gives the simulated rate of each fleet, and the CPU time of 
 });
 
 it('the failover measure injects faults that stop proving until an election, and the cluster recovers', async () => {
-  const report = await benchReport('cluster', '--measures', 'failover', '--runs', '1');
+  const report = await internalReport('cluster', '--measures', 'failover', '--runs', '1');
   const faults = rowsOf(report, /leader's fault/);
   assert.equal(faults.length, 2);
   assertAbove(faults, 'min_ms', Number(report.results[0]?.params.election_timeout_ms) / 2);
@@ -87,7 +82,7 @@ it('the failover measure injects faults that stop proving until an election, and
 
 it('the fairness measure gives the larger share to the owner with the larger weight', async () => {
   const flags = ['--runs', '1', '--tasks', '10000', '--seconds', '20', '--threads', '1'];
-  const report = await benchReport('cluster', '--measures', 'fairness', ...flags);
+  const report = await internalReport('cluster', '--measures', 'fairness', ...flags);
   assertAbove(rowsOf(report, /single task/), 'wall_ms', 0);
   const shares = rowsOf(report, /shares/);
   assert.deepEqual(valuesOf(shares, 'weight'), [1, 3]);
@@ -96,7 +91,7 @@ it('the fairness measure gives the larger share to the owner with the larger wei
 });
 
 it("the isolation measure completes another owner's operations while the hostile owner reaches its bounds", async () => {
-  const report = await benchReport('cluster', '--measures', 'isolation', '--runs', '1', '--seconds', '20');
+  const report = await internalReport('cluster', '--measures', 'isolation', '--runs', '1', '--seconds', '20');
   const operations = rowsOf(report, /another owner's operations/);
   assert.equal(operations.length, 4);
   assertAbove(operations, 'samples', 0);
@@ -106,32 +101,4 @@ it("the isolation measure completes another owner's operations while the hostile
     outcomes.filter((name) => /^preparation: (?!20\d)|: (internal|5\d\d)$/.test(name)),
     [],
   );
-});
-
-describe('bench cluster: proving', () => {
-  it('the proving measure gives the throughput of the local library and of the cluster', async () => {
-    const flags = ['--batch', '4', '--runs', '1', '--cache-dir', BENCH_CACHE];
-    const rows = rowsOf(await benchReport('cluster', '--measures', 'proving', ...flags), /semaphore-20/);
-    assert.deepEqual(
-      valuesOf(rows, 'proofs_per_s'),
-      valuesOf(rows, 'wall_ms').map((ms) => Number((4_000 / ms).toPrecision(5))),
-    );
-    assertAbove(rows.slice(1), 'ratio_wall', 0);
-  });
-
-  it('the Semaphore inputs have the same root and scope, and different nullifiers and messages', async ({ signal }) => {
-    const { zkey, wasm, inputs } = await semaphoreWorkload(2, BENCH_CACHE, { signal, onStage: () => {} });
-    const circuit = await circuitFromFiles({ zkey, wasm });
-    await using prover = await createProver({ threads: 1 });
-    const [first, second] = await Promise.all(inputs.map((input) => prover.prove(circuit, input)));
-    const isEqual = first?.publicSignals.map((value, i) => value === second?.publicSignals[i]);
-    assert.deepEqual(isEqual, [true, false, false, true]);
-  });
-
-  it('the proving measure rejects an input file that is not an array', async () => {
-    const files = ['zkey', 'wasm', 'input'].flatMap((flag) => [`--${flag}`, process.argv[1] ?? '']);
-    const run = await zkraft(['bench', 'cluster', '--measures', 'proving', ...files]);
-    assert.equal(run.code, 2);
-    assert.match(run.stderr, /--input must contain a JSON array of at least 100 inputs/);
-  });
 });

@@ -19,7 +19,7 @@ for (const [circuit, signal, levels] of [
 ] as const) {
   it(`bench circuits prepares and proves ${circuit}, with a path of ${levels} levels`, async () => {
     const flags = ['--measures', 'first', '--contenders', 'zkraft', '--runs', '1', '--cache-dir', directory];
-    assertAbove(rowsOf(await benchReport('circuits', '--circuits', circuit, ...flags), /first/), 'wall_ms', 0);
+    assertAbove(rowsOf(await benchReport('circuits', '--circuits', circuit, ...flags), /first call/), 'wall_ms', 0);
     const siblings: string[] = JSON.parse(readFileSync(pathsIn(join(directory, circuit)).input, 'utf8'))[signal];
     assert.equal(1 + siblings.findLastIndex((sibling) => sibling !== '0'), levels);
   });

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { before, describe } from 'node:test';
 import { pathsIn } from '../../bench/circuits/files.ts';
 import type { Report } from '../../bench/index.ts';
+import { readBudget } from '../../src/worker/index.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { type GpuAdapter, onEachGpuAdapter } from '../support/gpu-adapters.ts';
@@ -29,7 +30,18 @@ async function bench({ env }: GpuAdapter, fault = '') {
   const run = await zkraft(
     [
       ...['bench', 'worker', '--zkey', zkey, '--wasm', wasm, '--input', input, '--data-dir', join(directory, 'data')],
-      ...['--backends', 'wasm,webgpu', '--threads', '2', '--seconds', '1', '--zkp-kernel', 'fma2'],
+      ...[
+        '--backends',
+        'wasm,webgpu',
+        '--threads',
+        `${readBudget().concurrency}`,
+        '--runs',
+        '2',
+        '--seconds',
+        '1',
+        '--zkp-kernel',
+        'fma2',
+      ],
     ],
     { ...env, NODE_OPTIONS: `--require ${preload}` },
   );
@@ -40,7 +52,7 @@ async function bench({ env }: GpuAdapter, fault = '') {
   return { ...run, report, rows: rowsOf(report, /worker/) };
 }
 
-const ON_CPU = 'zkraft worker --threads 2 --backend wasm --zkp-kernel=fma2';
+const ON_CPU = 'zkraft worker --zkp-kernel=fma2';
 
 describe('zkraft bench worker', () => {
   before(async () => {
@@ -56,12 +68,11 @@ describe('zkraft bench worker', () => {
       const { code, stderr, report, rows } = await bench(adapter);
       assert.equal(code, 0, stderr);
       assert.deepEqual(
-        rows.map(({ series }) => series),
-        ['wasm', 'GPU alone', 'webgpu'],
+        rows.map(({ name }) => name),
+        ['the default', 'GPU alone', 'GPU and CPU'],
       );
-      assertAbove(rows.slice(1), 'speedup', 0);
+      assertAbove(rows.slice(1), 'speedup_low', 0);
       assert.equal(rows[1]?.figures.gpu_share_percent, 100);
-      assert.match(stderr, /webgpu, 2 threads, backlog 2\n.*wasm, 2 threads, backlog 2\n/);
       assert.ok(Number(report.gpu?.correct_known_answers) > 1_000 && report.gpu?.driver && report.gpu.limb_bits);
       if (adapter.name !== 'host') assert.equal(report.command, ON_CPU);
     },

@@ -2,37 +2,29 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { BENCHMARKS } from '../../bench/index.ts';
-import { KERNEL_BENCHMARKS } from '../../bench/kernels/index.ts';
+import { INTERNAL_BENCHMARKS } from '../../bench/internal/index.ts';
+import { INTERNAL_OPTIONS } from '../../bench/internal/options.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { loadConfig } from '../../src/config/index.ts';
 
-it('absent flags take their defaults', () => {
-  const { threads, ...prove } = parseFlags(OPTIONS.prove, {});
-  assert.deepEqual(prove, { depth: 20, kernel: ['auto'], runs: 5, launches: 3, node: undefined });
-  assert.ok(threads >= 1);
-  const { measures, batch, history, tasks } = parseFlags(OPTIONS.cluster, {});
-  assert.deepEqual([measures, batch, history, tasks], [['throughput'], 100, undefined, undefined]);
-});
-
-it('flags are parsed as integers and comma-separated lists', () => {
-  const flags = { measures: 'fairness,throughput', workers: '2, 4', rate: '200', history: '1000,1000000' };
-  const { measures, workers, rate, history } = parseFlags(OPTIONS.cluster, flags);
-  assert.deepEqual([measures, workers, rate, history], [['throughput', 'fairness'], [2, 4], 200, [1_000, 1_000_000]]);
-  assert.deepEqual(parseFlags(OPTIONS.prove, { node: 'a, b' }).node, ['a', 'b']);
+it('flags are parsed as integers and comma-separated lists, and absent ones take their defaults', () => {
+  const flags = { measures: 'fairness,throughput', workers: '2, 4', rate: '200' };
+  const { measures, workers, rate, tasks } = parseFlags(INTERNAL_OPTIONS.cluster, flags);
+  assert.deepEqual([measures, workers, rate, tasks], [['throughput', 'fairness'], [2, 4], 200, undefined]);
+  assert.deepEqual(parseFlags(OPTIONS.circuits, {}).kernel, ['auto']);
+  assert.deepEqual(parseFlags(OPTIONS.circuits, { kernel: 'fma2,fma2' }).kernel, ['fma2', 'fma2']);
 });
 
 /** Each entry is a benchmark, a flag, invalid values, and the error code if it is not `usage`. */
 const INVALID: readonly (readonly [string, string, readonly string[], string?])[] = [
-  ['prove', 'depth', ['0', '33', '8,16'], 'invalid_depth'],
-  ['prove', 'threads', ['0', '257', '2.5']],
-  ['prove', 'kernel', ['fast']],
-  ['prove', 'runs', ['-1', '1e3']],
-  ['prove', 'launches', ['1001', 'many']],
-  ['prove', 'node', ['a,,b']],
-  ['batch', 'batch', ['0']],
-  ['append', 'batch', ['3']],
+  ['verify', 'depth', ['0', '33', '8,16'], 'invalid_depth'],
+  ['verify', 'launches', ['1001', 'many']],
+  ['verify', 'node', ['']],
+  ['circuits', 'threads', ['0', '257', '2.5']],
+  ['circuits', 'kernel', ['fast']],
+  ['circuits', 'runs', ['-1', '1e3']],
   ['gpu', 'trees', ['25', '16,']],
-  ['circuits', 'circuits', ['sha256,dense-21']],
+  ['circuits', 'circuits', ['sha256,dense-21', 'merkle-33']],
   ['circuits', 'measures', ['', 'later']],
   ['circuits', 'browser', ['safari']],
   ['circuits', 'contenders', ['gnark']],
@@ -40,12 +32,11 @@ const INVALID: readonly (readonly [string, string, readonly string[], string?])[
   ['worker', 'threads', ['0', '4,2', '257']],
   ['cluster', 'circuit', ['claim']],
   ['trees', 'sizes', ['25']],
-  ['trees', 'depth', ['19']],
+  ['trees', 'depth', ['17']],
   ['trees', 'depth', ['33', '255'], 'invalid_depth'],
   ['trees', 'measures', ['warm', 'library']],
-  ['cluster', 'seconds', ['0', '1.5']],
-  ['cluster', 'workers', ['4,2', '1,,2', '2001', '1,2,3,4,5,6,7,8,9']],
-  ['cluster', 'history', ['99999999']],
+  ['worker', 'seconds', ['0', '1.5']],
+  ['worker', 'threads', ['1,,2', '1,2,3,4,5,6,7,8,9']],
 ];
 
 function run(name: string, flags: Record<string, string>): Promise<unknown> {
@@ -59,7 +50,7 @@ function run(name: string, flags: Record<string, string>): Promise<unknown> {
     onProgress,
   };
   const benchmark =
-    [...BENCHMARKS, ...KERNEL_BENCHMARKS].find((candidate) => candidate.name === name) ?? assert.fail(name);
+    [...BENCHMARKS, ...INTERNAL_BENCHMARKS].find((candidate) => candidate.name === name) ?? assert.fail(name);
   return benchmark.run(flags, environment, async () => {});
 }
 
@@ -74,12 +65,12 @@ it('bench circuits requires --zkey, --wasm and --input together', async () => {
   await assert.rejects(run('circuits', { zkey: file, input: file }), { code: 'usage', field: 'wasm' });
 });
 
-it('bench trees --kind sparse rejects too many entries, a depth at which random keys may collide, and references', async () => {
-  for (const [field, value] of Object.entries({ sizes: '23', depth: '59', measures: 'references' })) {
+it('bench trees --kind sparse rejects too many entries, a depth at which random keys may collide, and follow', async () => {
+  for (const [field, value] of Object.entries({ sizes: '23', depth: '55', measures: 'follow' })) {
     await assert.rejects(run('trees', { kind: 'sparse', [field]: value }), { code: 'usage', field });
   }
 });
 
-it('bench cluster --url rejects the measures of a local cluster', async () => {
-  await assert.rejects(run('cluster', { url: 'http://a', measures: 'failover' }), { code: 'usage', field: 'measures' });
+it('bench cluster --url rejects the flags of a local cluster', async () => {
+  await assert.rejects(run('cluster', { url: 'http://a', threads: '2' }), { code: 'usage', field: 'threads' });
 });

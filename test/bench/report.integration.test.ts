@@ -7,17 +7,20 @@ import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 const report: Report = {
-  bench: 'prove',
+  bench: 'circuits',
   date: '2001-02-03T04:05:06.000Z',
   machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
   node: '20.0.0',
-  headline: { subject: 'one proof', figure: '300 ms' },
+  answers: [{ subject: 'one proof', figure: '300 ms' }],
   results: [
     {
       title: 'one proof',
       params: { depth: 2, zkey_bytes: 4096 },
       rows: [
-        { name: '<script>', figures: { wall_ms: 300, q1_ms: 1, cpu_ms: undefined, tasks_per_s: 1234.5 } },
+        {
+          name: '<script>',
+          figures: { wall_ms: 300, wall_ms_low: 271, wall_ms_high: 332, cpu_ms: undefined, tasks_per_s: 1234.5 },
+        },
         { name: 'other', baseline: true, figures: { wall_ms: 1_200, share_percent: 12.34, peak_rss_mb: 102 } },
       ],
     },
@@ -25,81 +28,69 @@ const report: Report = {
   notes: ['A note.'],
 };
 
-it('the text report aligns the figures, gives each its unit, and omits those that were not measured', () => {
-  assert.deepEqual(reportLines(report), [
-    'zkraft bench prove, 2001-02-03 04:05 UTC',
-    'CPU, 2 cores, 8 GiB, linux-x64, Node 20.0.0',
+it('the text begins with the answer, and has only the first table unless the details are requested', () => {
+  const whole = { ...report, results: [...report.results, { title: 'another table', params: {}, rows: [] }] };
+  assert.deepEqual(reportLines(whole), [
+    'One proof: 300 ms',
     '',
     'One proof (depth 2, zkey 4 KiB)',
-    '            Median  Tasks/s  Share  Peak memory',
-    '  <script>  300 ms    1,235',
-    '  other      1.2 s           12.3%      102 MiB',
+    '                           Time  Tasks/s  Share  Peak memory',
+    '  <script>  300 ms (270 to 340)    1,235',
+    '  other                   1.2 s           12.3%      102 MiB',
     '',
-    'A note.',
-    'Peak memory: the largest resident size of the process.',
-    '',
-    'One proof: 300 ms',
+    'CPU, 2 cores, 8 GiB, linux-x64, Node 20.0.0',
+    "In parentheses: 95% confidence intervals of geometric means (Student's t, paired for ratios).",
+    'Add --details for every table and its terms, or --html FILE for a report with a chart.',
   ]);
-});
-
-it('the HTML report starts with the headline, shows markup as text, and draws bars in proportion', () => {
-  const page = reportHtml(report);
-  assert.doesNotMatch(page, /<script/);
-  assert.match(page, /2001-02-03 04:05 UTC · CPU, 2 cores, 8 GiB/);
-  assert.match(page, /class="headline">300 ms<.*"bar" style="width:25\.0%.*"bar baseline" style="width:100\.0%/s);
-});
-
-it("the HTML report uses the console's colours", () => {
-  const colours = reportHtml(report).match(/--[a-z-]+: #\w+;/g) ?? [];
-  const sheet = readFileSync(join(PACKAGE_ROOT, 'src/console/console.css'), 'utf8');
-  assert.ok(colours.length > 0);
-  for (const colour of colours) assert.ok(sheet.includes(colour), colour);
+  assert.match(reportLines(whole, true).join('\n'), /Another table.*2001-02-03 04:05 UTC.*A note.\nPeak memory: /s);
 });
 
 const RESULTS = join(PACKAGE_ROOT, 'bench/results');
 const SAVED = readdirSync(RESULTS).filter((file) => file.endsWith('.json'));
 const readSaved = (file: string): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
 /** Returns the text and the HTML of a report, without the JSON that the page embeds. */
-const rendered = (of: Report): string[] => [reportLines(of).join('\n'), reportHtml(of).replace(/<details>.*/s, '')];
+const rendered = (of: Report): string[] => [
+  reportLines(of, true).join('\n'),
+  reportHtml(of).replace(/<details>.*/s, ''),
+];
 
-it('every saved report has the current format, and fits 80 columns without losing a figure', () => {
+it('every saved report has the current format, and fits 100 columns without losing a figure', () => {
   const longName = { title: 'long', params: {}, rows: [{ name: 'a long name '.repeat(9), figures: { runs: 987 } }] };
   for (const file of SAVED) {
     const results = [...readSaved(file).results, longName];
-    const [text = '', page = ''] = rendered({ ...readSaved(file), results });
-    assert.match(page, /class="bar"/, file);
-    assert.doesNotMatch(text, /undefined|NaN|.{81}/, file);
+    const [text = ''] = rendered({ ...readSaved(file), results });
+    assert.doesNotMatch(text, /undefined|NaN|.{101}/, file);
     for (const cell of results.flatMap(columnsOf).flatMap(({ cells }) => cells)) assert.ok(text.includes(cell), cell);
   }
 });
 
 it('a report explains the terms that it uses, shows its warnings, and says if it has no date', () => {
-  const rows = ['zkraft (fma2)', 'zkraft (rewritten)', 'zkraft without tables'].map((name) => ({
+  const rows = ['zkraft (fma2)', 'zkraft (rewritten)'].map((name) => ({
     name,
     figures: { runs: 1 },
   }));
   const results = [{ title: '', params: {}, rows }];
   for (const text of rendered({ ...report, results, date: undefined, warnings: ['Busy.'] })) {
-    assert.match(text, /date not recorded.*fma2, int2: .*rewritten: .*without tables: /s);
+    assert.match(text, /date not recorded.*fma2, int2: .*rewritten: /s);
     assert.match(text, /Warning: Busy/);
     assert.doesNotMatch(text, /Peak memory/);
   }
 });
 
-it('a simulated headline and table are marked, and a measured table of the same report is not', () => {
+it('a simulated answer and table are marked, and a measured table of the same report is not', () => {
   const marked = asSimulated('No proving.', report);
   for (const text of rendered({ ...report, ...marked, results: [...marked.results, ...report.results] })) {
     assert.match(text, /Simulated: No proving/);
-    assert.deepEqual([text.match(/One proof/g)?.length, text.match(/One proof \[simulated\]/g)?.length], [3, 2]);
+    assert.equal(text.match(/One proof(?! \[simulated\])/g)?.length, 1);
+    assert.match(text, /One proof \[simulated\].*One proof \[simulated\]/s);
   }
 });
 
-it('the README neither links to a simulated report nor quotes its headline', () => {
-  const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
-  const simulated = SAVED.filter((file) => readSaved(file).simulated);
-  assert.ok(simulated.includes('cluster.json'));
-  for (const file of simulated)
-    assert.ok(!readme.includes(file) && !readme.includes(readSaved(file).headline.figure), file);
+it('no saved report is simulated, because the README and the guides quote them', () => {
+  assert.deepEqual(
+    SAVED.filter((file) => readSaved(file).simulated),
+    [],
+  );
 });
 
 it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {

@@ -1,8 +1,8 @@
-/** Tests that the report of `bench cluster` shows the elections and lost workers that the benchmark did not cause. */
+/** Tests that the report of the `throughput` measure shows the elections and lost workers that the benchmark did not cause. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { BenchCluster } from '../../bench/cluster/launch.ts';
-import { Stability } from '../../bench/cluster/stability.ts';
+import { Stability } from '../../bench/internal/cluster/stability.ts';
 
 it('Stability warns of elections and reconnections, except those that follow from killing the leader', async (t) => {
   const nodes = { a: { pid: 1, registrations: 0 }, b: { pid: 2, registrations: 0 } };

@@ -214,7 +214,7 @@ describe('registered circuits', () => {
       [`trees export kept ${url} --out DIR/env`, { env: `ZKRAFT_API_KEY=zkr_${'a'.repeat(43)}\n` }],
       ['trees prove --depth 4 --append DIR/new --out DIR/new', { new: '1\n' }],
       ['trees verify --depth 4 --chain DIR/chain --out DIR/chain', { chain: mine }],
-      ['bench prove --html DIR/tls', { tls: '-----BEGIN PRIVATE KEY-----\n' }],
+      ['bench trees --html DIR/tls', { tls: '-----BEGIN PRIVATE KEY-----\n' }],
     ];
     for (const [i, [command, existing]] of cases.entries()) {
       mkdirSync(join(dir, `kept-${i}`));

@@ -1,16 +1,11 @@
-/** Tests the commands for registered circuits with large circuits, many compilations and benchmarks. */
+/** Tests the commands for registered circuits with large circuits and many compilations. */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { deployed } from '../../bench/cluster/deployed.ts';
-import type { BenchContext } from '../../bench/harness/benchmark.ts';
-import { parseFlags } from '../../bench/harness/flags.ts';
-import { OPTIONS } from '../../bench/options.ts';
 import { type Client, proveRows, ref, rowRef } from '../../src/client/node.ts';
 import { R } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
-import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject } from './circom-project.ts';
 import { devNetwork } from './dev-network.ts';
@@ -20,8 +15,6 @@ let client: Client;
 
 before(async () => {
   ({ client } = await startNetwork([4]));
-  const { zkey, wasm } = await hostileCircuit('honest');
-  await client.addCircuit({ circuit_id: 'product', zkey, wasm });
   writeProject(dir);
 });
 after(stopNetwork);
@@ -51,41 +44,6 @@ describe('registered circuits', () => {
     const job = () => proveRows(client, { circuit_id: 'wide', template, rows, out: join(dir, 'wide') });
     assert.deepEqual([(await job()).proved, (await job()).proved], [5, 5]);
     await client.deleteCircuit('wide');
-  });
-
-  it('bench cluster --url proves and verifies real tasks of a registered circuit', async () => {
-    file('different.json', JSON.stringify([BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }]));
-    const report = await cli('bench cluster --circuit product --input different.json --runs 1 --tasks 5 --batch 2');
-    assert.match(`${report.notes}`, /verified all 7 proofs/);
-    const { proofs_per_s, elapsed_ms } = report.results[0].rows[0].figures;
-    assert.deepEqual([Math.round((proofs_per_s * elapsed_ms) / 1_000), report.simulated], [5, undefined]);
-  });
-
-  it('bench cluster --url rejects a repeated input and an invalid proof, and cancels its tasks if it is interrupted', async () => {
-    const abort = new AbortController();
-    const context: Partial<BenchContext> = { signal: abort.signal, onProgress: () => {} };
-    const bench = (overrides: Partial<Client>, flags: object) =>
-      deployed(
-        { ...client, ...overrides },
-        parseFlags(OPTIONS.cluster, { runs: 1, ...flags }),
-        context as BenchContext,
-      );
-    file('same.json', JSON.stringify([BENIGN_INPUT, BENIGN_INPUT]));
-    await assert.rejects(bench({}, { circuit: 'product', input: join(dir, 'same.json') }), { field: 'input' });
-
-    const waitForTask = async (id: string) =>
-      ({ ...(await client.waitForTask(id)), public_signals: ['1', '2'] }) as never;
-    await assert.rejects(bench({ waitForTask }, { tasks: 1 }), /has an invalid proof/);
-
-    let batchId = '';
-    const submitMerkleBatch: Client['submitMerkleBatch'] = async (request) => {
-      const batch = await client.submitMerkleBatch(request);
-      batchId = batch.task_id;
-      abort.abort();
-      return batch;
-    };
-    await assert.rejects(bench({ submitMerkleBatch }, { tasks: 600, batch: 300 }));
-    assert.equal((await client.waitForTask(batchId)).status, 'cancelled');
   });
 });
 

@@ -46,8 +46,13 @@ test('the executable creates a CA', async () => {
 });
 
 test('the executable writes the timing page', async () => {
-  succeeded(await zkraft(['bench', 'page', '--out', 'page'], {}, dir));
+  // With these files in its cache, the command generates no key.
+  const cache = join(dir, 'data/bench/merkle-20');
+  mkdirSync(cache, { recursive: true });
+  for (const name of ['circuit.zkey', 'circuit.wasm', 'input.json']) writeFileSync(join(cache, name), name);
+  succeeded(await zkraft(['bench', 'page', '--out', 'page', '--data-dir', 'data'], {}, dir));
   assert.ok(existsSync(join(dir, 'page/index.html')));
+  assert.equal(readFileSync(join(dir, 'page/sample.zkey'), 'utf8'), 'circuit.zkey');
 });
 
 test('the executable exits with code 2 after a usage error', async () => {

@@ -1,7 +1,7 @@
 /** Runs `zkraft info --gpu-test` on each available GPU adapter. Software adapters take tens of seconds to compile the shaders. */
 import assert from 'node:assert/strict';
 import { describe } from 'node:test';
-import { planSteps } from '../../bench/worker/index.ts';
+import { planSetups } from '../../bench/worker/index.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { type GpuAdapter, onEachGpuAdapter, withDriverFault } from '../support/gpu-adapters.ts';
 import { until } from '../support/polling.ts';
@@ -32,7 +32,7 @@ describe('zkraft info', () => {
     };
     assert.ok(adapters.length > 0 && chosen.products_per_second > 10_000);
     if (adapter.name !== 'host') assert.equal(chosen.software, true);
-    const { setups } = planSteps(json().backends as Parameters<typeof planSteps>[0], undefined, [1]);
+    const { setups } = planSetups(json().backends as Parameters<typeof planSetups>[0], {}, 1, false);
     assert.equal(
       setups.some(({ backend }) => backend === 'webgpu'),
       !chosen.software,

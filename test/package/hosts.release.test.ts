@@ -22,7 +22,7 @@ import { join, resolve } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inc } from 'semver';
-import { checkResults } from '../../bench/cluster/simulated-job.ts';
+import { checkResults } from '../../bench/internal/cluster/simulated-job.ts';
 import type { Task } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT, parseJoinToken, VERSION } from '../../src/common/index.ts';
 import { findBinaries } from '../../src/dev/postgres/binaries.ts';

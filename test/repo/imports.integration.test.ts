@@ -170,15 +170,14 @@ describe('imports', () => {
     for (const path of graph.keys()) visit(path, []);
   });
 
-  it('the package omits the kernel benchmarks and the simulations, and no other code in it imports them', () => {
-    for (const directory of ['bench/kernels', 'bench/simulations']) {
-      assert.ok(JSON.parse(read('package.json')).files.includes(`!dist/${directory}`), directory);
-      const importers = files.filter(({ imports }) => imports.some(({ target }) => target?.startsWith(directory)));
-      assert.deepEqual(
-        importers.map(({ path }) => path).filter((path) => !path.startsWith(directory)),
-        [],
-      );
-    }
+  it("the package omits the contributors' benchmarks, and no other code in it imports them", () => {
+    const directory = 'bench/internal';
+    assert.ok(JSON.parse(read('package.json')).files.includes(`!dist/${directory}`));
+    const importers = files.filter(({ imports }) => imports.some(({ target }) => target?.startsWith(directory)));
+    assert.deepEqual(
+      importers.map(({ path }) => path).filter((path) => !path.startsWith(directory)),
+      [],
+    );
   });
 
   it('shipped code imports nothing from test/ or scripts/', () => {
@@ -204,9 +203,7 @@ describe('imports', () => {
         // The schemas of each feature are a module of their own.
         .filter((target) => !target.startsWith('src/api/'))
         // The simulations replace the prover's threads, and are not part of the package.
-        .filter((target) => !(file.path.startsWith('bench/simulations/') && target.startsWith('src/prover/')))
-        // This process uploads a file that is not a key, which the client's public methods do only as part of a registration.
-        .filter((target) => !(file.path === 'bench/transfer/mover-process.ts' && target.startsWith('src/client/')))
+        .filter((target) => !(file.path.startsWith('bench/internal/simulations/') && target.startsWith('src/prover/')))
         // This worker combines the browser prover with the GPU backend, which no library may do yet.
         .filter(() => file.path !== 'bench/browser/page/gpu-worker.ts')
         // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.

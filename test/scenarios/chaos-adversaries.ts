@@ -11,7 +11,7 @@ import {
   attack as attackGateway,
   LOOP_CIRCUIT,
   NO_RETRY_AFTER,
-} from '../../bench/cluster/hostile-owner.ts';
+} from '../../bench/internal/cluster/hostile-owner.ts';
 import type { Client } from '../../src/client/index.ts';
 import { sha256Hex, toBytesBE, type ZkraftError } from '../../src/common/index.ts';
 import { type AssignmentItem, channelSockets, type Lease } from '../../src/common/rpc/index.ts';

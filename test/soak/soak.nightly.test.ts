@@ -1,4 +1,4 @@
-/** Runs many tasks through the network of `zkraft bench cluster`. See README.md for the measurements and thresholds. */
+/** Runs many tasks through the network of `npm run bench:internal -- cluster`. See README.md for the measurements and thresholds. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { type BenchCluster, withCluster } from '../../bench/cluster/launch.ts';
-import { Load } from '../../bench/cluster/load.ts';
-import { DEPTH } from '../../bench/cluster/tree-shape.ts';
+import { Load } from '../../bench/internal/cluster/load.ts';
+import { DEPTH } from '../../bench/internal/cluster/tree-shape.ts';
 import { settingsFile } from '../../src/dev/local-network.ts';
 import { MAIN } from '../support/cli.ts';
 import { COORDINATORS } from '../support/network/components.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mock } from 'node:test';
-import { type PtauOptions, writePtau } from '../../bench/ceremony/ptau.ts';
+import { type PtauOptions, writePtau } from '../../bench/internal/ceremony/ptau.ts';
 import { parseR1cs } from '../../src/prover/formats/index.ts';
 import {
   applyBeacon,

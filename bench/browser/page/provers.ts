@@ -36,7 +36,7 @@ interface Snarkjs {
 
 const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 
-const notLoaded = (path: string): ZkraftError =>
+export const notLoaded = (path: string): ZkraftError =>
   new ZkraftError('backend_unavailable', `cannot load ${path}`, {
     remedy: 'serve all the files that zkraft bench page --out DIR writes',
   });
@@ -61,7 +61,7 @@ export async function loadSnarkjs(): Promise<Snarkjs> {
   return scope.snarkjs;
 }
 
-/** In the order in which the timing page runs them. */
+/** In the order of the timing page's first round. */
 export const PROVERS: Readonly<Record<string, PageProver>> = {
   zkraft: {
     title: 'zkraft',

@@ -1,4 +1,4 @@
-/** The baseline of `bench hash`: circomlibjs's Poseidon, one pair per call. */
+/** The baseline of the `hash` measure: circomlibjs's Poseidon, one pair per call. */
 import { readInteger, viewOf, writeInteger } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { type CircomlibElement, loadCircomlibjs } from '../circomlibjs.ts';

@@ -1,4 +1,4 @@
-/** Inputs of `bench hash`, and the encoding in which its outputs are compared. */
+/** Inputs of the `hash` measure, and the encoding in which its outputs are compared. */
 import { sha256Hex } from '../../../src/common/index.ts';
 import { SCALAR_BYTES } from '../../../src/prover/formats/index.ts';
 import { scalarBytes } from '../scalars.ts';

@@ -1,4 +1,4 @@
-/** The zkraft side of `bench hash`, which computes one hash per SIMD lane. */
+/** The zkraft side of the `hash` measure, which computes one hash per SIMD lane. */
 import { VERSION } from '../../../src/common/index.ts';
 import { LaneHasher, WORDS_BYTES } from '../../../src/prover/kernels/index.ts';
 import { selectKernels } from '../../../src/prover/node/index.ts';

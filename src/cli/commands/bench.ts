@@ -15,8 +15,12 @@ interface Args {
   readonly [flag: string]: unknown;
   readonly out?: string | undefined;
   readonly html?: string | undefined;
+  readonly details?: boolean | undefined;
   readonly json: boolean;
 }
+
+/** One stage can take minutes, so its progress is repeated at this interval. */
+const REMINDER_MS = 30_000;
 
 export const bench: CommandModule = {
   command: 'bench',
@@ -27,31 +31,46 @@ export const bench: CommandModule = {
       .command(page)
       .option('json', JSON_OPTION)
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
-      .example('$0 bench worker --circuits rsa', "Choose a worker's threads and backend")
-      .example('$0 bench worker --backends wasm,webgpu', 'Test a GPU (experimental), and compare it with the CPU')
-      .example('$0 bench prove --depth 20', 'Compare one proof with snarkjs')
-      .example('$0 bench batch --html report.html', 'Also write a report with charts');
+      .example(
+        '$0 bench worker',
+        'Find what a million Merkle proofs cost, how many hosts they need, and whether AVX2 pays',
+      )
+      .example(
+        '$0 bench circuits --zkey c.zkey --wasm c.wasm --input input.json',
+        'Compare zkraft with snarkjs on your circuit',
+      )
+      .example('$0 bench cluster --url https://prove.example:8080', 'Measure a deployed network')
+      .example('$0 bench worker --backends webgpu', 'Test a GPU (experimental), and compare it with the CPU');
   },
   handler: () => {},
 };
 
+const createDataDirectory = (directory: string): Promise<string> =>
+  writeOut(directory, (path) => mkdir(path, { recursive: true, mode: 0o700 }).then(() => {}), 'data-dir');
+
 const page = defineCommand(
   'page',
-  "Serve a web page that times a visitor's own circuit, beside snarkjs",
+  "How fast is a visitor's browser? Serves a page that times it",
   (yargs) =>
-    yargs
+    settingsFlags(yargs, ['data'])
       .option('port', stringOption('Port on 127.0.0.1 [default: a free port]'))
       .option('out', stringOption('Write the page to this empty directory for a static host, and exit'))
       .conflicts('port', 'out')
       .option('json', JSON_OPTION),
-  async ({ port, out }, { terminal, signal }) => {
-    const { serveTimingPage, writeTimingPage } = await timingPage();
+  async (argv, { terminal, signal }) => {
+    const { port, out } = argv;
+    const { serveTimingPage, siteWithSample, writeTimingPage } = await timingPage();
+    const cacheDir = resolve(settingsOf(argv).get('data.dir'), 'bench');
+    await createDataDirectory(cacheDir);
+    const progress = terminal.progress('Preparing the sample circuit', { logsStages: true });
+    const onStage = (stage: string) => progress.update(0, stage);
+    const site = await siteWithSample(cacheDir, { signal, onStage }).finally(() => progress.stop());
     if (out !== undefined) {
-      const path = await writeOut(out, writeTimingPage);
+      const path = await writeOut(out, (directory) => writeTimingPage(site, directory));
       terminal.result({ path }, [`Wrote the timing page to ${path}`]);
       return 0;
     }
-    using server = await serveTimingPage(port);
+    using server = await serveTimingPage(site, port);
     terminal.event({ event: 'ready', url: server.url }, [`Open ${server.url} in a browser. Press Ctrl-C to stop.`]);
     await stopped(signal);
     return 0;
@@ -66,6 +85,10 @@ export const commandOf = (benchmark: Benchmark): CommandModule =>
     (yargs) => {
       for (const [flag, { describe }] of Object.entries(benchmark.options)) yargs.option(flag, stringOption(describe));
       return settingsFlags(yargs, ['data', ...(benchmark.settings ?? [])])
+        .option('details', {
+          type: 'boolean',
+          describe: 'Print every table and explain its terms, and not only the answer',
+        })
         .option('out', stringOption('Write the JSON report to this file'))
         .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
         .option('json', JSON_OPTION);
@@ -86,24 +109,26 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
   const save = async (report: Report): Promise<void> => {
     // A report about a GPU is always kept, so that nobody must repeat a long run to attach it to an issue.
     if (out === undefined && report.gpu !== undefined) {
-      await writeOut(dataDir, (path) => mkdir(path, { recursive: true, mode: 0o700 }).then(() => {}), 'data-dir');
+      await createDataDirectory(dataDir);
       out = resolve(dataDir, 'gpu-report.json');
     }
     if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
     if (html !== undefined) await writeOut(html, (path) => writeFile(path, reportHtml(report)), 'html');
   };
-  const progress = terminal.progress(`Bench ${benchmark.name}`);
-  let lastStage = '';
+  const progress = terminal.progress(`Bench ${benchmark.name}`, { logsStages: true });
+  let reminder: NodeJS.Timeout | undefined;
   const onProgress = (fraction: number, stage: string): void => {
     progress.update(fraction, stage);
-    // The progress bar appears only on a terminal, so print each stage when standard error is redirected.
-    if (!process.stderr.isTTY && stage !== lastStage) terminal.note(stage);
-    lastStage = stage;
+    clearInterval(reminder);
+    reminder = setInterval(() => progress.update(fraction, stage), REMINDER_MS);
   };
   const report = await benchmark
     .run(argv, { main: cliCommand(), dataDir, config, connect: (url) => connect({ url }), signal, onProgress }, save)
-    .finally(() => progress.stop());
-  terminal.result(report, reportLines(report));
+    .finally(() => {
+      clearInterval(reminder);
+      progress.stop();
+    });
+  terminal.result(report, reportLines(report, argv.details));
   const use = report.gpu === undefined ? '' : ', which you can attach to an issue';
   if (out !== undefined) terminal.note(`JSON report${use}: ${resolve(out)}`);
   if (html !== undefined) terminal.note(`HTML report: ${resolve(html)}`);

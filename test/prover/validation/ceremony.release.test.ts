@@ -1,7 +1,7 @@
 /** Validates the keys of a ceremony, with and without their powers-of-tau file and folded points. */
 import assert from 'node:assert/strict';
 import { after, it } from 'node:test';
-import { PTAU_SECRETS } from '../../../bench/ceremony/ptau.ts';
+import { PTAU_SECRETS } from '../../../bench/internal/ceremony/ptau.ts';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { validateCircuit } from '../../../src/prover/internal.ts';
 import { ours, snarkjs, withPtau } from '../../support/ceremonies.ts';
