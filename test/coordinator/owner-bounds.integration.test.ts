@@ -135,8 +135,13 @@ coordinatorTest(
     };
     const other = fixture.submit({ owner: 'bob' });
     await fixture.worker('w1', 2);
-    // The task is leased at the end of a pass, which also offers the second slot to eve.
     await fixture.until(() => other.status === 'assigned');
+    // The pass that leased the task may still be reading eve's tasks for the second slot. Passes do not overlap, so
+    // that pass has ended when the next one starts.
+    const passes = (): number => fixture.coordinator.status().scheduler.pollCycles;
+    const passesBefore = passes();
+    store.notify(new Set(['eve']));
+    await fixture.until(() => passes() > passesBefore);
     assert.ok(seen.size >= SKIPPED_MAX && seen.size < rows.length, `${seen.size} rows were read`);
   },
   { 'coordinator.poll_interval': 3_600_000 },
