@@ -8,8 +8,8 @@ import type { Terminal } from './terminal.ts';
 export interface CommandContext {
   readonly terminal: Terminal;
   /**
-   * Aborts on the first SIGINT or SIGTERM. If another SIGINT or SIGTERM arrives more than a second later, the process
-   * exits immediately.
+   * Aborts on the first SIGINT, SIGTERM or SIGHUP. If another of these signals arrives more than a second later, the
+   * process exits immediately.
    */
   readonly signal: AbortSignal;
 }
@@ -28,6 +28,11 @@ export function extendShutdown(ms: number): void {
   stopMsMax += ms;
 }
 
+/**
+ * A closed terminal or a lost SSH connection sends SIGHUP. Without a handler, the command would end without stopping the
+ * processes that it started, or cancelling the tasks that it must not leave behind.
+ */
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const DUPLICATE_SIGNAL_MS = 1_000;
 
 /**
@@ -63,13 +68,11 @@ export async function runAsProcess(parsed: Parsed): Promise<void> {
     setTimeout(() => process.exit(130), stopMsMax).unref();
   };
   handleOutputErrors();
-  process.on('SIGINT', onSignal);
-  process.on('SIGTERM', onSignal);
+  for (const name of STOP_SIGNALS) process.on(name, onSignal);
   try {
     process.exitCode = await parsed(abort.signal);
   } finally {
-    process.off('SIGINT', onSignal);
-    process.off('SIGTERM', onSignal);
+    for (const name of STOP_SIGNALS) process.off(name, onSignal);
     setTimeout(exitOnceWritten, EXIT_GRACE_MS).unref();
   }
 }

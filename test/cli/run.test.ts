@@ -20,7 +20,7 @@ const LEAK_HANDLE = `
 
 /** Runs `body` as a command handler in a child process. */
 function spawnCommand(body: string) {
-  const script = `import { runAsProcess } from '${RUN_MODULE}'; await runAsProcess(async () => { ${body} });`;
+  const script = `import { runAsProcess } from '${RUN_MODULE}'; await runAsProcess(async (signal) => { ${body} });`;
   const child = spawn(process.execPath, ['--input-type=module', '--eval', script], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
@@ -65,3 +65,16 @@ test('the command runner ignores a second SIGINT sent 20 ms after the first, but
     assert.equal(await exitCode, expected);
   }
 });
+
+for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+  test(`${name} aborts the command, which can then clean up`, { skip: process.platform === 'win32' }, async () => {
+    const { child, exitCode } = spawnCommand(`
+      const keepAlive = setInterval(() => {}, 1_000);
+      console.log('ready');
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      clearInterval(keepAlive);
+      return 7;`);
+    child.stdout.once('data', () => child.kill(name));
+    assert.equal(await exitCode, 7);
+  });
+}
