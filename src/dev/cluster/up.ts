@@ -38,6 +38,7 @@ export interface ClusterOptions extends ClusterTopology {
   /** Command that runs the zkraft CLI: the Node executable and the entry module. */
   readonly main: { readonly command: string; readonly args: readonly string[] };
   readonly logger: Logger;
+  /** Interrupts the start. Once the cluster is ready, only `close` stops it. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (fraction: number, stage: string) => void;
 }
@@ -149,7 +150,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.
     const stopAll = async (): Promise<void> => void (await Promise.all(processes.map((child) => child.stop())));
     services.addClosable('processes', stopAll, PROCESSES_STOP_MS);
-    signal?.addEventListener('abort', () => void stopAll(), { once: true });
+    signal?.addEventListener('abort', stopAll, { once: true });
     step(0.8, 'starting the coordinators');
     const isCoordinator = (i: number): boolean => plan[i]?.kind === 'coordinator';
     await Promise.all(processes.filter((_, i) => isCoordinator(i)).map((child) => child.start()));
@@ -163,6 +164,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.all(processes.map((child) => child.ready)), logger, signal);
     step(1, 'ready');
+    signal?.removeEventListener('abort', stopAll);
     return {
       dir,
       gatewayUrl,
