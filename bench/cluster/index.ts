@@ -15,9 +15,8 @@ import { type Findings, figuresOf, formatEstimate } from '../harness/report.ts';
 import { estimateOf, interleave, significant, sum } from '../harness/statistics.ts';
 import { type Options, ownCircuitOf } from '../options.ts';
 import { Backlogs } from './backlogs.ts';
-import type { DiskBytes } from './database.ts';
 import { readFleet } from './fleet.ts';
-import { type BenchCluster, withCluster } from './launch.ts';
+import { type BenchCluster, type DiskBytes, withCluster } from './launch.ts';
 import { BACKLOG_MAX, nextBacklog } from './steady-rate.ts';
 import { readInputs, registeredSubject, type Subject, type Workload, withTree } from './workloads.ts';
 
@@ -80,7 +79,7 @@ async function measureLocal(options: Options<'cluster'>, context: BenchContext):
 async function measureDeployed(client: Client, options: Options<'cluster'>, context: BenchContext): Promise<Findings> {
   const { signal } = context;
   const { owner, scopes, is_admin: isAdmin } = await client.identity({ signal });
-  // Without the scope cancel, an interrupted run would leave its tasks behind.
+  // Without the scope `cancel`, an interrupted run would leave its tasks behind.
   const needed = ['submit', 'read', 'cancel', ...(options.input === undefined ? ['trees'] : [])];
   const missing = needed.filter((scope) => !isAdmin && !scopes.some((granted) => granted === scope));
   if (missing.length > 0) {
@@ -104,7 +103,7 @@ async function measureDeployed(client: Client, options: Options<'cluster'>, cont
 
 async function measure(
   { client, isAdmin, local }: Network,
-  { circuit, workloads, note }: Subject,
+  { circuit, facts, workloads, note }: Subject,
   { runs, seconds }: Options<'cluster'>,
   { signal, onProgress }: BenchContext,
 ): Promise<Findings> {
@@ -135,7 +134,7 @@ async function measure(
   await backlogs.single(workloads[0], keepReason).finally(() => clearInterval(timer));
   // The warm-up lets every worker load the key, and the scheduler learn its speed.
   const warmUp = await proveSteadily(workloads[0], FIRST_BACKLOG, targetMs / 3);
-  const before = { bytes: await local?.database.diskBytes(), proofs: backlogs.verified };
+  const before = { bytes: await local?.diskBytes(), proofs: backlogs.verified };
   const turns = workloads.map((workload) => {
     let last = warmUp;
     return async () => {
@@ -146,7 +145,7 @@ async function measure(
   const samples = await interleave(turns, 0, runs ?? { budgetMs: BUDGET_MS }, (fraction, i) =>
     onProgress(fraction, `proving ${workloads[i]?.name}`),
   );
-  const storage = perMillion(before.bytes, await local?.database.diskBytes(), backlogs.verified - before.proofs);
+  const storage = perMillion(before.bytes, await local?.diskBytes(), backlogs.verified - before.proofs);
   const rounds = samples.map((series) => series.map(({ value }) => value));
 
   const singlesMs: number[] = [];
@@ -176,7 +175,7 @@ async function measure(
       { subject: 'a single task, from submission to proof', figure: formatEstimate('wall_ms', latency) },
     ],
     results: [
-      { title: `cost of ${circuit} proofs`, params: { circuit, runs: samples[0]?.length ?? 0 }, rows },
+      { title: `cost of ${circuit} proofs`, params: { circuit, ...facts, runs: samples[0]?.length ?? 0 }, rows },
       { title: 'workers that proved the rounds', params: {}, rows: fleet.rows },
       { title: 'backlogs', params: { seconds }, rows: backlogRows },
       {

@@ -1,22 +1,26 @@
 /** Starts the processes of `zkraft cluster up` on free ports for a benchmark. */
 import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { createClient } from '../../src/client/index.ts';
+import { Client } from 'pg';
 import { freePortBlock, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../../src/config/index.ts';
-import { raftStates } from '../../src/dev/cluster/control.ts';
 import { type ClusterOptions, launchCluster, type RunningCluster } from '../../src/dev/cluster/index.ts';
-import { DEFAULT_SCOPES, newApiKey, openStore } from '../../src/store/index.ts';
-import { type BenchContext, failure } from '../harness/benchmark.ts';
-import { BenchDatabase } from './database.ts';
-import { type Usage, usageOf, usageWithChildren } from './usage.ts';
+import type { BenchContext } from '../harness/benchmark.ts';
+import { parentOf, type Usage, usageOf, usageWithChildren } from './usage.ts';
+
+export interface DiskBytes {
+  readonly tables: number;
+  readonly wal: number;
+}
 
 export interface BenchCluster extends RunningCluster {
   /** The gRPC addresses of the coordinators. */
   readonly coordinators: readonly string[];
-  readonly database: BenchDatabase;
+  /** A connection to the cluster's database. */
+  readonly database: Client;
+  /** Returns the size of the tables whose names begin with `prefix`, with their indexes, and the current WAL position. */
+  diskBytes(prefix?: string): Promise<DiskBytes>;
   /** Returns the resource usage of the services and PostgreSQL by name. Omits processes that cannot be measured. */
   usage(): Map<string, Usage>;
 }
@@ -39,9 +43,6 @@ export const RAFT_TIMEOUT_MS = DEFAULT_SETTINGS['coordinator.raft.election_timeo
  * default range of ephemeral ports.
  */
 const PORTS = { first: 21_000, last: 30_000, block: 60 } as const;
-
-const LEADER_MS_MAX = 60_000;
-const POLL_MS = 50;
 
 /** Runs `body` on a new cluster in the work directory, and then stops the cluster. */
 export async function withCluster<Result>(
@@ -75,46 +76,30 @@ export async function withCluster<Result>(
     settings: { ...settings, gateway: { rate_limit: { enabled: false }, ...settings?.gateway } },
     logger: createLogger({ level: 'warn', format: 'console', output: 'stderr' }),
   });
-  let database: BenchDatabase | undefined;
+  const database = new Client({ connectionString: cluster.databaseUrl, application_name: 'zkraft bench' });
+  // A lost connection fails the next query.
+  database.on('error', () => {});
   try {
-    database = await BenchDatabase.open(cluster.databaseUrl);
-    const serverPid = await database.serverPid();
+    await database.connect();
+    const backend = await database.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+    const serverPid = parentOf(backend.rows[0]?.pid ?? 0);
+    const diskBytes = async (prefix = ''): Promise<DiskBytes> => {
+      const { rows } = await database.query<Record<keyof DiskBytes, string>>(
+        `SELECT sum(pg_total_relation_size(relid)) AS tables, pg_current_wal_insert_lsn() - '0/0' AS wal
+         FROM pg_stat_user_tables WHERE starts_with(relname, $1)`,
+        [prefix],
+      );
+      return { tables: Number(rows[0]?.tables), wal: Number(rows[0]?.wal) };
+    };
     const usage = (): Map<string, Usage> => {
       const all = cluster.processes.map(({ name }) => [name, usageOf(cluster.pidOf(name) ?? 0)] as const);
       all.push(['postgres', usageWithChildren(serverPid ?? 0)]);
       return new Map(all.flatMap(([name, used]) => (used ? [[name, used] as const] : [])));
     };
     const coordinators = Array.from({ length: COORDINATORS }, (_, i) => `127.0.0.1:${first + 10 + i}`);
-    return await body({ ...cluster, coordinators, database, usage });
+    return await body({ ...cluster, coordinators, database, diskBytes, usage });
   } finally {
-    await database?.close();
+    await database.end();
     await cluster.close();
   }
-}
-
-/** Creates an owner's API key, sets its weight, and returns the key and a client. */
-export async function addOwner({ databaseUrl, gatewayUrl }: BenchCluster, owner: string, weight = 1) {
-  const store = await openStore({ connectionString: databaseUrl });
-  try {
-    const { key: apiKey, hash } = newApiKey();
-    const by = { actor: 'bench', requestId: 'bench' };
-    await store.keys.create({ name: owner, hash, scopes: DEFAULT_SCOPES }, by);
-    await store.owners.update(owner, { weight }, by);
-    return { apiKey, client: createClient({ url: gatewayUrl, apiKey }) };
-  } finally {
-    await store.close();
-  }
-}
-
-/** Waits until one coordinator leads and the others follow, and returns the leader's name. */
-export async function settledLeader({ processes }: BenchCluster, signal: AbortSignal): Promise<string> {
-  const coordinators = processes.filter(({ kind }) => kind === 'coordinator');
-  const endMs = performance.now() + LEADER_MS_MAX;
-  while (performance.now() < endMs) {
-    const states = await raftStates(coordinators.map(({ url }) => url));
-    const leader = coordinators[states.indexOf('Leader')];
-    if (leader && states.filter((state) => state !== 'Follower').length === 1) return leader.name;
-    await sleep(POLL_MS, undefined, { signal });
-  }
-  throw failure(`the coordinators did not agree on a leader within ${LEADER_MS_MAX} ms`);
 }

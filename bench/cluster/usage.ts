@@ -22,9 +22,6 @@ const cpuMsIn = (fields: readonly string[] | undefined, indices: readonly number
 
 export const mainThreadCpuMs = (pid: number): number => cpuMsIn(processStatFields(`${pid}/task/${pid}`), OWN_TICKS);
 
-/** Returns the CPU time of this process's children that have exited. */
-export const exitedChildrenCpuMs = (): number => cpuMsIn(processStatFields('self'), CHILDREN_TICKS);
-
 /** Returns a process's usage, or `undefined` if the process or /proc does not exist. */
 export function usageOf(pid: number, includeExitedChildren = false): Usage | undefined {
   const fields = processStatFields(pid);

@@ -7,6 +7,7 @@ import { plural } from '../../src/common/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, CleanUpError } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
+import type { Params } from '../harness/report.ts';
 
 export interface Workload {
   readonly name: string;
@@ -19,6 +20,8 @@ export interface Workload {
 /** What a run proves. */
 export interface Subject {
   readonly circuit: string;
+  /** The sizes on which the rate depends. */
+  readonly facts?: Params;
   /** The slowest workload comes first. */
   readonly workloads: readonly [Workload, ...Workload[]];
   readonly note: string;
@@ -66,6 +69,7 @@ export async function withTree<Result>(
     await client.importLeaves(tree_id, values, { signal });
     return await body({
       circuit,
+      facts: { leaves },
       workloads: [
         workloadOf('random leaves', (size) => randomLeaves(size, leaves)),
         workloadOf('adjacent leaves', (size) => Array.from({ length: size }, () => adjacent++ % leaves)),

@@ -8,7 +8,7 @@ import type { Config, SettingKey } from '../../src/config/index.ts';
 import { type OptionTable, parseFlags, type ValuesOf } from './flags.ts';
 import { describeMachine, disturbanceWarnings, probeOtherLoad } from './machine.ts';
 import type { Findings, Report } from './report.ts';
-import { mean } from './statistics.ts';
+import { mean, sum } from './statistics.ts';
 
 export interface Environment {
   /** The command that starts another `zkraft` process. */
@@ -95,11 +95,12 @@ export function benchmark<Table extends OptionTable>({ load, ...definition }: De
   };
 }
 
-/** Returns the context for part `index` of `parts` equal parts of a run. */
-export const partOf = (context: BenchContext, index: number, parts: number): BenchContext => ({
-  ...context,
-  onProgress: (fraction, stage) => context.onProgress((index + fraction) / parts, stage),
-});
+/** Returns the context for part `index` of a run. `parts` is the number of equal parts, or the duration of each. */
+export function partOf(context: BenchContext, index: number, parts: number | readonly number[]): BenchContext {
+  const durations = typeof parts === 'number' ? new Array<number>(parts).fill(1) : parts;
+  const [before, own = 0, total] = [sum(durations.slice(0, index)), durations[index], sum(durations)];
+  return { ...context, onProgress: (fraction, stage) => context.onProgress((before + fraction * own) / total, stage) };
+}
 
 /** Says what a benchmark has left behind. It is reported also after a cancellation. */
 export class CleanUpError extends ZkraftError {}

@@ -1,5 +1,5 @@
 /** The steps of `bench trees`, and each step's share of the progress. */
-import type { BenchContext } from '../harness/benchmark.ts';
+import { type BenchContext, partOf } from '../harness/benchmark.ts';
 import { sum } from '../harness/statistics.ts';
 import type { Options } from '../options.ts';
 
@@ -10,13 +10,6 @@ export type Step = 'cluster' | Exclude<TreesOptions['measures'][number], 'local'
 /** Whether a measure needs imported trees. */
 export const needsTrees = ({ measures }: TreesOptions): boolean =>
   measures.some((measure) => measure !== 'hash' && measure !== 'follow');
-
-/** Returns the context for part `index` of a run whose parts take times in proportion to `weights`. */
-export const shareOf = (context: BenchContext, index: number, weights: readonly number[]): BenchContext => ({
-  ...context,
-  onProgress: (fraction, stage) =>
-    context.onProgress((sum(weights.slice(0, index)) + fraction * (weights[index] ?? 0)) / sum(weights), stage),
-});
 
 /** Roughly the seconds that one import takes on two cores. */
 export const importSeconds = (size: number, { kind }: TreesOptions): number =>
@@ -39,5 +32,5 @@ export function progressOf(options: TreesOptions, context: BenchContext): (step:
   const isTaken = (step: Step) =>
     step === 'cluster' || step === 'import' ? needsTrees(options) : measures.includes(step);
   const weights = steps.map((step) => (isTaken(step) ? seconds[step] : 0));
-  return (step) => shareOf(context, steps.indexOf(step), weights);
+  return (step) => partOf(context, steps.indexOf(step), weights);
 }

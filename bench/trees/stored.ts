@@ -9,14 +9,13 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Client, createClient } from '../../src/client/index.ts';
 import { ELEMENT_BYTES, formatBytes } from '../../src/common/index.ts';
-import type { BenchDatabase, DiskBytes } from '../cluster/database.ts';
-import { type BenchCluster, withCluster } from '../cluster/launch.ts';
+import { type BenchCluster, type DiskBytes, withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure, partOf } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
 import { usage } from '../harness/flags.ts';
 import { type Answer, estimateIn, type Findings, formatNumber, type Result, type Row } from '../harness/report.ts';
 import { interleave, type Sample, significant, speedupText } from '../harness/statistics.ts';
-import { importSeconds, needsTrees, type Step, shareOf, type TreesOptions } from './plan.ts';
+import { importSeconds, needsTrees, type Step, type TreesOptions } from './plan.ts';
 import { comparedRows, installedName, timeText } from './report.ts';
 
 /** Consecutive requests are not independent, so a sample is the mean time of this many. */
@@ -28,7 +27,7 @@ const KINDS = {
   sparse: { one: 'entry', many: 'entries' },
 } as const;
 const LIBRARY = '@iden3/js-merkletree';
-/** Largest tree that the library builds. Its time per entry grows with the size. */
+/** Most entries that `LIBRARY` gets, because it takes milliseconds for each, and longer in a larger tree. */
 const LIBRARY_ENTRIES = 2 ** 12;
 /** Number of updates over which disk usage is averaged. */
 const DISK_UPDATES = 200;
@@ -49,7 +48,7 @@ export async function measureStored(
 
 class TreesBench {
   readonly #cluster: BenchCluster;
-  readonly #database: BenchDatabase;
+  readonly #treeBytes: () => Promise<DiskBytes>;
   readonly #options: TreesOptions;
   readonly #context: BenchContext;
   readonly #contextOf: (step: Step) => BenchContext;
@@ -64,7 +63,7 @@ class TreesBench {
 
   constructor(cluster: BenchCluster, options: TreesOptions, contextOf: (step: Step) => BenchContext) {
     this.#cluster = cluster;
-    this.#database = cluster.database;
+    this.#treeBytes = () => cluster.diskBytes('tree');
     this.#options = options;
     this.#contextOf = contextOf;
     this.#context = contextOf('cluster');
@@ -126,7 +125,7 @@ class TreesBench {
     const weights = allSizes.map((size) => importSeconds(size, this.#options));
     const table: Row[] = [];
     for (const [i, size] of allSizes.entries()) {
-      const rows = await this.#import(size, size === librarySize, shareOf(this.#contextOf('import'), i, weights));
+      const rows = await this.#import(size, size === librarySize, partOf(this.#contextOf('import'), i, weights));
       const sizeName = this.#sizeName(size);
       if (size === largest || size === librarySize) this.#answer(`importing ${sizeName}`, rows[0], rows.slice(1));
       table.push(...rows.map((row) => ({ ...row, name: `${row.name}, ${sizeName}` })));
@@ -159,7 +158,7 @@ class TreesBench {
     let run = 0;
     const importOnce = async (): Promise<Sample> => {
       const { tree_id: treeId } = await this.#client.createTree({ name: treeName(size, run), kind, depth });
-      const before = await this.#database.treeBytes();
+      const before = await this.#treeBytes();
       const sample = await zkraft('trees', 'import', treeId, '--url', this.#cluster.gatewayUrl);
       if (run === 0) await this.#recordDisk(`one imported ${one}, ${sizeName}`, before, size);
       run += 1;
@@ -219,7 +218,7 @@ class TreesBench {
     const { onProgress } = partOf(this.#contextOf('update'), 1, 2);
     for (const [done, size] of sizes.entries()) {
       onProgress(done / sizes.length, 'measuring the storage per update');
-      const before = await this.#database.treeBytes();
+      const before = await this.#treeBytes();
       for (let i = 0; i < DISK_UPDATES; i++) await this.#update(size);
       await this.#recordDisk(`one update, ${this.#sizeName(size)}`, before, DISK_UPDATES);
     }
@@ -240,7 +239,7 @@ class TreesBench {
 
   /** Records the growth of the database since `before`, divided by `units`. */
   async #recordDisk(name: string, before: DiskBytes, units: number): Promise<void> {
-    const after = await this.#database.treeBytes();
+    const after = await this.#treeBytes();
     const growth = (part: keyof DiskBytes): number => significant((after[part] - before[part]) / units);
     this.#diskRows.push({ name, figures: { tables_bytes: growth('tables'), wal_bytes: growth('wal') } });
   }

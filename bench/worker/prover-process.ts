@@ -40,7 +40,7 @@ type Runs = Readonly<Record<string, Run>>;
 
 /** The leader gives a slot about this many Merkle tasks at a time. The proofs of such a chunk share work. */
 const CHUNK_TASKS = 16;
-/** The leader leases at most this many tasks to a worker, so a large worker gets smaller chunks. */
+/** The leader's `WORKER_LEASES_MAX`. It leases no more tasks to one worker, so a large worker gets smaller chunks. */
 const LEASES_MAX = 980;
 /** V8 optimizes the kernels during the first proofs. */
 const WARM_UP = { chunkTasks: 4, ms: 1_500 };

@@ -134,7 +134,8 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
       return { name: words.filter(Boolean).join(', '), figures };
     });
   const title = `this host, by default with ${plural(standard.threads, 'thread')} of WebAssembly`;
-  const summary: Result = { title, params: {}, rows: costRows(standard) };
+  const [only] = circuits.length === 1 ? circuits : [];
+  const summary: Result = { title, params: only?.facts ?? {}, rows: costRows(standard) };
   const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
   const recommended = isDisturbed ? standard : fastestSetup(circuits, conditions);
   const rows = recommended === standard ? summary.rows : [...summary.rows, ...costRows(recommended)];

@@ -64,14 +64,15 @@ it("the leaves of a small random batch are as far apart as those of a job's batc
   }
 });
 
-it('identical workers are grouped, and their threads are summed only if all are known', () => {
-  const large = Array.from({ length: 1_000 }, () => ({ proofs: 9, threads: 64, kernel: 'avx2' }));
-  const small = [1, 2, 3, 3].map((threads) => ({ proofs: 10 / threads ** 2, threads, kernel: 'fma2' }));
+it('the answer names the three busiest workers, and gives the sum of the threads only if all are known', () => {
+  const small = Array.from({ length: 1_000 }, (_, i) => ({ id: `small-${i}`, proofs: 1, threads: 1, kernel: 'fma2' }));
+  const large = [1, 2].map((i) => ({ id: `large-${i}`, proofs: 10 * i, threads: 64, kernel: 'avx2' }));
   const fleet = fleetOf([...small, ...large]);
   assert.equal(
     fleet.text,
-    '1,000 workers with 64 threads and the avx2 kernel; 1 worker with 1 thread and the fma2 kernel; 1 worker with 2 threads and the fma2 kernel; 2 others',
+    'large-2 (64 threads, avx2 kernel), large-1 (64 threads, avx2 kernel), small-0 (1 thread, fma2 kernel), and 999 other workers; 1,128 threads in all',
   );
-  assert.deepEqual([fleet.threads, fleet.rows.length], [64_009, 4]);
-  assert.equal(fleetOf([...large, { proofs: 1 }]).threads, undefined);
+  assert.deepEqual([fleet.threads, fleet.rows.length], [1_128, 1_002]);
+  const { text, threads } = fleetOf([...large.slice(1), { id: 'gone', proofs: 1 }]);
+  assert.deepEqual([text, threads], ['large-2 (64 threads, avx2 kernel), gone', undefined]);
 });

@@ -33,7 +33,7 @@ const withScopes = (...scopes: Scope[]): Partial<Client> => ({
 });
 const assertNoTree = async () => assert.deepEqual((await client.trees()).trees, []);
 
-it('the default run measures random and adjacent leaves, describes the worker, and deletes its tree', async () => {
+it('the default run measures random and adjacent leaves, names the worker, and deletes its tree', async () => {
   const report: Report = await cli('bench cluster --runs 1 --seconds 1');
   const rows = report.results[0]?.rows ?? [];
   assert.deepEqual(
@@ -42,19 +42,19 @@ it('the default run measures random and adjacent leaves, describes the worker, a
   );
   assert.deepEqual(valuesOf(rows, 'core_hours_per_million'), valuesOf(rows, 'hours_per_million'));
   const text = reportLines(report, true).join('\n');
-  assert.match(text, /^Measured: 1 worker with 1 thread and the (avx|fma|int)\S+ kernel$/m);
+  const [worker = assert.fail()] = (await client.workers()).workers;
+  assert.equal(report.answers[2]?.figure, `${worker.worker_id} (1 thread, ${worker.kernel} kernel)`);
+  assert.match(text, /^Cost of merkle-\d+ proofs \(leaves [\d,]+, runs 1\)$/m);
   assert.match(text, /^Storage per million: .*not measured/m);
   assert.match(text, /^Client only: /m);
   assert.match(text, new RegExp(`verified all ${(await client.usage()).proofs} proofs`));
-  const [worker] = (await client.workers()).workers;
-  assert.ok(worker && !JSON.stringify(report).includes(worker.worker_id));
   await assertNoTree();
 });
 
 it('a registered circuit needs no tree, and the report omits the core-hours without an admin key', async () => {
   const input = join(dir, file('different.json', JSON.stringify([BENIGN_INPUT, { ...BENIGN_INPUT, a: 5 }])));
   const { answers, results } = await bench(withScopes('submit', 'read', 'cancel'), { circuit: 'product', input });
-  assert.match(answers[1]?.figure ?? '', /^1 worker; .* need a key with the scope admin$/);
+  assert.match(answers[1]?.figure ?? '', /^\S+; .* need a key with the scope admin$/);
   const { proofs_per_s = 0, core_hours_per_million } = results[0]?.rows[0]?.figures ?? {};
   assert.deepEqual([proofs_per_s > 0, core_hours_per_million], [true, undefined]);
 });

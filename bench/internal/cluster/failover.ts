@@ -5,11 +5,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../../src/client/index.ts';
 import { ZkraftError } from '../../../src/common/index.ts';
-import { type BenchCluster, RAFT_TIMEOUT_MS, settledLeader, withCluster } from '../../cluster/launch.ts';
+import { type BenchCluster, RAFT_TIMEOUT_MS, withCluster } from '../../cluster/launch.ts';
 import type { BenchContext } from '../../harness/benchmark.ts';
 import { duration, type Findings } from '../../harness/report.ts';
 import { type Sample, timingOf } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
+import { settledLeader } from './control.ts';
 import { PartitionProxy } from './partition.ts';
 
 const FAULTS = ['sigstop', 'partition'] as const;

@@ -9,12 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../src/client/index.ts';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { element } from '../../circuits/fixtures.ts';
-import type { BenchDatabase } from '../../cluster/database.ts';
-import { addOwner, withCluster } from '../../cluster/launch.ts';
+import { type BenchCluster, withCluster } from '../../cluster/launch.ts';
 import type { BenchContext } from '../../harness/benchmark.ts';
 import { duration, type Findings, formatNumber, type Result } from '../../harness/report.ts';
 import { median, type Sample, significant, timingOf } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
+import { addOwner } from './control.ts';
+import { assignments, backloggedOwners } from './queries.ts';
 
 const A = { owner: 'a', depth: 16, weight: 1, priority: 9 } as const;
 const B = { owner: 'b', depth: 10, weight: 3, priority: 0 } as const;
@@ -72,8 +73,8 @@ export async function fairness(options: ClusterOptions, context: BenchContext): 
     const timedAt = new Date();
     onProgress(0.4, 'measuring the shares of two backlogs');
     await queue(b, B);
-    const shares = await measureShares(database, seconds, signal);
-    const chunks = (await database.chunks()).filter(
+    const shares = await measureShares(cluster, seconds, signal);
+    const chunks = (await assignments(database)).filter(
       ({ owner, startedMs, endedMs }) => owner === A.owner && endedMs >= +queuedAt && startedMs <= +timedAt,
     );
     const chunkMs = median(chunks.map(({ startedMs, endedMs }) => endedMs - startedMs));
@@ -101,15 +102,15 @@ export async function fairness(options: ClusterOptions, context: BenchContext): 
 }
 
 /** Measures the time for which each owner's chunks occupy a slot during the next `seconds`. */
-async function measureShares(database: BenchDatabase, seconds: number, signal: AbortSignal) {
+async function measureShares({ database }: BenchCluster, seconds: number, signal: AbortSignal) {
   const fromMs = Date.now();
   const toMs = fromMs + 1_000 * seconds;
   await sleep(toMs - fromMs, undefined, { signal });
-  if ((await database.backloggedOwners()) < 2)
+  if ((await backloggedOwners(database)) < 2)
     throw new ZkraftError('bench_failed', 'a backlog ran out during the measurement', {
       remedy: 'raise --tasks or lower --seconds',
     });
-  const chunks = await database.chunks();
+  const chunks = await assignments(database);
   const provingMs = (name: string): number =>
     chunks
       .filter(({ owner }) => owner === name)

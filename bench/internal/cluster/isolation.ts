@@ -7,13 +7,14 @@ import type { Client } from '../../../src/client/index.ts';
 import { sha256Hex } from '../../../src/common/index.ts';
 import { DEFAULT_SETTINGS } from '../../../src/config/index.ts';
 import { compileCircuit, singlePartySetup } from '../../../src/prover/internal.ts';
-import { addOwner, type BenchCluster, withCluster } from '../../cluster/launch.ts';
+import { type BenchCluster, withCluster } from '../../cluster/launch.ts';
 import { childrenOf, usageOf } from '../../cluster/usage.ts';
 import { type BenchContext, failure } from '../../harness/benchmark.ts';
 import { Child } from '../../harness/child.ts';
 import { duration, type Findings, type Row } from '../../harness/report.ts';
 import { type Sample, significant, timingOf } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
+import { addOwner } from './control.ts';
 import { LOOP_CIRCUIT } from './hostile-owner.ts';
 import type { HostileMethods } from './hostile-process.ts';
 

@@ -3,13 +3,15 @@
  * network. bench/results/README.md describes the method.
  */
 import { plural } from '../../../src/common/index.ts';
-import { type BenchCluster, settledLeader, withCluster } from '../../cluster/launch.ts';
-import { exitedChildrenCpuMs, mainThreadCpuMs } from '../../cluster/usage.ts';
+import { type BenchCluster, withCluster } from '../../cluster/launch.ts';
+import { mainThreadCpuMs } from '../../cluster/usage.ts';
 import { type BenchContext, failure, partOf } from '../../harness/benchmark.ts';
+import { watchChildrenCpu } from '../../harness/external-process.ts';
 import { usage } from '../../harness/flags.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../../harness/report.ts';
 import { significant } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
+import { settledLeader } from './control.ts';
 import { checkResults, HOST, JOB_ROWS_MAX, prepareJob } from './simulated-job.ts';
 import { Stability } from './stability.ts';
 
@@ -63,7 +65,7 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
     await stability.endStep(`starting ${name}`, count);
     const leader = await settledLeader(cluster, signal);
     onProgress(0.3, `running the job on ${name}`);
-    const walBefore = (await cluster.database.treeBytes()).wal;
+    const walBefore = (await cluster.diskBytes()).wal;
     const before = cpuMsOf(cluster, leader);
     const startedMs = performance.now();
     await submit().catch(({ stdout, stderr }) => {
@@ -78,7 +80,7 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
       rows_per_s: significant(rate),
       capacity_percent: significant((100 * rate) / (count * HOST_RATE)),
       items_per_assignment: significant(await hosts.call('itemsPerAssignment')),
-      wal_bytes: Math.round(((await cluster.database.treeBytes()).wal - walBefore) / rows),
+      wal_bytes: Math.round(((await cluster.diskBytes()).wal - walBefore) / rows),
     };
     await stability.endStep(`one job on ${name}`, count);
     await checkResults(resultsFile, rows);
@@ -93,6 +95,8 @@ async function measure(cluster: BenchCluster, count: number, rows: number, conte
   }
 }
 
+const clientCpuMs = watchChildrenCpu();
+
 /** Returns the CPU time of each part so far. The client counts once it has exited. */
 function cpuMsOf(cluster: BenchCluster, leader: string): Record<string, number> {
   const used = cluster.usage();
@@ -100,7 +104,7 @@ function cpuMsOf(cluster: BenchCluster, leader: string): Record<string, number> 
   const sum = (values: number[]): number => values.reduce((total, value) => total + value);
   const followers = cluster.processes.filter(({ kind, name }) => kind === 'coordinator' && name !== leader);
   const parts = {
-    client: exitedChildrenCpuMs(),
+    client: clientCpuMs() ?? 0,
     gateway: of('gateway'),
     postgres: of('postgres'),
     followers: sum(followers.map(({ name }) => of(name))),

@@ -9,6 +9,7 @@ import type { BenchCluster } from '../../cluster/launch.ts';
 import { type Usage, usageOf } from '../../cluster/usage.ts';
 import { Child } from '../../harness/child.ts';
 import type { ClientsMethods } from './clients-process.ts';
+import { drain } from './queries.ts';
 import { proveStatements } from './statements.ts';
 import type { SubmitConfig, SubmitFigures } from './submitter.ts';
 import type { WorkersMethods } from './workers-process.ts';
@@ -79,7 +80,7 @@ export class Load {
 
   /** Waits until every accepted task has finished. */
   async drain(): Promise<void> {
-    await this.#cluster.database.drain(DRAIN_MS_MAX, this.#signal);
+    await drain(this.#cluster.database, DRAIN_MS_MAX, this.#signal);
     await this.#clients.call('resetInFlight', await this.#workers.call('proved'));
   }
 

@@ -14,14 +14,15 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { plural } from '../../../src/common/index.ts';
-import type { Percentiles } from '../../cluster/database.ts';
-import { type BenchCluster, RAFT_TIMEOUT_MS, settledLeader, withCluster } from '../../cluster/launch.ts';
+import { type BenchCluster, RAFT_TIMEOUT_MS, withCluster } from '../../cluster/launch.ts';
 import { type BenchContext, failure } from '../../harness/benchmark.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../../harness/report.ts';
 import { quantile, significant } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
 import { CONNECTING_MAX } from './connection-turns.ts';
+import { settledLeader } from './control.ts';
 import { Load } from './load.ts';
+import { assertNoFailures, completionStats, type Percentiles } from './queries.ts';
 import { Stability } from './stability.ts';
 import { DEPTH } from './tree-shape.ts';
 
@@ -87,7 +88,7 @@ class Throughput {
     await this.#measure(`${rate} tasks/s offered`, rate);
     this.#step('killing the leader under load');
     const leaderKilled = await this.#killLeader(rate);
-    await database.assertNoFailures();
+    await assertNoFailures(database);
     return {
       answers: [{ subject: 'maximum throughput with precomputed proofs', figure: `${formatNumber(best)} tasks/s` }],
       results: [
@@ -113,7 +114,7 @@ class Throughput {
     const after = this.#load.usage();
     await this.#load.drain();
     await this.#endStep(name);
-    const { completed, assign, total } = await this.#cluster.database.completionStats(from, to);
+    const { completed, assign, total } = await completionStats(this.#cluster.database, from, to);
     const rejected = submitted - (responses['202'] ?? 0);
     if (rejected > 0)
       throw failure(`${rejected} submissions were not accepted; responses by status: ${JSON.stringify(responses)}`);
@@ -141,7 +142,7 @@ class Throughput {
     const [submission] = await Promise.all([this.#load.submit({ seconds: this.#seconds, rate }), kill()]);
     await this.#load.drain();
     await this.#endStep('leader killed', 1);
-    const { longestGapMs, total } = await this.#cluster.database.completionStats(from, new Date());
+    const { longestGapMs, total } = await completionStats(this.#cluster.database, from, new Date());
     const { 202: accepted = 0, 503: unavailable = 0 } = submission.responses;
     const figures = {
       longest_gap_ms: longestGapMs,
