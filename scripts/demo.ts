@@ -20,7 +20,8 @@ const secondsSince = (startMs: number): string => `${((performance.now() - start
 
 console.log('Starting a database, a coordinator, a gateway and a worker. The first run also generates keys.');
 const network = startNetwork();
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => network.stop().finally(() => process.exit(130)));
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+  process.on(signal, () => network.stop().finally(() => process.exit(130)));
 try {
   await network.gatewayUrl.then(demonstrate).finally(network.stop);
   console.log(`\nStopped cleanly after ${secondsSince(0)}. To keep a network running, use: npm start`);

@@ -8,8 +8,8 @@ import type { Terminal } from './terminal.ts';
 export interface CommandContext {
   readonly terminal: Terminal;
   /**
-   * Aborts on the first SIGINT, SIGTERM or SIGHUP. If another of these signals arrives more than a second later, the
-   * process exits immediately.
+   * Aborts on the first SIGINT, SIGTERM or SIGHUP. If a SIGINT or SIGTERM arrives more than a second later, the process
+   * exits immediately.
    */
   readonly signal: AbortSignal;
 }
@@ -28,11 +28,6 @@ export function extendShutdown(ms: number): void {
   stopMsMax += ms;
 }
 
-/**
- * A closed terminal or a lost SSH connection sends SIGHUP. Without a handler, the command would end without stopping the
- * processes that it started, or cancelling the tasks that it must not leave behind.
- */
-const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const DUPLICATE_SIGNAL_MS = 1_000;
 
 /**
@@ -67,14 +62,33 @@ export async function runAsProcess(parsed: Parsed): Promise<void> {
     // Force an exit if the shutdown hangs.
     setTimeout(() => process.exit(130), stopMsMax).unref();
   };
+  // A closed terminal or a lost SSH connection sends SIGHUP. Without a handler, the command would leave its child
+  // processes running.
+  const onHangUp = (): void => {
+    if (!abort.signal.aborted) onSignal();
+    if (process.platform !== 'win32') process.once('exit', endByHangUp);
+  };
   handleOutputErrors();
-  for (const name of STOP_SIGNALS) process.on(name, onSignal);
+  process.on('SIGINT', onSignal);
+  process.on('SIGTERM', onSignal);
+  process.on('SIGHUP', onHangUp);
   try {
     process.exitCode = await parsed(abort.signal);
   } finally {
-    for (const name of STOP_SIGNALS) process.off(name, onSignal);
+    process.off('SIGINT', onSignal);
+    process.off('SIGTERM', onSignal);
+    process.off('SIGHUP', onHangUp);
     setTimeout(exitOnceWritten, EXIT_GRACE_MS).unref();
   }
+}
+
+/**
+ * Ends the process by SIGHUP. On a normal exit, Node 20 would fail to restore the settings of the closed terminal, and
+ * would abort. The core dump could contain private inputs.
+ */
+function endByHangUp(): void {
+  process.removeAllListeners('SIGHUP');
+  process.kill(process.pid, 'SIGHUP');
 }
 
 /** Exits once buffered output has been flushed, so that a slow reader receives all of it. */

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -66,15 +67,25 @@ test('the command runner ignores a second SIGINT sent 20 ms after the first, but
   }
 });
 
-for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  test(`${name} aborts the command, which can then clean up`, { skip: process.platform === 'win32' }, async () => {
-    const { child, exitCode } = spawnCommand(`
+test('after SIGHUP the command cleans up, also if it follows a SIGINT, and the process ends by that signal', {
+  skip: process.platform === 'win32',
+}, async () => {
+  for (const first of ['SIGHUP', 'SIGINT']) {
+    const { child } = spawnCommand(`
+      let nowMs = 0;
+      performance.now = () => nowMs;
       const keepAlive = setInterval(() => {}, 1_000);
-      console.log('ready');
-      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      for (const name of ['${first}', 'SIGHUP']) {
+        await new Promise((resolve) => {
+          process.once(name, resolve);
+          process.kill(process.pid, name);
+        });
+        nowMs += 3_000;
+      }
       clearInterval(keepAlive);
+      console.log(signal.aborted ? 'cleaned up' : 'not aborted');
       return 7;`);
-    child.stdout.once('data', () => child.kill(name));
-    assert.equal(await exitCode, 7);
-  });
-}
+    const [output, [, endedBy]] = await Promise.all([text(child.stdout), once(child, 'exit')]);
+    assert.deepEqual([output, endedBy], ['cleaned up\n', 'SIGHUP']);
+  }
+});

@@ -64,7 +64,7 @@ if (options._[0] === 'replay') {
   const paths = await pathsOf(options.circuit);
   onStage(`measuring the calls of ${options.circuit}`);
   const profile = await measureProfile(paths);
-  for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stop.abort());
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(name, () => stop.abort());
   const workDir = await mkdtemp(join(tmpdir(), 'zkraft-simulation-'));
   const main = { command: process.execPath, args: [join(PACKAGE_ROOT, 'dist/src/cli/main.js')] };
   const context = { workDir, main, signal: stop.signal, onProgress: (_: number, stage = '') => onStage(stage) };

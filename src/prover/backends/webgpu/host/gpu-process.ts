@@ -30,9 +30,9 @@ const GPU_CALLS: CallHandlers<GpuCalls> = {
 // The argument comes from `SupervisedProcess` and needs no validation.
 const { adapter, dawn = [] } = JSON.parse(process.argv[2] ?? '{}') as GpuProcessOptions;
 
-// Ignore the signals that may be sent to the whole process group. The parent may still need the GPU while it shuts
-// down, and stops this process afterwards.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => undefined);
+// Ignore SIGINT and SIGTERM, which may be sent to the whole process group. The parent may still need the GPU while it
+// shuts down, and stops this process afterwards.
+for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => undefined);
 
 await serveGpuCalls(GPU_CALLS, async () => {
   const selected = adapter === undefined ? [] : await selectAdapter(adapter);
