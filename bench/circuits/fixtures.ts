@@ -6,9 +6,9 @@
  */
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { R, sha256, unpackFile, ZkraftError } from '../../src/common/index.ts';
+import { R, sha256, unpackFile } from '../../src/common/index.ts';
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 import {
   builtInSource,
@@ -18,7 +18,10 @@ import {
   SparseMerkleTree,
   singlePartySetup,
 } from '../../src/prover/internal.ts';
+import { WitnessCalculator } from '../../src/prover/witness/index.ts';
+import { failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
+import { usage } from '../harness/flags.ts';
 import type { CIRCUIT_NAMES, MerkleCircuitName, OwnCircuit, SparseCircuitName } from '../options.ts';
 import { snarkjsCli } from '../prover/snarkjs-curve.ts';
 import { type CircuitPaths, pathsIn } from './files.ts';
@@ -278,13 +281,15 @@ export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: Fixt
   onStage('computing the witness');
   const snarkjs = (...args: string[]) => runMeasured(process.execPath, [snarkjsCli(), ...args], signal);
   await snarkjs('zkey', 'export', 'verificationkey', paths.zkey, paths.verificationKey);
-  await snarkjs('wtns', 'calculate', paths.wasm, paths.input, paths.wtns).catch(() => {
-    // Discard snarkjs's message, because that message can quote private input.
-    const remedy = 'run zkraft prove --zkey FILE --wasm FILE --input FILE --out DIR to see the reason';
-    throw new ZkraftError('bench_failed', `snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}`, {
-      field: 'input',
-      remedy,
-    });
+  await snarkjs('wtns', 'calculate', paths.wasm, paths.input, paths.wtns).catch(async () => {
+    signal.throwIfAborted();
+    // The messages of snarkjs and of the JSON parser can quote private input. Those of zkraft's calculator do not.
+    const input = await readFile(paths.input, 'utf8')
+      .then(JSON.parse)
+      .catch(() => undefined);
+    if (input === undefined) throw usage('input', 'must be a file with a JSON object that maps signal names to values');
+    new WitnessCalculator(await readFile(paths.wasm)).run(input);
+    throw failure(`snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}, although zkraft can`);
   });
 }
 

@@ -177,12 +177,17 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     });
   });
 
-  it('deriveFiles rejects an invalid circuit input without quoting the input', async () => {
+  it('deriveFiles says what is wrong with a circuit input, without quoting the input', async () => {
     const input = join(directory, 'invalid.json');
-    writeFileSync(input, '{"a": "private value"}');
-    await assert.rejects(deriveFiles({ ...paths, input }, { signal, onStage: () => {} }), {
-      field: 'input',
-      message: /^(?!.*private value)/s,
-    });
+    for (const [content, code, problem] of [
+      ['{"a": "private value"}', 'invalid_input', /\ba\b.* integer/],
+      ['{"a": "3", "b": "4"}', 'invalid_input', /\bb\b/],
+      ['private value', 'usage', /--input must be a file with a JSON object/],
+    ] as const) {
+      writeFileSync(input, content);
+      const derived = deriveFiles({ ...paths, input }, { signal, onStage: () => {} });
+      await assert.rejects(derived, { code, message: problem });
+      await assert.rejects(derived, { message: /^(?!.*private value)/s });
+    }
   });
 });
