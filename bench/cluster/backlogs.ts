@@ -1,5 +1,5 @@
 /** Proves backlogs and single tasks as an ordinary client, and verifies every proof. */
-import type { BatchResult, Client, SubmittedTask, TaskOrBatch } from '../../src/client/index.ts';
+import type { BatchResult, Client, TaskOrBatch } from '../../src/client/index.ts';
 import type { Prover } from '../../src/prover/types.ts';
 import { failure } from '../harness/benchmark.ts';
 import { type Pace, paceOf, type TaskTimes } from './steady-rate.ts';
@@ -10,6 +10,18 @@ const REQUESTS_MAX = 3;
 const PAGE_TASKS = 100;
 const WAIT_MS_MAX = 120 * 60_000;
 const CANCEL_MS_MAX = 20_000;
+const CREATE_MS_MAX = 10_000;
+
+/**
+ * Returns the signal for requests that create a task or a tree. The clean-up needs the IDs in their responses, so they
+ * get some time to finish after `signal` aborts.
+ */
+export function creationSignal(signal: AbortSignal): AbortSignal {
+  const late = new AbortController();
+  const abortLater = () => setTimeout(() => late.abort(signal.reason), CREATE_MS_MAX).unref();
+  signal.addEventListener('abort', abortLater, { once: true });
+  return late.signal;
+}
 
 /** Maps the values with a few calls at a time. After an error, it starts no more calls and waits for the running ones. */
 export async function mapConcurrently<Value, Result>(
@@ -38,6 +50,7 @@ export class Backlogs implements AsyncDisposable {
   readonly #client: Client;
   readonly #verifier: Prover;
   readonly #signal: AbortSignal;
+  readonly #creationSignal: AbortSignal;
   readonly #unfinished = new Set<string>();
   #verified = 0;
 
@@ -45,6 +58,7 @@ export class Backlogs implements AsyncDisposable {
     this.#client = client;
     this.#verifier = verifier;
     this.#signal = signal;
+    this.#creationSignal = creationSignal(signal);
   }
 
   get verified(): number {
@@ -63,7 +77,7 @@ export class Backlogs implements AsyncDisposable {
   /** Proves a backlog. Returns its pace, and the ID of the worker of each proof. */
   async prove({ batchMax, submitBatch }: Workload, size: number): Promise<Pace & { workerIds: string[] }> {
     const sizes = Array.from({ length: Math.ceil(size / batchMax) }, (_, i) => Math.min(batchMax, size - i * batchMax));
-    const ids = await mapConcurrently(sizes, (tasks) => this.#submit(() => submitBatch(tasks)));
+    const ids = await mapConcurrently(sizes, (tasks) => this.#submit((signal) => submitBatch(tasks, signal)));
     const batches = await mapConcurrently(ids, (id) => this.#wait(id));
     // Verification begins only now, because it would take CPU time from a local worker.
     await mapConcurrently(batches, (batch) => this.#verify(batch));
@@ -79,10 +93,9 @@ export class Backlogs implements AsyncDisposable {
     await mapConcurrently(ids, (id) => this.#client.waitForTask(id, { signal }).catch(() => {}));
   }
 
-  /** A submission is never aborted, because its ID is needed to cancel it. */
-  async #submit(submit: () => Promise<SubmittedTask>): Promise<string> {
+  async #submit(submit: Workload['submitTask']): Promise<string> {
     this.#signal.throwIfAborted();
-    const { task_id: id } = await submit();
+    const { task_id: id } = await submit(this.#creationSignal);
     this.#unfinished.add(id);
     return id;
   }

@@ -8,13 +8,14 @@ import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, CleanUpError } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
 import type { Params } from '../harness/report.ts';
+import { creationSignal } from './backlogs.ts';
 
 export interface Workload {
   readonly name: string;
   /** Most tasks in one batch. */
   readonly batchMax: number;
-  submitTask(): Promise<SubmittedTask>;
-  submitBatch(size: number): Promise<SubmittedTask>;
+  submitTask(signal: AbortSignal): Promise<SubmittedTask>;
+  submitBatch(size: number, signal: AbortSignal): Promise<SubmittedTask>;
 }
 
 /** What a run proves. */
@@ -53,16 +54,16 @@ export async function withTree<Result>(
   const leaves = Math.min(LEAVES_MAX, 2 ** depth);
   const name = `bench-${randomUUID()}`;
   onProgress(0, `storing a tree of ${plural(leaves, 'leaf', 'leaves')}`);
-  // The request is never aborted, because its ID is needed to delete the tree.
-  const { tree_id } = await client.createTree({ name, depth });
+  signal.throwIfAborted();
+  const { tree_id } = await client.createTree({ name, depth }, { signal: creationSignal(signal) });
   let [items, adjacent] = [0, 0];
   const itemOf = (leaf_index = 0) => ({ leaf_index, external_hash: `${element(`external hash ${items++}`)}` });
   const request = { tree_id, ...COMMON_FIELDS };
   const workloadOf = (name: string, draw: (size: number) => number[]): Workload => ({
     name,
     batchMax: BATCH.tasks,
-    submitTask: () => client.submitMerkleTask({ ...request, ...itemOf(draw(1)[0]) }),
-    submitBatch: (size) => client.submitMerkleBatch({ ...request, items: draw(size).map(itemOf) }),
+    submitTask: (signal) => client.submitMerkleTask({ ...request, ...itemOf(draw(1)[0]) }, { signal }),
+    submitBatch: (size, signal) => client.submitMerkleBatch({ ...request, items: draw(size).map(itemOf) }, { signal }),
   });
   try {
     const values = Array.from({ length: leaves }, (_, i) => element(`leaf ${i}`));
@@ -93,8 +94,9 @@ export function registeredSubject(client: Client, circuit: string, inputs: reado
   const workload: Workload = {
     name: 'your inputs',
     batchMax: Math.min(BATCH.tasks, Math.ceil(BATCH.bytes / inputBytes)),
-    submitTask: () => client.submitProof({ ...request, input: nextInput() }),
-    submitBatch: (size) => client.submitProof({ ...request, inputs: Array.from({ length: size }, nextInput) }),
+    submitTask: (signal) => client.submitProof({ ...request, input: nextInput() }, { signal }),
+    submitBatch: (size, signal) =>
+      client.submitProof({ ...request, inputs: Array.from({ length: size }, nextInput) }, { signal }),
   };
   const note = `The tasks took the ${plural(inputs.length, 'input')} in turn. Proofs of similar inputs share work, so the rate holds for inputs that differ as much as these.`;
   return { circuit, workloads: [workload], note };

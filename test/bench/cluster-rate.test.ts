@@ -1,6 +1,7 @@
 /** Tests how `bench cluster` sizes its backlogs, finds the steady rate, and describes the workers. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { Backlogs } from '../../bench/cluster/backlogs.ts';
 import { fleetOf } from '../../bench/cluster/fleet.ts';
 import { BACKLOG_MAX, nextBacklog, paceOf, type TaskTimes } from '../../bench/cluster/steady-rate.ts';
 import { randomLeaves } from '../../bench/cluster/workloads.ts';
@@ -75,4 +76,21 @@ it('the answer names the three busiest workers, and gives the sum of the threads
   assert.deepEqual([fleet.threads, fleet.rows.length], [1_128, 1_002]);
   const { text, threads } = fleetOf([...large.slice(1), { id: 'gone', proofs: 1 }]);
   assert.deepEqual([text, threads], ['large-2 (64 threads, avx2 kernel), gone', undefined]);
+});
+
+it('after an interruption, a submission may take ten more seconds to return the ID that cancels it', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const interrupt = new AbortController();
+  let submission = AbortSignal.abort();
+  const submitTask = (signal: AbortSignal) => {
+    submission = signal;
+    return new Promise<never>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  };
+  const single = new Backlogs({} as never, {} as never, interrupt.signal).single({ submitTask } as never);
+  interrupt.abort(new Error('interrupted'));
+  t.mock.timers.tick(9_999);
+  assert.equal(submission.aborted, false);
+  t.mock.timers.tick(1);
+  assert.equal(submission.aborted, true);
+  await assert.rejects(single, /interrupted/);
 });

@@ -150,7 +150,12 @@ function operationsOf(
       client.addCircuit({ circuit_id: 'small', ...files, sample_input: { n: ++serial } }, { signal }),
     async 'event stream'(signal) {
       let task: ReturnType<typeof submit> | undefined;
-      for await (const { data } of client.events({ signal, onOpen: () => (task ??= submit(signal)) })) {
+      const onOpen = (): void => {
+        task ??= submit(signal);
+        // The loop awaits the submission only when an event arrives.
+        task.catch(() => {});
+      };
+      for await (const { data } of client.events({ signal, onOpen })) {
         if (data.task_id === (await task)?.task_id) return;
       }
     },

@@ -9,7 +9,7 @@ import { type BenchContext, failure, partOf } from '../../harness/benchmark.ts';
 import { watchChildrenCpu } from '../../harness/external-process.ts';
 import { usage } from '../../harness/flags.ts';
 import { asSimulated, type Findings, formatNumber, type Result, type Row } from '../../harness/report.ts';
-import { significant } from '../../harness/statistics.ts';
+import { significant, sum } from '../../harness/statistics.ts';
 import type { ClusterOptions } from '../options.ts';
 import { settledLeader } from './control.ts';
 import { checkResults, HOST, JOB_ROWS_MAX, prepareJob } from './simulated-job.ts';
@@ -101,7 +101,6 @@ const clientCpuMs = watchChildrenCpu();
 function cpuMsOf(cluster: BenchCluster, leader: string): Record<string, number> {
   const used = cluster.usage();
   const of = (name: string): number => used.get(name)?.cpuMs ?? 0;
-  const sum = (values: number[]): number => values.reduce((total, value) => total + value);
   const followers = cluster.processes.filter(({ kind, name }) => kind === 'coordinator' && name !== leader);
   const parts = {
     client: clientCpuMs() ?? 0,
