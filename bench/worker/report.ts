@@ -135,10 +135,10 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
     });
   const title = `this host, by default with ${plural(standard.threads, 'thread')} of WebAssembly`;
   const [only] = circuits.length === 1 ? circuits : [];
-  const summary: Result = { title, params: only?.facts ?? {}, rows: costRows(standard) };
+  const fastest = fastestSetup(circuits, conditions);
+  const rows = [...new Set([standard, fastest])].flatMap(costRows);
+  const summary: Result = { title, params: only?.facts ?? {}, rows };
   const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
-  const recommended = isDisturbed ? standard : fastestSetup(circuits, conditions);
-  const rows = recommended === standard ? summary.rows : [...summary.rows, ...costRows(recommended)];
   const answers: Answer[] = [
     ...costsWith(standard).map(({ circuit, workload, figures }) => ({
       subject: `${workload} of ${circuit}`,
@@ -151,11 +151,11 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
   ];
   return {
     answers,
-    results: [{ ...summary, rows }, ...circuits.map((circuit) => comparisonResult(circuit, conditions))],
+    results: [summary, ...circuits.map((circuit) => comparisonResult(circuit, conditions))],
     notes: setups.some(({ backend }) => backend === 'webgpu') ? [...NOTES, ...GPU_NOTES] : NOTES,
     warnings: isDisturbed ? ['the run was disturbed, so the recommendation is the default.'] : [],
     otherLoadPercent,
-    command: commandOf(recommended, conditions),
+    command: commandOf(isDisturbed ? standard : fastest, conditions),
   };
 }
 
