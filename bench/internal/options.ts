@@ -38,7 +38,7 @@ export const INTERNAL_OPTIONS = {
   },
   verify: {
     depth: option('Depth of the Merkle circuit, 1 to 32', 20, treeDepth),
-    threads,
+    threads: option('Threads of snarkjs, which verifies fastest with one; zkraft always uses one', 1, smallCount),
     measures: option('Kinds of verification to time', 'single,batch', names(['single', 'batch'])),
     ...sampling,
   },

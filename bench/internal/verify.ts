@@ -53,7 +53,6 @@ export async function makeOurs({ circuitDir, params }: ContenderSpec): Promise<C
   return { ...describeOurs(prover), ...(await methods), close: () => prover.close() };
 }
 
-/** With `--threads 1`, snarkjs starts no worker threads, which can make verification faster. */
 export async function makeSnarkjs({ circuitDir, threads }: ContenderSpec): Promise<Contender> {
   const key = await readJson(pathsIn(circuitDir).verificationKey);
   const { snarkjs, curve, name } = await loadSnarkjs(threads);

@@ -6,7 +6,7 @@ import { TreeHasher } from '../../src/prover/internal.ts';
 import { withCluster } from '../cluster/launch.ts';
 import { type BenchContext, failure } from '../harness/benchmark.ts';
 import { runMeasured } from '../harness/external-process.ts';
-import { type Findings, formatNumber } from '../harness/report.ts';
+import { asSimulated, type Findings, formatNumber } from '../harness/report.ts';
 import { interleave } from '../harness/statistics.ts';
 import { comparedRows, timeText } from './report.ts';
 import { CONTRACT, type SimulatedEvent, serveNode, simulatedNode } from './simulated-chain.ts';
@@ -50,15 +50,14 @@ export async function measureFollowing(
   const series = samples.map((own) => own.map(({ value }) => value));
   const rows = comparedRows(Object.keys(ROOT_FLAGS), series);
   const title = `following ${formatNumber(count)} events of a chain`;
-  return {
-    answers: [
-      { subject: title, figure: rows.map((row) => `${timeText(row)} ${row.name}`).join(', '), simulated: true },
-    ],
-    results: [{ title, params: { depth, runs }, rows, simulated: true }],
-    notes: [
-      "A follower reads from a simulated node on the loopback address, and meets the gateway's default rate limit.",
-    ],
-  };
+  return asSimulated(
+    "a follower read from a simulated chain node on loopback, within the gateway's default rate limit.",
+    {
+      answers: [{ subject: title, figure: rows.map((row) => `${timeText(row)} ${row.name}`).join(', ') }],
+      results: [{ title, params: { depth, runs }, rows }],
+      notes: [],
+    },
+  );
 }
 
 /** Returns a chain whose events append `count` random leaves to a fixed tree. All of them are confirmed. */

@@ -24,6 +24,7 @@ export async function trees(flags: Options<'trees'>, context: BenchContext): Pro
   if (measures.includes('follow')) parts.push(await measureFollowing(options, contextOf('follow')));
   if (measures.includes('hash')) parts.push(await measureHashing(options, contextOf('hash')));
   return {
+    simulated: parts.find(({ simulated }) => simulated)?.simulated,
     answers: parts.flatMap(({ answers }) => answers),
     results: parts.flatMap(({ results }) => results),
     notes: parts.flatMap(({ notes }) => notes),
