@@ -61,6 +61,17 @@ const GPU_NOTES = [
 const seriesOf = (setup: Setup, { series }: CircuitTurns) => series.filter((each) => each.setup === setup);
 const ratesOf = (turns: readonly Turn[]): number[] => turns.map(({ proofsPerSecond }) => proofsPerSecond);
 
+/**
+ * Returns the mean load of other processes in each round. A turn is so short that even on an idle machine, some background
+ * task fills a part of one. That only widens the intervals.
+ */
+function loadByRound({ series }: CircuitTurns): Pick<Turn, 'otherLoadPercent'>[] {
+  return (series[0]?.turns ?? []).map((_, round) => {
+    const loads = series.flatMap(({ turns }) => turns[round]?.otherLoadPercent ?? []);
+    return { otherLoadPercent: loads.length > 0 ? mean(loads) : undefined };
+  });
+}
+
 /** Compares two setups on all workloads of the circuits. Geometric means give slow and fast ones the same weight. */
 function speedupOf(setup: Setup, reference: Setup, circuits: readonly CircuitTurns[]): Estimate {
   const scoresOf = (each: Setup): number[] => {
@@ -119,7 +130,7 @@ function comparisonResult(circuit: CircuitTurns, { setups }: Conditions): Result
 export function workerFindings(circuits: readonly CircuitTurns[], conditions: Conditions): Findings {
   const { setups, cores } = conditions;
   const [standard, ...others] = setups;
-  const otherLoadPercent = peakOtherLoad(circuits.flatMap(({ series }) => series.flatMap(({ turns }) => turns)));
+  const otherLoadPercent = peakOtherLoad(circuits.flatMap(loadByRound));
   const costsWith = (setup: Setup) =>
     circuits.flatMap((circuit) =>
       seriesOf(setup, circuit).map(({ workload, turns }) => ({

@@ -5,7 +5,7 @@ import { type Report, reportLines } from '../../bench/index.ts';
 import { runBacklog } from '../../bench/worker/backlog.ts';
 import { planSetups } from '../../bench/worker/index.ts';
 import type { Turn } from '../../bench/worker/prover-process.ts';
-import { type Conditions, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
+import { type Conditions, type Setup, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
 
 function plan(gpu: string, options: Parameters<typeof planSetups>[1] = {}, threads = 8) {
   const described = [
@@ -95,6 +95,23 @@ it('after one disturbed round, the recommendation is the default, with the setti
   );
   assert.equal(command, `zkraft worker --worker-memory-mb=512 --zkp-gpu-adapter='Joe'\\''s RTX'`);
   assert.match(`${otherLoadPercent} ${warnings}`, /^40 the run was disturbed/);
+});
+
+it('other load in a single turn disturbs the run only if it reaches 15% of the whole round', () => {
+  const [standard, native = assert.fail()] = plan('Radeon');
+  const findingsWith = (loadInOneTurn: number) => {
+    const seriesOf = (setup: Setup, proofsPerSecond: number, loads: number[]) => ({
+      workload: 'tasks',
+      setup,
+      turns: loads.map((otherLoadPercent) => ({ proofsPerSecond, otherLoadPercent, gpuSharePercent: 0, peakRssMb: 1 })),
+    });
+    const series = [seriesOf(standard, 10, [0, loadInOneTurn, 0]), seriesOf(native, 15, [0, 0, 0])];
+    return workerFindings([{ facts: { circuit: 'c' }, series }], { setups: [standard, native], cores: 8 });
+  };
+  assert.deepEqual(
+    [28, 30].map((load) => findingsWith(load).command),
+    ['zkraft worker --zkp-kernel=avx2', 'zkraft worker'],
+  );
 });
 
 it('the recommendation is the default if the rates vary widely, and a gain within 5% is not called clear', () => {
