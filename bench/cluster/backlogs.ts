@@ -3,25 +3,13 @@ import type { BatchResult, Client, TaskOrBatch } from '../../src/client/index.ts
 import type { Prover } from '../../src/prover/types.ts';
 import { failure } from '../harness/benchmark.ts';
 import { type Pace, paceOf, type TaskTimes } from './steady-rate.ts';
-import type { Workload } from './workloads.ts';
+import { creationSignal, type Workload } from './workloads.ts';
 
 /** Requests that are in progress at once, as in a job. */
 const REQUESTS_MAX = 3;
 const PAGE_TASKS = 100;
 const WAIT_MS_MAX = 120 * 60_000;
 const CANCEL_MS_MAX = 20_000;
-const CREATE_MS_MAX = 10_000;
-
-/**
- * Returns the signal for requests that create a task or a tree. The clean-up needs the IDs in their responses, so they
- * get some time to finish after `signal` aborts.
- */
-export function creationSignal(signal: AbortSignal): AbortSignal {
-  const late = new AbortController();
-  const abortLater = () => setTimeout(() => late.abort(signal.reason), CREATE_MS_MAX).unref();
-  signal.addEventListener('abort', abortLater, { once: true });
-  return late.signal;
-}
 
 /** Maps the values with a few calls at a time. After an error, it starts no more calls and waits for the running ones. */
 export async function mapConcurrently<Value, Result>(

@@ -8,7 +8,6 @@ import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, CleanUpError } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
 import type { Params } from '../harness/report.ts';
-import { creationSignal } from './backlogs.ts';
 
 export interface Workload {
   readonly name: string;
@@ -31,8 +30,20 @@ export interface Subject {
 /** The limits of a job's batches. */
 const BATCH = { tasks: 500, bytes: 512 * 1024 };
 const LEAVES_MAX = 2 ** 16;
+const CREATE_MS_MAX = 10_000;
 const DELETE_MS_MAX = 20_000;
 const COMMON_FIELDS = { fresh: true, metadata: { source: 'bench' } };
+
+/**
+ * Returns the signal for requests that create a task or a tree. The clean-up needs the IDs in their responses, so they
+ * get some time to finish after `signal` aborts.
+ */
+export function creationSignal(signal: AbortSignal): AbortSignal {
+  const late = new AbortController();
+  const abortLater = () => setTimeout(() => late.abort(signal.reason), CREATE_MS_MAX).unref();
+  signal.addEventListener('abort', abortLater, { once: true });
+  return late.signal;
+}
 
 /**
  * Draws the leaves of a random batch. The gateway sorts each batch, so the leaves of a small one would be further apart
