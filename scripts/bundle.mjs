@@ -5,6 +5,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { deflateSync } from 'node:zlib';
 
 /** The bundles that start threads or read the package's files, and therefore run only from their installed location. */
 const INSTALLED_BUNDLES = {
@@ -46,10 +47,19 @@ const WEB_COPIES = {
   'swagger-ui.css': 'node_modules/swagger-ui-dist/swagger-ui.css',
 };
 
-/** What an installed bundle does inside an application's bundle. The drop-in must work wherever snarkjs does. */
+/**
+ * What an installed bundle does inside an application's bundle. The drop-in must work wherever snarkjs does. It warns only
+ * when it is called, because a server that renders a page also imports the code that proves in the browser.
+ */
 const IF_BUNDLED = {
-  snarkjs: `process.emitWarning(message + ' Until then, the slower original snarkjs runs.', { code: 'ZKRAFT_BUNDLED' });
-  module.exports = require('snarkjs');
+  snarkjs: `let hasWarned = false;
+  const withWarning = (run) => (...args) => {
+    if (!hasWarned) process.emitWarning(message + ' Until then, the slower original snarkjs runs.', { code: 'ZKRAFT_BUNDLED' });
+    hasWarned = true;
+    return run(...args);
+  };
+  const mapValues = (object, change) => Object.fromEntries(Object.entries(object).map(([key, value]) => [key, change(value)]));
+  module.exports = mapValues(require('snarkjs'), (functions) => mapValues(functions, withWarning));
   return;`,
   others: "throw Object.assign(new Error(message), { name: 'ZkraftError', code: 'backend_unavailable' });",
 };
@@ -69,7 +79,6 @@ if (typeof __dirname !== 'string' || !require('node:fs').existsSync(__dirname + 
 function __files(name, use) {
   use(require('node:path').join(__dirname, 'proving-thread.cjs'));
   use(require('node:path').join(__dirname, 'setup-thread.cjs'));
-  use(require('node:path').join(__dirname, 'browser', name));
   use(require('node:path').join(__dirname, '../src/common', name));
   use(require('node:path').join(__dirname, '../src/prover', name));
 }
@@ -250,54 +259,66 @@ async function bundleEdge(root) {
   return { inputs: [...inputs, converter, kernel], outputs: [...outputs, unshared] };
 }
 
-/** Writes `zkraft/prover/browser` and the drop-in for browsers, with the script of their workers and the kernels. */
+/**
+ * Writes `zkraft/prover/browser` and the drop-in for browsers. Both contain the kernels and the script of their workers,
+ * which is also written as a file.
+ */
 async function bundleBrowserProver(root) {
   const outdir = 'dist/bundles/browser';
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  const shared = {
-    minify: true,
-    sourcemap: false,
-    target: 'es2023',
-    define: { ZKRAFT_VERSION: JSON.stringify(version) },
-    legalComments: 'none',
-    banner: { js: `/*! zkraft ${version} (MIT). Includes @noble/hashes (MIT, Copyright (c) 2022 Paul Miller). */` },
+  const results = [];
+  async function write(name, entry, { constants, ...options }) {
+    const values = Object.entries({ ZKRAFT_VERSION: version, ...constants });
+    const result = await build(root, {
+      entryPoints: [entry],
+      outfile: `${outdir}/${name}`,
+      minify: true,
+      sourcemap: false,
+      target: 'es2023',
+      define: Object.fromEntries(values.map(([constant, value]) => [constant, JSON.stringify(value)])),
+      legalComments: 'none',
+      banner: { js: `/*! zkraft ${version} (MIT). Includes @noble/hashes (MIT, Copyright (c) 2022 Paul Miller). */` },
+      ...options,
+    });
+    results.push(result);
+  }
+  // A script without imports works as a classic worker, and as an asset that a bundler copies.
+  await write('prover-worker.js', 'src/prover/browser/worker.ts', { format: 'iife' });
+
+  const packer = 'dist/src/prover/browser/packed-kernel.js';
+  const { packKernel } = await import(pathToFileURL(join(root, packer)));
+  const [fma2, int2] = ['fma2', 'int2'].map((tier) => `src/prover/kernels/binaries/${tier}.wasm`);
+  const embed = (path) => deflateSync(packKernel(readFileSync(join(root, path))), { level: 9 }).toString('base64');
+  const constants = {
+    ZKRAFT_FMA2: embed(fma2),
+    ZKRAFT_INT2: embed(int2),
+    ZKRAFT_WORKER_SCRIPT: readFileSync(join(root, outdir, 'prover-worker.js'), 'utf8'),
   };
-  const results = [
-    await build(root, {
-      ...shared,
-      entryPoints: ['src/prover/browser/index.ts'],
-      outfile: `${outdir}/prover.js`,
-      format: 'esm',
-    }),
-    await build(root, {
-      ...shared,
-      entryPoints: ['src/prover/drop-in/browser.ts'],
-      outfile: `${outdir}/snarkjs.js`,
-      format: 'esm',
-      external: ['snarkjs'],
-    }),
-    // `pathFromBlocks`, for a page without a bundler.
-    await build(root, {
-      ...shared,
-      entryPoints: ['src/client/blocks.ts'],
-      outfile: `${outdir}/paths.js`,
-      format: 'esm',
-    }),
-    // A script without imports works as a classic worker, and as an asset that a bundler copies.
-    await build(root, {
-      ...shared,
-      entryPoints: ['src/prover/browser/worker.ts'],
-      outfile: `${outdir}/prover-worker.js`,
-      format: 'iife',
-    }),
-    ...['fma2.wasm', 'int2.wasm'].map((name) => {
-      const [input, output] = [`src/prover/kernels/binaries/${name}`, `${outdir}/${name}`];
-      writeFileSync(join(root, output), readFileSync(join(root, input)));
-      return { inputs: [input], outputs: [output] };
-    }),
-  ];
-  return { inputs: results.flatMap(({ inputs }) => inputs), outputs: results.flatMap(({ outputs }) => outputs) };
+  await write('prover.js', 'src/prover/browser/index.ts', { format: 'esm', constants });
+  // `@zkraft/snarkjs` has its own version of import-original.js.
+  await write('import-original.js', 'src/prover/drop-in/import-original.ts', {
+    format: 'esm',
+    external: ['snarkjs'],
+    banner: {},
+  });
+  await write('snarkjs.js', 'src/prover/drop-in/browser.ts', {
+    format: 'esm',
+    constants,
+    plugins: [separateImportOriginal],
+  });
+  // `pathFromBlocks`, for a page without a bundler.
+  await write('paths.js', 'src/client/blocks.ts', { format: 'esm' });
+  return {
+    inputs: [packer, fma2, int2, ...results.flatMap(({ inputs }) => inputs)],
+    outputs: results.flatMap(({ outputs }) => outputs),
+  };
 }
+
+const separateImportOriginal = {
+  name: 'separate-import-original',
+  setup: (plugin) =>
+    plugin.onResolve({ filter: /\/import-original\.ts$/ }, () => ({ path: './import-original.js', external: true })),
+};
 
 /**
  * Brings `dist/bundles` up to date. `step(name, run)` calls `run` unless the `inputs` that it last returned are

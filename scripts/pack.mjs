@@ -102,9 +102,9 @@ const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.value
 
 /**
  * Copies the modules or declarations in `paths`, and all that they import, to `stage`. `redirects` maps the specifier of
- * a package to the file in `stage` that replaces it. `kernels` is the directory from which Node reads the kernels.
+ * a package to the file in `stage` that replaces it.
  */
-function copyModules(paths, stage, { redirects, hasSnarkjs, kernels }) {
+function copyModules(paths, stage, { redirects, hasSnarkjs }) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
@@ -119,7 +119,6 @@ function copyModules(paths, stage, { redirects, hasSnarkjs, kernels }) {
     }
     // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../../package.json');
-    text = text.replaceAll('`../kernels/binaries/', `\`${relative('dist/src/prover/node', kernels)}/`);
     if (hasSnarkjs) text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
@@ -145,6 +144,28 @@ function copyInstalled(name, stage) {
   }
 }
 
+/**
+ * Vite 7 cannot build a worker that has a dynamic import of a module. In its builds, the drop-in therefore imports the
+ * original by URL, from an asset. The asset is snarkjs's own bundle, so only the package with its licence has it.
+ */
+function writeOriginalForVite(stage) {
+  const write = (name, text) => writeFileSync(join(stage, 'dist/bundles/browser', name), text);
+  const bundle = readFileSync(join(stage, 'node_modules', SNARKJS_ALIAS, 'build/snarkjs.min.js'), 'utf8');
+  write('snarkjs-original.js', `/*! snarkjs (GPL-3.0) */\n${bundle}\nexport default snarkjs;\n`);
+  write(
+    'import-original.js',
+    `export async function importOriginal() {
+  // This holds only in a build of Vite, which replaces it with a constant and then removes the other import.
+  if (import.meta.env?.SSR === false && !import.meta.hot) {
+    const { href } = new URL('./snarkjs-original.js', import.meta.url);
+    return (await import(/* @vite-ignore */ /* webpackIgnore: true */ href)).default;
+  }
+  return await import('${SNARKJS_ALIAS}');
+}
+`,
+  );
+}
+
 async function assemble(name, stage) {
   const { subpaths, main, modules = [], vendored = [], copies, manifest } = PACKAGES[name];
   const exports = Object.fromEntries(
@@ -168,15 +189,14 @@ async function assemble(name, stage) {
   }
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
   const hasSnarkjs = SNARKJS_ALIAS in manifest.dependencies;
-  // A package has one copy of the kernels, which are a fifth of its size.
-  const kernels = name === 'client' ? KERNELS : 'dist/bundles/browser';
   const entries = [...targetsOf(exports).filter((path) => !path.includes('*')), ...modules];
-  copyModules(entries, stage, { redirects, hasSnarkjs, kernels });
+  copyModules(entries, stage, { redirects, hasSnarkjs });
   if (hasSnarkjs) {
     copyInstalled('snarkjs', stage);
     renameSync(join(stage, 'node_modules/snarkjs'), join(stage, 'node_modules', SNARKJS_ALIAS));
+    writeOriginalForVite(stage);
   }
-  const binaries = ['fma2.wasm', 'int2.wasm'].map((file) => `${kernels}/${file}`);
+  const binaries = ['fma2.wasm', 'int2.wasm'].map((file) => `${KERNELS}/${file}`);
   for (const path of ['LICENSE', 'dist/bundles/types/package.json', ...binaries]) {
     cpSync(join(ROOT, path), join(stage, path));
   }

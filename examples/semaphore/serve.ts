@@ -1,5 +1,4 @@
 /** Builds the voting page into the directory `poll`, and serves that directory until interrupted. See README.md. */
-import { cpSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { context } from 'esbuild';
 import { isAddress } from 'viem';
@@ -7,9 +6,6 @@ import { Chain } from '../chain.ts';
 
 const [address = ''] = process.argv.slice(2);
 if (!isAddress(address)) throw new Error("pass the address of Semaphore's contract");
-
-// esbuild does not copy the prover's worker script and WebAssembly files. The page finds them through `assetsUrl`.
-cpSync(new URL('.', import.meta.resolve('zkraft/prover/browser')), 'poll/prover', { recursive: true });
 
 const site = await context({
   entryPoints: ['index.html', 'page.css', 'page.ts'].map((name) => fileURLToPath(new URL(name, import.meta.url))),

@@ -46,7 +46,7 @@ export async function prepare(report: Report) {
   const [zkey, wasm, prover] = await Promise.all([
     download(`semaphore-${DEPTH}.zkey`),
     download(`semaphore-${DEPTH}.wasm`),
-    createProver({ assetsUrl: 'prover/' }),
+    createProver(),
   ]);
   const circuit = { zkey, wasm };
   await prover.warm(circuit, { onProgress: (_, fraction) => report('Preparing the prover…', fraction) });

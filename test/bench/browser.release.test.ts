@@ -60,7 +60,7 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     return join(directory, 'other');
   }
 
-  it('bench circuits times both provers, and counts the code of one kernel', {
+  it('bench circuits times both provers, and counts the code that zkraft downloads', {
     skip: process.platform !== 'linux',
   }, async () => {
     const flags = ['--browser', 'chromium', '--runs', '1', '--measures', 'first,later', '--threads', '1'];
@@ -72,9 +72,8 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
       assertAbove(rows, 'wall_ms', 0);
     }
     const [ours] = rowsOf(report, /^costs/);
-    const files = ['prover.js', 'prover-worker.js', `${/\((\w+)\)/.exec(ours?.name ?? '')?.[1]}.wasm`];
-    const sizes = files.map((file) => gzipSync(readFileSync(join(PACKAGE_ROOT, 'dist/bundles/browser', file))).length);
-    assert.equal(ours?.figures.code_kb, Number((sizes.reduce((sum, size) => sum + size) / 1000).toPrecision(4)));
+    const { length } = gzipSync(readFileSync(join(PACKAGE_ROOT, 'dist/bundles/browser/prover.js')));
+    assert.equal(ours?.figures.code_kb, Number((length / 1000).toPrecision(4)));
   });
 
   it('the page times its sample without any file, and shows the answer on the first screen of a phone', async () => {
@@ -113,8 +112,8 @@ describe('benchmarks in Chromium', { skip: skipWithoutBrowser }, () => {
     await start(page, { zkey: fileWith(readFileSync(paths.zkey).subarray(0, 900)) });
     await page.getByText('[zkey_invalid]').waitFor();
 
-    // Without its kernel, the prover waits with a running worker.
-    await page.route('**/*2.wasm', () => {});
+    // Without its script, the prover's frame waits.
+    await page.route('**/zkraft/prover.js', () => {});
     await start(page);
     await page.getByText('Round 1, zkraft: proof 1').waitFor();
     await page.getByRole('button', { name: 'Cancel' }).click();

@@ -1,12 +1,12 @@
 /**
  * Bundles unmodified Semaphore, whose dependency on snarkjs is overridden, and `@zkraft/prover/browser` with Vite,
- * webpack, Next.js and esbuild, and proves in Chromium. Needs the npm registry.
+ * webpack, Next.js and esbuild, without a setting. Proves in Chromium, in the page and in the application's own worker. Needs the npm registry.
  */
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync } from 'node:fs';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { verifyProof } from '@semaphore-protocol/proof';
-import { type BuildOptions, build } from 'esbuild';
+import { build } from 'esbuild';
 import type { Browser } from 'playwright-core';
 import type { Groth16Proof } from '../../src/common/index.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
@@ -21,7 +21,7 @@ import { Application } from './application.ts';
 
 const PACKAGES = [
   ...['group', 'identity', 'proof'].map((name) => `@semaphore-protocol/${name}@4.14.3`),
-  ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'vite@8.4.6', 'webpack@5.114.5'],
+  ...['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1', 'vite@8.4.6', 'vite7@npm:vite@7.3.8', 'webpack@5.114.5'],
 ];
 
 Object.assign(process.env, { NEXT_TELEMETRY_DISABLED: '1', NO_COLOR: '1' });
@@ -35,6 +35,7 @@ import { Group } from '@semaphore-protocol/group';
 import { Identity } from '@semaphore-protocol/identity';
 import { generateProof, verifyProof } from '@semaphore-protocol/proof';
 import { createProver } from '@zkraft/prover/browser';
+import { zKey } from 'snarkjs';
 
 export const program = {
   async semaphore() {
@@ -44,18 +45,32 @@ export const program = {
     const proof = await generateProof(identity, group, 'a message', 'a scope', 20, files);
     return { proof, verdicts: [await verifyProof(proof), await verifyProof({ ...proof, message: '1' })] };
   },
-  async direct(options) {
-    const prover = await createProver(options);
+  async direct() {
+    const prover = await createProver();
     return await prover.prove({ wasm: '/area.wasm', zkey: '/area.zkey' }, ${JSON.stringify(input)});
   },
+  forwarded: () => zKey.exportVerificationKey('/area.zkey'),
 };`;
+
+/** Runs the same program in the application's own worker. */
+const WORKER = `import { program } from './program.js';
+onmessage = ({ data }) => program[data]().then(postMessage, (error) => postMessage(String(error)));`;
+
+const MAIN = `import { program } from './program.js';
+let worker;
+function inWorker(name) {
+  worker ??= new Worker(new URL('./worker.js', import.meta.url), { type: 'module' });
+  worker.postMessage(name);
+  return new Promise((resolve, reject) => Object.assign(worker, { onmessage: ({ data }) => resolve(data), onerror: reject }));
+}
+Object.assign(globalThis, { program, inWorker });`;
 
 const NEXT_PAGE = `'use client';
 import { useEffect } from 'react';
 import { program } from '../program.js';
 
 export default function Page() {
-  useEffect(() => void Object.assign(globalThis, { program }), []);
+  useEffect(() => void import('../main.js'), []);
   return <p>{Object.keys(program).join()}</p>;
 }`;
 
@@ -77,7 +92,8 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
     app.write('public/area.wasm', wasm);
     app.write('public/area.zkey', zkey);
     app.write('program.js', PROGRAM);
-    app.write('main.js', "import { program } from './program.js'; Object.assign(globalThis, { program });");
+    app.write('main.js', MAIN);
+    app.write('worker.js', WORKER);
     app.write('index.html', '<script type="module" src="/main.js"></script>');
     app.write('html/index.html', '<script src="/main.js"></script>');
     browser = await launchBrowser();
@@ -93,31 +109,38 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
     return visit;
   }
 
-  /** Proves and verifies with Semaphore in a page, and checks the proof with the original snarkjs. */
-  async function runSemaphore(t: TestContext, url: string, settings = {}) {
-    const { page, warnings, usage } = await open(t, url);
-    await page.evaluate((globals) => void Object.assign(globalThis, globals), settings);
-    const { proof, verdicts } = await page.evaluate<{ proof: object; verdicts: boolean[] }>('program.semaphore()');
-    assert.deepEqual([...verdicts, await verifyProof(proof)], [true, false, true]);
-    return { warnings, ...(await usage()) };
-  }
-
-  async function assertProvesDirectly(t: TestContext, url: string, options?: object): Promise<void> {
-    const { page } = await open(t, url);
-    const call = `program.direct(${JSON.stringify(options)})`;
-    const { proof, publicSignals } = await page.evaluate<{ proof: Groth16Proof; publicSignals: string[] }>(call);
-    assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true);
+  /**
+   * Proves with Semaphore and with `@zkraft/prover`, and then calls the original snarkjs: in a page, and in its own worker.
+   * Returns what each page had used before that last call.
+   */
+  async function runProgram(t: TestContext, url: string, callers = ['program.NAME()', 'inWorker("NAME")']) {
+    const usages = [];
+    for (const caller of callers) {
+      const { page, warnings, usage } = await open(t, url);
+      async function call<T>(name: string): Promise<T> {
+        const result = await page.evaluate<T>(caller.replace('NAME', name));
+        return typeof result === 'string' ? assert.fail(result) : result;
+      }
+      const member = await call<{ proof: object; verdicts: boolean[] }>('semaphore');
+      assert.deepEqual([...member.verdicts, await verifyProof(member.proof)], [true, false, true]);
+      const { proof, publicSignals } = await call<{ proof: Groth16Proof; publicSignals: string[] }>('direct');
+      assert.equal(await snarkjsVerify(verificationKey, publicSignals, proof), true);
+      usages.push(await usage());
+      assert.deepEqual((await call<typeof verificationKey>('forwarded')).IC, verificationKey.IC);
+      assert.deepEqual(warnings, []);
+      await page.close();
+    }
+    return usages;
   }
 
   async function assertZkraftProves(t: TestContext, url: string): Promise<void> {
-    assert.deepEqual(await runSemaphore(t, url), { warnings: [], ...ONLY_ZKRAFT });
-    await assertProvesDirectly(t, url);
+    assert.deepEqual(await runProgram(t, url), [ONLY_ZKRAFT, ONLY_ZKRAFT]);
   }
 
   /** Starts a bundler's own server. `args` must end with the flag for the port. */
   async function startServer(t: TestContext, program: string, ...args: string[]) {
     const port = String(await freePort());
-    const server = new TestProcess(program, [`node_modules/.bin/${program}`, ...args, port], { cwd: app.directory });
+    const server = new TestProcess(program, [`node_modules/${program}`, ...args, port], { cwd: app.directory });
     t.after(() => server.kill());
     const url = `http://127.0.0.1:${port}`;
     await until(async () => server.hasExited || (await fetch(url).then(Boolean, () => false)));
@@ -132,16 +155,18 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
       policy,
     );
 
-  it('zkraft proves in a build of Vite, under a strict policy', async (t) => {
-    await app.node('node_modules/.bin/vite', 'build');
-    await assertZkraftProves(t, await serve(t, ['dist'], STRICT_POLICY));
-  });
+  for (const name of ['vite7', 'vite']) {
+    const vite = `${name}/bin/vite.js`;
 
-  it("zkraft proves on Vite's development server, under a strict policy", async (t) => {
-    const server = { headers: { 'content-security-policy': STRICT_POLICY } };
-    app.write('vite.config.mjs', `export default ${JSON.stringify({ server })};`);
-    await assertZkraftProves(t, (await startServer(t, 'vite', '--host', '127.0.0.1', '--port')).url);
-  });
+    it(`zkraft proves in a build of ${name}, under a strict policy`, async (t) => {
+      await app.node(`node_modules/${vite}`, 'build');
+      await assertZkraftProves(t, await serve(t, ['dist'], STRICT_POLICY));
+    });
+
+    it(`zkraft proves on the development server of ${name}`, async (t) => {
+      await assertZkraftProves(t, (await startServer(t, vite, '--force', '--host', '127.0.0.1', '--port')).url);
+    });
+  }
 
   it('zkraft proves in a build of webpack, under a strict policy', async (t) => {
     assert.equal(await app.node(app.write('webpack.cjs', WEBPACK)), 'webpack compiled successfully');
@@ -152,10 +177,7 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
     // Next.js starts a page with inline scripts.
     const headers = [{ key: 'content-security-policy', value: `${STRICT_POLICY} 'unsafe-inline'` }];
     const routes = JSON.stringify([{ source: '/:path*', headers }]);
-    app.write(
-      'next.config.js',
-      `module.exports = { serverExternalPackages: ['snarkjs'], headers: async () => ${routes} };`,
-    );
+    app.write('next.config.js', `module.exports = { headers: async () => ${routes} };`);
     app.write('app/page.js', NEXT_PAGE);
     app.write(
       'app/layout.js',
@@ -163,29 +185,22 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
       export default ({ children }) => <html><body>{children}</body></html>;`,
     );
     await app.node('node_modules/.bin/next', 'build');
-    const { server, url } = await startServer(t, 'next', 'start', '--hostname', '127.0.0.1', '--port');
-    assert.match(await (await fetch(url)).text(), /<p>semaphore,direct<\/p>/);
+    const { server, url } = await startServer(t, '.bin/next', 'start', '--hostname', '127.0.0.1', '--port');
+    assert.match(await (await fetch(url)).text(), /<p>semaphore,direct,forwarded<\/p>/);
     await assertZkraftProves(t, url);
     assert.equal(server.stderr, '');
   });
 
-  const esbuild = (outdir: string, options?: BuildOptions) =>
-    build({ absWorkingDir: app.directory, entryPoints: ['main.js'], bundle: true, outdir, ...options });
-
   for (const format of ['iife', 'esm'] as const) {
-    it(`with esbuild's format ${format}, the original proves after one warning, and zkraft once it has its files`, async (t) => {
-      await esbuild(format, { format, splitting: format === 'esm', logLevel: 'error' });
-      cpSync(app.path(format === 'esm' ? 'index.html' : 'html/index.html'), app.path(`${format}/index.html`));
-      const { warnings, originalWorkers } = await runSemaphore(t, await serve(t, [format, 'public']));
-      assert.equal(warnings.length, 1);
-      assert.match(warnings[0] as string, /ZKRAFT_FALLBACK.*ZKRAFT_ASSETS_URL/);
-      assert.equal(originalWorkers, true);
-
-      cpSync(app.path('node_modules/snarkjs/dist/bundles/browser'), app.path(`${format}/zkraft`), { recursive: true });
-      const url = await serve(t, [format, 'public'], STRICT_POLICY);
-      const usage = await runSemaphore(t, url, { ZKRAFT_ASSETS_URL: '/zkraft/' });
-      assert.deepEqual(usage, { warnings: [], ...ONLY_ZKRAFT, originalCode: format === 'iife' });
-      await assertProvesDirectly(t, url, { assetsUrl: '/zkraft/' });
+    it(`zkraft proves in a build of esbuild in the format ${format}, which copies no file`, async (t) => {
+      const isSplit = format === 'esm';
+      const options = { bundle: true, outdir: format, format, splitting: isSplit, logLevel: 'error' } as const;
+      await build({ absWorkingDir: app.directory, entryPoints: ['main.js', 'worker.js'], ...options });
+      cpSync(app.path(isSplit ? 'index.html' : 'html/index.html'), app.path(`${format}/index.html`));
+      const url = await serve(t, [format, 'public']);
+      if (isSplit) return await assertZkraftProves(t, url);
+      // In this format, the page cannot compute the URL of its own worker.
+      assert.deepEqual(await runProgram(t, url, ['program.NAME()']), [{ ...ONLY_ZKRAFT, originalCode: true }]);
     });
   }
 });

@@ -154,7 +154,7 @@ it('the browser entry has its files beside it, starts nothing in Node, and has d
     createProver().catch((error: { code: string }) => console.log(error.code));`;
   assert.equal(await app.node(app.write('page.mjs', program.replace(': { code: string }', ''))), 'backend_unavailable');
   const names = readdirSync(app.path(`node_modules/${NAME}/dist/bundles/browser`));
-  assert.deepEqual(names, ['fma2.wasm', 'int2.wasm', 'paths.js', 'prover-worker.js', 'prover.js']);
+  assert.deepEqual(names, ['paths.js', 'prover-worker.js', 'prover.js']);
   const typed = `${program}\ncreateProver().then((prover) => prover.prove({ zkey: new Blob(), wasm: 'a.wasm' }, { a: 1n }));`;
   const flags = ['--noEmit', '--strict', '--module', 'preserve', '--lib', 'es2022,dom', '--types', ''];
   const tsc = join(PACKAGE_ROOT, 'node_modules/typescript/bin/tsc');

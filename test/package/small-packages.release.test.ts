@@ -132,10 +132,8 @@ it('a browser bundle gets the browser prover and the browser build of the origin
     assert.match(files, /snarkjs\/dist\/bundles\/browser\/snarkjs\.js/);
     assert.match(files, /snarkjs-original\/build\/browser\.esm\.js/);
   }
-  for (const file of ['prover-worker.js', 'fma2.wasm', 'int2.wasm']) {
-    const path = `dist/bundles/browser/${file}`;
-    assert.ok(readFileSync(app.path(`node_modules/snarkjs/${path}`)).equals(readFileSync(join(PACKAGE_ROOT, path))));
-  }
+  const path = 'dist/bundles/browser/prover-worker.js';
+  assert.ok(readFileSync(app.path(`node_modules/snarkjs/${path}`)).equals(readFileSync(join(PACKAGE_ROOT, path))));
 });
 
 it('the drop-in proves in the addon on request', { skip: AVX2_SKIP }, async () => {

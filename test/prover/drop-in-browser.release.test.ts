@@ -10,7 +10,7 @@ import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { circom1Circuit } from '../support/circom1.ts';
-import { ONLY_ZKRAFT, openPage, STRICT_POLICY, serveFiles } from '../support/pages.ts';
+import { ONLY_ZKRAFT, openPage, STRICT_POLICY } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
 import {
   BLS12_381_R,
@@ -20,6 +20,7 @@ import {
   smallPtau,
   snarkjsVerify,
 } from '../support/snarkjs-oracle.ts';
+import { startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
 
@@ -47,7 +48,7 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
   before(async () => {
     for (const [type, bytes] of Object.entries({ zkey, wasm, wtns })) write(`area.${type}`, bytes);
     write('uncontributed.zkey', uncontributedZkey);
-    // esbuild does not copy the prover's files, so the prover starts only if ZKRAFT_ASSETS_URL is set.
+    // esbuild does not copy the workers' file, so under a strict policy the prover starts only if ZKRAFT_ASSETS_URL is set.
     cpSync(join(PACKAGE_ROOT, 'dist/bundles/browser'), join(site, 'assets'), { recursive: true });
     write('index.html', '<a id="ZKRAFT_ASSETS_URL" href="/assets/"></a><script type="module" src="main.js"></script>');
     await bundle('main', '', { format: 'esm', splitting: true });
@@ -57,9 +58,11 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
 
   /** Opens the page. `run` runs the body of an async function in it. */
   async function open(t: TestContext, { hasAssets = true, policy = STRICT_POLICY } = {}) {
-    const visit = await openPage(t, browser, await serveFiles(t, [site], policy));
+    const host = await startHost({ directories: [site], policy });
+    t.after(host.close);
+    const visit = await openPage(t, browser, host.url);
     if (hasAssets) await visit.page.evaluate("globalThis.ZKRAFT_ASSETS_URL = '/assets/'");
-    return { ...visit, run: <T>(body: string) => visit.page.evaluate<T>(`(async () => { ${body} })()`) };
+    return { ...visit, host, run: <T>(body: string) => visit.page.evaluate<T>(`(async () => { ${body} })()`) };
   }
 
   it("proves and verifies by the rules of Node's drop-in, without the original", async (t) => {
@@ -105,19 +108,67 @@ describe('zkraft/snarkjs in a browser', { skip: skipWithoutBrowser }, () => {
     assert.deepEqual(await usage(), ONLY_ZKRAFT);
   });
 
-  for (const policy of [STRICT_POLICY, "worker-src 'none'", '']) {
-    it(`warns once and uses the original if its prover cannot start, under the policy "${policy}"`, async (t) => {
+  it('a page that has loaded proves offline, without a setting and without another request', async (t) => {
+    const { page, host, run, usage, warnings } = await open(t, { policy: '', hasAssets: false });
+    await run("globalThis.files = [await bytes('area.wasm'), await bytes('area.zkey')];");
+    assert.deepEqual([page.workers(), host.paths.filter((path) => /worker/.test(path))], [[], []]);
+    await page.context().setOffline(true);
+    const prove = 'return (await groth16.fullProve({ w: 6, h: 7 }, ...files)).publicSignals;';
+    assert.deepEqual([await run(prove), await run(`await curve_bn128.terminate(); ${prove}`)], [['42'], ['42']]);
+    assert.deepEqual([await usage(), warnings], [ONLY_ZKRAFT, []]);
+  });
+
+  it("under a strict policy, the import downloads the workers' file, so that the page can prove offline", async (t) => {
+    await bundle('early', "globalThis.ZKRAFT_ASSETS_URL = '/assets/';", { format: 'esm', splitting: true });
+    write('early.html', '<script type="module" src="early.js"></script>');
+    const { page, host, run, usage } = await open(t);
+    host.intercept = (_, response) => void response.setHeader('cache-control', 'max-age=600');
+    const downloaded = page.waitForResponse('**/assets/prover-worker.js');
+    await page.goto(`${host.url}/early.html`);
+    await (await downloaded).finished();
+    await run("globalThis.files = [await bytes('area.wasm'), await bytes('area.zkey')];");
+    assert.deepEqual(await usage(), { ...ONLY_ZKRAFT, ownWorkers: false });
+    host.close();
+    assert.deepEqual(await run('return (await groth16.fullProve({ w: 6, h: 7 }, ...files)).publicSignals;'), ['42']);
+    assert.deepEqual(await usage(), ONLY_ZKRAFT);
+  });
+
+  it("downloads the circuit with the application's fetch", async (t) => {
+    const { host, run, usage } = await open(t, { policy: '' });
+    host.intercept = (_, response) => response.req.headers.authorization !== 'key' && response.writeHead(401).end();
+    const signals = await run(`const plain = fetch;
+      globalThis.fetch = (url, options) => plain(url, { ...options, headers: { authorization: 'key' } });
+      return (await area()).publicSignals;`);
+    assert.deepEqual([signals, await usage()], [['42'], ONLY_ZKRAFT]);
+  });
+
+  for (const [policy, remedy] of [
+    [STRICT_POLICY, /"script-src 'self' 'wasm-unsafe-eval'" forbids.*ZKRAFT_ASSETS_URL/],
+    ["worker-src 'none'", /"worker-src 'none'" forbids/],
+  ] as const) {
+    it(`warns once and uses the original while its prover cannot start, under the policy "${policy}"`, async (t) => {
       // The element whose ID is ZKRAFT_ASSETS_URL must not count as the setting.
-      const { run, usage, warnings } = await open(t, { policy, hasAssets: policy.includes('none') });
+      const { run, usage, warnings } = await open(t, { policy, hasAssets: policy !== STRICT_POLICY });
       const verdicts = await run(`
         const [{ proof }] = await Promise.all([area({ w: 0, h: 7 }), area()]);
         return [await groth16.verify(key, ['0'], proof), await groth16.verify(key, [], proof)];`);
       assert.deepEqual(verdicts, [true, false]);
-      assert.match(warnings.join('\n'), /^\[ZKRAFT_FALLBACK\].*ZKRAFT_ASSETS_URL.*$/);
-      const { originalCode, originalWorkers } = await usage();
-      assert.deepEqual([originalCode, originalWorkers], [true, policy === '']);
+      assert.match(warnings.join('\n'), /^\[ZKRAFT_FALLBACK\].*$/);
+      assert.match(warnings.join(), remedy);
+      assert.deepEqual(await usage(), { ownWorkers: false, originalCode: true });
     });
   }
+
+  it('waiting calls share a failed start, and a later call starts the prover again', async (t) => {
+    const { host, run, usage } = await open(t);
+    // Each failed start asks the host why the file did not load.
+    const attempts = () => host.requests.filter((line) => line.startsWith('HEAD')).length;
+    host.files['/assets/prover-worker.js'] = (response) => response.writeHead(503).end();
+    await run('await Promise.all([area(), area(), area()]);');
+    assert.deepEqual([attempts(), (await usage()).ownWorkers], [1, false]);
+    host.files['/assets/prover-worker.js'] = undefined;
+    assert.match(await run('return fails(area({ w: 6 }));'), /^invalid_input/);
+  });
 
   for (const policy of [STRICT_POLICY, '']) {
     it(`forwards circom 1, BLS12-381 and other functions, under the policy "${policy}"`, async (t) => {

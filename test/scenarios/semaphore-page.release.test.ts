@@ -152,7 +152,7 @@ describe("the Semaphore tutorial's page", { skip: skipWithoutBrowser }, () => {
     const urlsOf = (lines: string[]) => lines.map((line) => line.split(' ')[1] ?? '');
     assert.deepEqual(urlsOf(alice.root), [`${chain.url}/`, `${chain.url}/`, `${poll.url}group/roots/${root}.json`]);
     assert.equal(alice.blocks.length, 2);
-    assert.ok(urlsOf(alice.loading).includes(`${poll.url}prover/prover-worker.js`));
+    assert.ok(urlsOf(alice.loading).includes(`${poll.url}semaphore-20.zkey`));
     for (const url of urlsOf(alice.loading)) assert.ok(url.startsWith(poll.url), url);
     assert.deepEqual(
       (await acceptedVotes()).map(({ depth, root, message }) => ({ depth, root, message })),

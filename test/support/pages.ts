@@ -3,7 +3,7 @@ import type { TestContext } from 'node:test';
 import type { Browser } from 'playwright-core';
 import { startHost } from './static-host.ts';
 
-/** The strictest policy under which the browser prover runs. It blocks the workers of the original snarkjs. */
+/** This policy forbids workers from `blob:` URLs. It blocks those of the original snarkjs, and zkraft's start from a file. */
 export const STRICT_POLICY = "script-src 'self' 'wasm-unsafe-eval'";
 
 /** A message that is in the code of the original snarkjs, also when minified, and not in zkraft's. */
@@ -23,27 +23,33 @@ export async function openPage(t: TestContext, browser: Browser, url: string) {
   context.setDefaultTimeout(240_000);
   const page = await context.newPage();
   const warnings: string[] = [];
-  const workers: string[] = [];
+  const workerNames = new Set<unknown>();
   const scripts: Promise<string>[] = [];
   page.on('console', (message) => message.type() === 'warning' && warnings.push(message.text()));
   page.on('pageerror', (error) => warnings.push(`uncaught: ${error.message}`));
-  page.on('worker', (worker) => workers.push(worker.url()));
+  // A worker whose script is missing never answers.
+  page.on('worker', (worker) =>
+    worker.evaluate('name').then(
+      (name) => workerNames.add(name),
+      () => {},
+    ),
+  );
   page.on('response', (response) => {
-    if (response.request().resourceType() === 'script') scripts.push(response.text().catch(() => ''));
+    if (response.ok() && /script/.test(response.headers()['content-type'] ?? ''))
+      scripts.push(response.text().catch(() => ''));
   });
   await page.goto(url);
   return {
     page,
     /** The console's warnings, and the uncaught errors. */
     warnings,
-    /** Says which provers have started workers, and whether the page has downloaded the original snarkjs. */
+    /** Says whether zkraft has started workers, and whether the page has downloaded the original snarkjs. */
     usage: async () => ({
-      ownWorkers: workers.some((url) => url.startsWith('http')),
-      originalWorkers: workers.some((url) => url.startsWith('blob:')),
+      ownWorkers: workerNames.has('zkraft'),
       originalCode: (await Promise.all(scripts)).some((text) => text.includes(ORIGINAL_MARKER)),
     }),
   };
 }
 
 /** The `usage` of a page on which only zkraft can have proved. */
-export const ONLY_ZKRAFT = { ownWorkers: true, originalWorkers: false, originalCode: false };
+export const ONLY_ZKRAFT = { ownWorkers: true, originalCode: false };

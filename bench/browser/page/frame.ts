@@ -21,9 +21,9 @@ const { port1: port, port2 } = new MessageChannel();
 const send = (message: FrameMessage) => port.postMessage(message);
 
 port.onmessage = async ({ data: request }: MessageEvent<TimingRequest>) => {
-  // snarkjs would wait forever for a worker that was blocked.
+  // snarkjs would wait forever for a worker that was blocked. zkraft starts its workers from a file instead.
   addEventListener('securitypolicyviolation', ({ effectiveDirective, disposition }) => {
-    if (disposition !== 'enforce' || effectiveDirective !== 'worker-src') return;
+    if (request.prover !== 'snarkjs' || disposition !== 'enforce' || effectiveDirective !== 'worker-src') return;
     const problem = "the host's content security policy blocks this prover's workers";
     const remedy = "add worker-src 'self' blob: to the policy";
     send({ error: new ZkraftError('backend_unavailable', problem, { remedy }).toJSON() });

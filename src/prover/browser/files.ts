@@ -3,7 +3,7 @@
  * step occupies the page's thread for long.
  */
 import { sha256 } from '@noble/hashes/sha2';
-import { concatBytes, ZkraftError } from '../../common/core/index.ts';
+import { concatBytes, untilAborted, withTimeout, ZkraftError } from '../../common/core/index.ts';
 import { looksLikeContents } from '../formats/binary-file.ts';
 import { discard, unreadable } from './blob-files.ts';
 import type { BrowserFile } from './types.ts';
@@ -21,25 +21,26 @@ export interface FileContext {
   onBytes(received: number, length: number): void;
 }
 
-interface HttpRequest {
-  readonly readyState: number;
-  readonly status: number;
-  readonly responseURL: string;
-  readonly response: Blob | null;
-  responseType: 'blob';
-  onreadystatechange: (() => void) | null;
-  onprogress: ((event: { readonly loaded: number; readonly total: number }) => void) | null;
-  onload(): void;
-  onerror(): void;
-  open(method: 'GET', url: string): void;
-  send(): void;
-  abort(): void;
-  getAllResponseHeaders(): string;
+/** A file that must be downloaded. */
+export class Download {
+  /** The absolute URL. */
+  readonly href: string;
+  readonly #given: string;
+
+  constructor(url: string) {
+    this.href = new Request(url).url;
+    this.#given = url;
+  }
+
+  /**
+   * Calls the application's `fetch`. A wrapper may recognize a file by its relative URL, so it receives that URL, unless
+   * the page has moved since the call.
+   */
+  fetch(signal: AbortSignal): Promise<Response> {
+    return fetch(new Request(this.#given).url === this.href ? this.#given : this.href, { signal });
+  }
 }
 
-declare const XMLHttpRequest: new () => HttpRequest;
-
-const HEADERS_RECEIVED = 2;
 /** The workers could not hold a larger key. */
 const FILE_BYTES_MAX = 4 * 2 ** 30;
 /** A download fails if it receives nothing for this long. */
@@ -47,8 +48,8 @@ const STALL_TIMEOUT_MS = 60_000;
 /** Number of bytes that the page's thread copies at a time. */
 const SLICE_BYTES = 2 * 2 ** 20;
 
-/** Returns the URL, the `Blob` or a view of the bytes of a file. Throws `file_invalid`. */
-export function classify(source: BrowserFile | undefined, field: string): URL | Blob | Uint8Array {
+/** Returns the `Download`, the `Blob` or a view of the bytes of a file. Throws `file_invalid`. */
+export function classify(source: BrowserFile | undefined, field: string): Download | Blob | Uint8Array {
   if (ArrayBuffer.isView(source)) return new Uint8Array(source.buffer, source.byteOffset, source.byteLength);
   // Avoid `instanceof`, because the value may come from another realm, such as an iframe.
   const type = Object.prototype.toString.call(source).slice(8, -1);
@@ -58,7 +59,7 @@ export function classify(source: BrowserFile | undefined, field: string): URL | 
   // Private input that was passed by mistake must not be sent to a server.
   if (text.startsWith('data:') || (text !== '' && !looksLikeContents(text))) {
     try {
-      return new URL(new Request(text).url);
+      return new Download(text);
     } catch {
       // The error below does not quote the text.
     }
@@ -69,13 +70,13 @@ export function classify(source: BrowserFile | undefined, field: string): URL | 
 
 /** Rejects with `file_not_found` if a download fails, and with `file_invalid` if the browser cannot read or store the file. */
 export async function storeFile(
-  file: URL | Blob | Uint8Array,
+  file: Download | Blob | Uint8Array,
   field: string,
   context: FileContext,
 ): Promise<StoredFile> {
   try {
     const { known, signal } = context;
-    if (file instanceof URL) {
+    if (file instanceof Download) {
       const stored = await download(file, field, context);
       return stored.id === '' ? { ...stored, id: await digestOf(stored.blob, signal) } : stored;
     }
@@ -87,72 +88,83 @@ export async function storeFile(
   }
 }
 
-/** Uses `XMLHttpRequest`, because `fetch` can report progress only by copying the whole file through the page's heap. */
-function download(url: URL, field: string, { known, signal, onBytes }: FileContext): Promise<StoredFile> {
-  return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest();
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    let id = '';
-    const end = (outcome: StoredFile | string): void => {
-      clearTimeout(timer);
-      signal.removeEventListener('abort', cancel);
-      request.onprogress = null;
-      request.onreadystatechange = null;
-      request.abort();
-      if (typeof outcome === 'string') reject(downloadError(url, field, outcome));
-      else resolve(outcome);
-    };
-    const cancel = (): void => end('the call was cancelled');
-    const restartTimer = (): void => {
-      clearTimeout(timer);
-      timer = setTimeout(() => end(`nothing was received for ${STALL_TIMEOUT_MS / 1000} s`), STALL_TIMEOUT_MS);
-    };
-    request.onreadystatechange = () => {
-      if (request.readyState !== HEADERS_RECEIVED) return;
-      // The status is 0 for a file: URL.
-      if (request.status !== 200 && request.status !== 0) return end(`HTTP status ${request.status}`);
-      id = versionOf(url, request);
-      const same = known.find((file) => file.id === id);
-      if (same) end(same);
-    };
-    request.onprogress = ({ loaded, total }) => {
-      restartTimer();
-      if (loaded > FILE_BYTES_MAX) end('it is larger than 4 GiB');
-      else onBytes(loaded, total);
-    };
-    // Chromium gives no Blob if its storage is full.
-    request.onload = () => end(request.response ? { id, blob: request.response } : 'there is no room for it');
-    request.onerror = () => end('the connection failed, or a policy such as CORS blocked it');
-    request.open('GET', url.href);
-    request.responseType = 'blob';
-    request.send();
-    signal.addEventListener('abort', cancel);
-    restartTimer();
-  });
+async function download(file: Download, field: string, context: FileContext): Promise<StoredFile> {
+  // The query of a URL can hold a credential, and what follows the comma of a data: URL is the file.
+  const place = file.href.replace(/[?#,].*/s, '');
+  const failed = (reason: string, cause?: unknown): ZkraftError =>
+    new ZkraftError('file_not_found', `${field} cannot be downloaded from ${place}: ${reason}`, {
+      field,
+      cause,
+      remedy: 'check the URL and the connection, and try again',
+    });
+  const stalled = () => failed(`nothing was received for ${STALL_TIMEOUT_MS / 1000} s`);
+  // An application's `fetch` may ignore the signal that it receives.
+  const wait = <T>(step: Promise<T>) => withTimeout(untilAborted(step, context.signal), STALL_TIMEOUT_MS, stalled);
+  const request = new AbortController();
+  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  try {
+    const response = await wait(file.fetch(request.signal));
+    // A polyfill's response has no stream.
+    reader = (response.body ?? (await wait(response.blob())).stream()).getReader() as NonNullable<typeof reader>;
+    // The status is 0 for a file: URL.
+    if (response.status !== 200 && response.status !== 0) throw failed(`HTTP status ${response.status}`);
+    const id = versionOf(file, response);
+    const same = context.known.find((stored) => stored.id === id);
+    if (same) return same;
+    const length = Number(response.headers.get('content-length'));
+    const blob = new BlobWriter();
+    for (let chunk = await wait(reader.read()); !chunk.done; chunk = await wait(reader.read())) {
+      blob.write(chunk.value);
+      // The chunks of a response that the application has made may be its own buffers.
+      if (response.type === 'basic' || response.type === 'cors') discard(chunk.value);
+      if (blob.size > FILE_BYTES_MAX) throw failed('it is larger than 4 GiB');
+      context.onBytes(blob.size, length);
+    }
+    return { id, blob: blob.end() };
+  } catch (error) {
+    if (error instanceof ZkraftError) throw error;
+    throw failed('the connection failed, or CORS or the content security policy (connect-src) blocked it', error);
+  } finally {
+    // Aborting would also break a clone of the response that the application is still reading.
+    if (reader) reader.cancel().catch(() => {});
+    else request.abort();
+  }
 }
 
-// The query of a URL can hold a credential, and what follows the comma of a data: URL is the file.
-const downloadError = (url: URL, field: string, reason: string): ZkraftError =>
-  new ZkraftError(
-    'file_not_found',
-    `${field} cannot be downloaded from ${url.href.replace(/[?#,].*/s, '')}: ${reason}`,
-    {
-      field,
-      remedy: 'check the URL and the connection, and try again',
-    },
-  );
+/** Collects bytes in a `Blob`, which the browser keeps outside the page's heap. */
+class BlobWriter {
+  size = 0;
+  readonly #parts: Blob[] = [];
+  /** Holds the bytes that no part has yet. A `Blob` for each chunk of a download would be slow to create and to read. */
+  readonly #slice = new Uint8Array(SLICE_BYTES);
+
+  write(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length; ) {
+      const filled = this.size % SLICE_BYTES;
+      const piece = bytes.subarray(at, at + SLICE_BYTES - filled);
+      this.#slice.set(piece, filled);
+      at += piece.length;
+      this.size += piece.length;
+      if (this.size % SLICE_BYTES === 0) this.#parts.push(new Blob([this.#slice]));
+    }
+  }
+
+  end(): Blob {
+    const blob = new Blob([...this.#parts, this.#slice.subarray(0, this.size % SLICE_BYTES)]);
+    // The file can be a witness.
+    discard(this.#slice.fill(0));
+    return blob;
+  }
+}
 
 /** Returns a text that identifies the contents of a response, or an empty string if its headers do not. */
-function versionOf(url: URL, request: HttpRequest): string {
-  // Asking for a header that another origin does not expose would log an error.
-  const lines = request.getAllResponseHeaders().split('\r\n');
-  const header = (name: string) => lines.find((line) => line.startsWith(`${name}:`));
+function versionOf({ href }: Download, { headers, url }: Response): string {
   // A response that the browser's cache repeats keeps its date.
-  const isCached = /\bmax-age=[1-9]/.test(header('cache-control') ?? '');
-  const validator = header('etag') ?? header('last-modified') ?? (isCached && header('date'));
+  const isCached = /\bmax-age=[1-9]/.test(headers.get('cache-control') ?? '');
+  const validator = headers.get('etag') ?? headers.get('last-modified') ?? (isCached && headers.get('date'));
   // The target of a redirect can have a new signature in its query each time.
-  const target = request.responseURL.split('?')[0];
-  return validator ? `${url.href} ${target} ${validator} ${header('content-length')}` : '';
+  const target = url.split('?')[0];
+  return validator ? `${href} ${target} ${validator} ${headers.get('content-length')}` : '';
 }
 
 /** Returns a SHA-256 over the SHA-256 of each slice, because browsers cannot hash a stream. */
@@ -170,13 +182,13 @@ async function digestOf(file: Blob | Uint8Array, signal: AbortSignal): Promise<s
 }
 
 async function blobOf(bytes: Uint8Array, signal: AbortSignal): Promise<Blob> {
-  const parts: Blob[] = [];
+  const blob = new BlobWriter();
   for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
     signal.throwIfAborted();
-    parts.push(new Blob([sliceOf(bytes, at)]));
+    blob.write(bytes.subarray(at, at + SLICE_BYTES));
     await nextTask();
   }
-  return new Blob(parts);
+  return blob.end();
 }
 
 /** The browser's functions refuse a view of shared memory. */

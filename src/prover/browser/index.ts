@@ -2,8 +2,8 @@
 import { ZkraftError } from '../../common/core/index.ts';
 import { directoryUrl } from '../verifier/kernel-files.ts';
 import { PageProver } from './prover.ts';
+import { startWorkers } from './start.ts';
 import type { BrowserProver, BrowserProverOptions } from './types.ts';
-import { startWorkers } from './workers.ts';
 
 export type { Groth16Proof, VerificationKey } from '../../common/core/index.ts';
 export { type ErrorCode, type ErrorDetails, ZkraftError } from '../../common/core/index.ts';
@@ -21,9 +21,9 @@ export type * from './types.ts';
 const THREADS_MAX = 32;
 
 /**
- * Starts a prover. Downloads the script of its workers and one kernel module, and tests the kernel. The page needs no
- * isolation headers. Rejects with `config_invalid` for an invalid option, and with `backend_unavailable` if the prover
- * cannot start here, or has not started after 20 s.
+ * Starts a prover, and tests its kernel. This needs no isolation headers, and no request unless the content security
+ * policy forbids workers from `blob:` URLs. Rejects with `config_invalid` for an invalid option, and with
+ * `backend_unavailable` if the prover cannot start here, or has not started after 20 s.
  *
  * @example
  * const prover = await createProver();
@@ -41,5 +41,5 @@ export async function createProver({ threads, assetsUrl }: BrowserProverOptions 
   const cores = navigator?.hardwareConcurrency || 2;
   // The slowest shard decides, and a phone has only a few fast cores.
   const shards = { small: threads ?? Math.min(4, cores), large: threads ?? Math.min(8, cores) };
-  return new PageProver(await startWorkers(directory, shards.small), shards);
+  return new PageProver(await startWorkers(directory, shards), shards);
 }

@@ -6,9 +6,10 @@ import type { ZkeyFile } from '../formats/index.ts';
 import { abortedError, closedError, queueFullError, timeoutError } from '../threads/errors.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 import { cloneableInput } from '../witness/input.ts';
-import { classify, type StoredFile, storeFile } from './files.ts';
+import { classify, Download, type StoredFile, storeFile } from './files.ts';
 import type { WitnessSource } from './lead.ts';
 import type { Share } from './protocol.ts';
+import type { ShardCounts } from './start.ts';
 import type { BrowserCircuit, BrowserFile, BrowserPhase, BrowserProveOptions, BrowserProver } from './types.ts';
 import { LEAD, type Workers } from './workers.ts';
 
@@ -30,7 +31,6 @@ const HARMLESS_CODES: readonly string[] = [
   'circuit_wasm_invalid',
   'circuit_wasm_outdated',
   'wtns_invalid',
-  'zkey_curve_unsupported',
 ];
 
 interface LoadedKey {
@@ -56,7 +56,7 @@ interface Job {
 export class PageProver implements BrowserProver {
   readonly threads: number;
   readonly tier: BrowserProver['tier'];
-  readonly #shards: { readonly small: number; readonly large: number };
+  readonly #shards: ShardCounts;
   readonly #closing = new AbortController();
   #workers: Workers;
   /** The keys that `#workers` hold. */
@@ -66,7 +66,7 @@ export class PageProver implements BrowserProver {
   #lastCall: Promise<unknown> = Promise.resolve();
   #calls = 0;
 
-  constructor(workers: Workers, shards: { readonly small: number; readonly large: number }) {
+  constructor(workers: Workers, shards: ShardCounts) {
     this.#workers = workers;
     this.#shards = shards;
     this.threads = shards.large;
@@ -75,7 +75,7 @@ export class PageProver implements BrowserProver {
 
   async warm(circuit: BrowserCircuit, options?: BrowserProveOptions): Promise<void> {
     const files = filesOf(circuit, circuit?.wasm !== undefined);
-    await this.#withKey(files, options, async (key, job) => {
+    const warm = async (key: LoadedKey, job: Job): Promise<void> => {
       const policy = { allowInsecureKey: files.allowInsecureKey };
       if (key.isWarm || !key.isSmall) {
         await Promise.all([this.#workers.call(LEAD, { kind: 'check', id: key.zkey.id, ...policy }), key.loading]);
@@ -84,14 +84,17 @@ export class PageProver implements BrowserProver {
       await this.#prove(key, { random: true }, policy, { ...job, report: () => {} }).catch((error) => {
         if (error.code !== 'self_check_failed') throw error;
       });
-    });
+    };
+    await this.#enqueue(options, (job) => this.#withKey(files, job, (key) => warm(key, job)));
   }
 
   async prove(circuit: BrowserCircuit, input: CircuitInput, options?: BrowserProveOptions): Promise<ProofClaim> {
     const files = filesOf(circuit, true);
     // The caller may change the input as soon as this method returns.
     const source = { input: cloneableInput(input) };
-    return await this.#withKey(files, options, (key, job) => this.#prove(key, source, files, job));
+    return await this.#enqueue(options, (job) =>
+      this.#withKey(files, job, (key) => this.#prove(key, source, files, job)),
+    );
   }
 
   async proveWitness(circuit: BrowserCircuit, wtns: BrowserFile, options?: BrowserProveOptions): Promise<ProofClaim> {
@@ -99,10 +102,10 @@ export class PageProver implements BrowserProver {
     const given = classify(wtns, 'wtns');
     const copy = given instanceof Uint8Array ? given.slice() : given;
     try {
-      return await this.#withKey(files, options, async (key, job) => {
+      return await this.#enqueue(options, async (job) => {
         const context = { known: [], signal: job.signal, onBytes: () => {} };
-        const file = copy instanceof URL ? (await storeFile(copy, 'wtns', context)).blob : copy;
-        return await this.#prove(key, { wtns: file }, files, job);
+        const file = copy instanceof Download ? (await storeFile(copy, 'wtns', context)).blob : copy;
+        return await this.#withKey(files, job, (key) => this.#prove(key, { wtns: file }, files, job));
       });
     } finally {
       // A copy that has moved to the lead is empty here.
@@ -118,11 +121,9 @@ export class PageProver implements BrowserProver {
   ): Promise<boolean> {
     const allowInsecureKey = options?.allowInsecureKey === true;
     const claim = cloneableInput({ verificationKey, proof, publicSignals });
-    const verify = () => this.#workers.call(LEAD, { kind: 'verify', claim, allowInsecureKey });
-    // A malformed claim is no reason to terminate the workers.
-    const result = await this.#enqueue({}, (job) => job.compute(() => verify().catch(ZkraftError.from)));
-    if (typeof result === 'boolean') return result;
-    throw result;
+    return await this.#enqueue({}, (job) =>
+      ask(job, () => this.#workers.call(LEAD, { kind: 'verify', claim, allowInsecureKey })),
+    );
   }
 
   async close(): Promise<void> {
@@ -205,27 +206,24 @@ export class PageProver implements BrowserProver {
   }
 
   /** Obtains the files, starts to load them if necessary, and calls `use` while the shards are still loading. */
-  #withKey<T>(
-    files: ReturnType<typeof filesOf>,
-    options: BrowserProveOptions | undefined,
-    use: (key: LoadedKey, job: Job) => Promise<T>,
-  ): Promise<T> {
-    return this.#enqueue(options, async (job) => {
-      const [zkey, wasm] = await this.#store(files, job);
-      return await job.compute(async () => {
-        const key = this.#keys.find((loaded) => loaded.zkey.id === zkey.id) ?? (await this.#load(zkey, job));
-        try {
-          if (wasm && key.wasm?.id !== wasm.id) {
-            await this.#workers.call(LEAD, { kind: 'calculator', id: zkey.id, wasm: wasm.blob });
-            key.wasm = wasm;
-          }
-          return await use(key, job);
-        } catch (error) {
-          // The next call must not find a key that is half loaded. A fault of the key also explains the other faults.
-          if (HARMLESS_CODES.includes(ZkraftError.from(error).code)) await key.loading;
-          throw error;
+  async #withKey<T>(files: ReturnType<typeof filesOf>, job: Job, use: (key: LoadedKey) => Promise<T>): Promise<T> {
+    const [zkey, wasm] = await this.#store(files, job);
+    const find = () => (this.#workers.isStopped ? undefined : this.#keys.find((key) => key.zkey.id === zkey.id));
+    // Many hosts answer a wrong URL with a page, which must not unload the other keys.
+    const opened = find()?.opened ?? (await ask(job, () => this.#readHeader(zkey, job)));
+    return await job.compute(async () => {
+      const key = find() ?? this.#load(zkey, opened, job);
+      try {
+        if (wasm && key.wasm?.id !== wasm.id) {
+          await this.#workers.call(LEAD, { kind: 'calculator', id: zkey.id, wasm: wasm.blob });
+          key.wasm = wasm;
         }
-      });
+        return await use(key);
+      } catch (error) {
+        // The next call must not find a key that is half loaded. A fault of the key also explains the other faults.
+        if (HARMLESS_CODES.includes(ZkraftError.from(error).code)) await key.loading;
+        throw error;
+      }
     });
   }
 
@@ -248,10 +246,12 @@ export class PageProver implements BrowserProver {
     return files;
   }
 
-  async #load(zkey: StoredFile, job: Job): Promise<LoadedKey> {
+  #readHeader(zkey: StoredFile, job: Job): Promise<ZkeyFile> {
     job.report('load', 0);
-    const key = await this.#workers.call(LEAD, { kind: 'read-header', zkey: zkey.blob });
-    job.signal.throwIfAborted();
+    return this.#workers.call(LEAD, { kind: 'read-header', zkey: zkey.blob });
+  }
+
+  #load(zkey: StoredFile, key: ZkeyFile, job: Job): LoadedKey {
     const bytes = this.#keys.reduce((sum, loaded) => sum + loaded.zkey.blob.size, zkey.blob.size);
     // A WebAssembly memory never shrinks, so only new workers give the memory of the old keys back to the device.
     if (this.#keys.length >= (bytes > KEYS_BYTES_MAX ? 1 : DEFAULT_CIRCUITS_MAX)) this.#replaceWorkers();
@@ -329,6 +329,13 @@ const filesOf = (circuit: BrowserCircuit | undefined, needsWasm: boolean) => ({
   wasm: needsWasm ? classify(circuit?.wasm, 'wasm') : undefined,
   allowInsecureKey: circuit?.allowInsecureKey === true,
 });
+
+/** Runs a call that changes nothing in the workers, so that its failure is no reason to terminate them. */
+async function ask<T>(job: Job, call: () => Promise<T>): Promise<T> {
+  const result = await job.compute(() => call().catch(ZkraftError.from));
+  if (result instanceof ZkraftError) throw result;
+  return result;
+}
 
 /** Returns a function that reports one more of `steps` steps. */
 function progressOf(job: Job, phase: BrowserPhase, steps: number): () => void {

@@ -3,8 +3,8 @@ import type { CircuitInput, IntegerLike, KeyPolicy, ProofClaim, ProofLike, Verif
 
 /**
  * A file: its URL, which may be relative to the page, a `Blob` or its bytes. Bytes must not change until the call has
- * settled. The prover recognizes a file that it has already loaded by the HTTP validators of its URL, or else by its
- * contents.
+ * settled. Each call requests a URL with the global `fetch`. The prover recognizes a file that it has already loaded by
+ * the HTTP validators of its URL, or else by its contents.
  */
 export type BrowserFile = string | URL | Blob | ArrayBufferLike | ArrayBufferView;
 
@@ -22,8 +22,9 @@ export interface BrowserProverOptions {
    */
   readonly threads?: number | undefined;
   /**
-   * URL of a copy of the package's directory `dist/bundles/browser`. Default: the directory of this module. Set it if
-   * a bundler does not copy the files that the module names.
+   * URL of a directory on the page's origin that has a copy of the package's `dist/bundles/browser/prover-worker.js`. The
+   * prover uses that file only if the content security policy forbids workers from `blob:` URLs. Default: the directory of
+   * this module. Set it if the page has such a policy, and its bundler does not copy the file.
    */
   readonly assetsUrl?: string | URL | undefined;
 }

@@ -1,12 +1,11 @@
-/** Starts the workers from the page, calls them, and notices when one of them fails. */
-import { messageOf, withTimeout, ZkraftError } from '../../common/core/index.ts';
+/** Creates the workers from the page, calls them, and notices when one of them fails. */
+import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import type { KernelModule } from '../kernels/core.ts';
 import type { Call, CallResult } from '../threads/calls.ts';
 import { unpackError } from '../threads/stacks.ts';
-import { fetchKernel } from '../verifier/kernel-files.ts';
-import { selectKernel } from '../verifier/select-kernel.ts';
 import { type Greeting, type Reply, secretsOf, VERSION } from './protocol.ts';
 import type { WorkerCalls } from './worker.ts';
+import { cannotStart, type WorkerScript } from './worker-scripts.ts';
 
 interface WebWorker {
   onmessage: ((event: { readonly data: never }) => void) | null;
@@ -16,81 +15,41 @@ interface WebWorker {
   terminate(): void;
 }
 
-declare const Worker: new (url: string | URL) => WebWorker;
-declare const location: { readonly origin: string };
+declare const Worker: new (url: string, options: { name: string }) => WebWorker;
 declare const navigator: { readonly locks?: { request(name: string, granted: () => void): Promise<void> } };
 
-/** Time limit on downloading, compiling and testing the prover's own files, which have about 300 kB. */
-const START_TIMEOUT_MS = 20_000;
+/** Time limit on loading the workers, and on compiling and testing the kernel. */
+export const START_TIMEOUT_MS = 20_000;
 
-/** Each URL is a literal `new URL(..., import.meta.url)` expression, because bundlers use that pattern to find assets. */
-const ASSETS = {
-  'prover-worker.js': () => new URL('./prover-worker.js', import.meta.url),
-  'fma2.wasm': () => new URL('./fma2.wasm', import.meta.url),
-  'int2.wasm': () => new URL('./int2.wasm', import.meta.url),
-};
-
-const ADVICE = {
-  field: 'assetsUrl',
-  remedy:
-    "serve a copy of this version's dist/bundles/browser directory from the page's origin, set assetsUrl to its URL, " +
-    "and allow script-src 'self' 'wasm-unsafe-eval'",
-};
-
-const cannotStart = (reason: string, advice = ADVICE): ZkraftError =>
-  new ZkraftError('backend_unavailable', `the prover cannot start: ${reason}`, advice);
-
-const lateStart = (): ZkraftError => cannotStart(`its files did not load within ${START_TIMEOUT_MS / 1000} s`);
-
-/** Starts the lead and `shards` shards with the fastest kernel. Rejects with `backend_unavailable`. */
-export async function startWorkers(directory: URL | undefined, shards: number): Promise<Workers> {
-  if (typeof Worker === 'undefined' || typeof WebAssembly === 'undefined') {
-    const remedy = 'create the prover in a page or a dedicated worker, or import zkraft/prover in Node';
-    throw cannotStart('this context has no Web Workers or no WebAssembly', { field: 'Worker', remedy });
-  }
-  const urlOf = (name: keyof typeof ASSETS): URL => (directory ? new URL(name, directory) : ASSETS[name]());
-  let workers: Workers | undefined;
-  try {
-    const started = new Workers(urlOf('prover-worker.js'));
-    workers = started;
-    started.reserve(shards);
-    const selecting = selectKernel(
-      'auto',
-      (tier) => fetchKernel(urlOf(`${tier}.wasm`), ADVICE),
-      (module) => started.call(LEAD, { kind: 'test', module }),
-    );
-    started.use((await withTimeout(Promise.race([selecting, started.stopped]), START_TIMEOUT_MS, lateStart)).module);
-    return started;
-  } catch (thrown) {
-    const error = thrown instanceof ZkraftError ? thrown : cannotStart(messageOf(thrown));
-    workers?.stop(error);
-    throw error;
-  }
-}
+export const lateStart = (): ZkraftError =>
+  cannotStart(`its workers did not load within ${START_TIMEOUT_MS / 1000} s`, {
+    field: 'Worker',
+    remedy: 'check the connection, and try again',
+  });
 
 /** The index of the lead. The shards have the indices from 0. */
 export const LEAD = -1;
 
 interface Connection {
-  readonly worker: WebWorker;
+  /** Undefined if the browser refused to create it. */
+  readonly worker: WebWorker | undefined;
   /** The receivers of the replies that are due, in order. */
   readonly waiting: ((reply: Reply) => void)[];
+  /** Resolves when the worker has sent its greeting. */
+  readonly loaded: Promise<void>;
 }
 
 /** A lead and its shards. If one of them fails, all are terminated. */
 export class Workers {
-  /** Rejects with the reason for which the workers were terminated. */
-  readonly stopped: Promise<never>;
-  readonly #script: URL;
+  readonly #script: WorkerScript;
   readonly #connections: Connection[] = [];
   readonly #stop = new AbortController();
   #module: KernelModule | undefined;
+  /** Whether the script has failed to load. The workers stop as soon as the cause is known. */
+  #hasFailedToLoad = false;
 
-  constructor(script: URL) {
+  constructor(script: WorkerScript) {
     this.#script = script;
-    const { signal } = this.#stop;
-    this.stopped = new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
-    this.stopped.catch(() => {});
   }
 
   get isStopped(): boolean {
@@ -114,7 +73,14 @@ export class Workers {
     return workers;
   }
 
-  /** Starts the lead and the first `shards` shards, unless they are running. Throws `backend_unavailable`. */
+  /** Like `reserve`, but waits until the workers have loaded their script. Rejects with `backend_unavailable`. */
+  async load(shards: number): Promise<this> {
+    this.reserve(shards);
+    await untilAborted(Promise.all(this.#connections.map(({ loaded }) => loaded)), this.#stop.signal);
+    return this;
+  }
+
+  /** Starts the lead and the first `shards` shards, unless they are running. If one cannot start, all calls reject. */
   reserve(shards: number): void {
     while (this.#connections.length <= shards && !this.isStopped) {
       this.#connections.push(this.#connect());
@@ -132,7 +98,7 @@ export class Workers {
         throw signal.reason;
       }
       const { worker, waiting } = this.#connections[index - LEAD] as Connection;
-      worker.postMessage(call, secrets);
+      worker?.postMessage(call, secrets);
       waiting.push((reply) => ('ok' in reply ? resolve(reply.ok as never) : reject(unpackError(reply.error))));
     });
   }
@@ -142,7 +108,7 @@ export class Workers {
     if (this.isStopped) return;
     this.#stop.abort(reason);
     for (const { worker, waiting } of this.#connections) {
-      worker.terminate();
+      worker?.terminate();
       for (const receive of waiting.splice(0)) receive({ error: reason.toJSON() });
     }
   }
@@ -152,43 +118,48 @@ export class Workers {
   }
 
   #connect(): Connection {
-    const { href } = this.#script;
-    const worker = createWorker(this.#script);
     const waiting: Connection['waiting'] = [];
+    let worker: WebWorker | undefined;
+    const loaded = new Promise<void>((resolve) => {
+      try {
+        worker = new Worker(this.#script.url, { name: 'zkraft' });
+        this.#listen(worker, waiting, resolve);
+      } catch (thrown) {
+        this.#failToLoad(thrown);
+      }
+    });
+    return { worker, waiting, loaded };
+  }
+
+  #failToLoad(thrown?: unknown): void {
+    if (this.#hasFailedToLoad) return;
+    this.#hasFailedToLoad = true;
+    this.#script.explain(thrown).then((error) => this.stop(error));
+  }
+
+  #listen(worker: WebWorker, waiting: Connection['waiting'], onLoaded: () => void): void {
     const timer = setTimeout(() => this.stop(lateStart()), START_TIMEOUT_MS);
-    this.stopped.catch(() => clearTimeout(timer));
+    this.#stop.signal.addEventListener('abort', () => clearTimeout(timer));
     const crashed = (reason: string): void =>
       this.stop(new ZkraftError('prover_crashed', `a worker of the prover ${reason}`, { remedy: 'try again' }));
-    let hasStarted = false;
+    let hasLoaded = false;
     worker.onerror = (event) => {
       event.preventDefault();
-      if (hasStarted) crashed(`crashed (${event.message})`);
-      else this.stop(cannotStart(`its worker ${href} is missing or blocked`));
+      if (hasLoaded) crashed(`crashed (${event.message})`);
+      else this.#failToLoad();
     };
     worker.onmessageerror = () => crashed('sent a message that the browser could not deliver');
     worker.onmessage = ({ data }) => {
-      if (hasStarted) return waiting.shift()?.(data);
+      if (hasLoaded) return waiting.shift()?.(data);
       const { version, lock } = Object(data) as Greeting;
-      if (version !== VERSION) return this.stop(cannotStart(`${href} is not the worker of zkraft ${VERSION}`));
-      hasStarted = true;
+      if (version !== VERSION) {
+        return this.stop(cannotStart(`${this.#script.url} is not the worker of zkraft ${VERSION}`));
+      }
+      hasLoaded = true;
       clearTimeout(timer);
+      onLoaded();
       // No event reports that a worker has ended, but its lock is then released.
       if (lock) navigator.locks?.request(lock, () => crashed('was terminated')).catch(() => {});
     };
-    return { worker, waiting };
-  }
-}
-
-function createWorker(script: URL): WebWorker {
-  // A worker must have the page's origin, but it may import a script from another one, such as a CDN.
-  const isForeign = script.protocol.startsWith('http') && script.origin !== location.origin;
-  const loader = `importScripts(${JSON.stringify(script.href)})`;
-  const url = isForeign ? URL.createObjectURL(new Blob([loader], { type: 'text/javascript' })) : script.href;
-  try {
-    return new Worker(url);
-  } catch (error) {
-    throw cannotStart(`its worker ${script.href} is blocked (${messageOf(error)})`);
-  } finally {
-    if (isForeign) setTimeout(() => URL.revokeObjectURL(url), START_TIMEOUT_MS);
   }
 }

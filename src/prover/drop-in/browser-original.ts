@@ -1,6 +1,7 @@
 /** The original snarkjs in a browser. A bundler gives it a chunk of its own, which only a forwarded call downloads. */
 import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import { curveGlobals, type Forwarded } from './forwarding.ts';
+import { importOriginal } from './import-original.ts';
 
 declare const Worker: new (url: string) => { terminate(): void };
 
@@ -22,16 +23,16 @@ function canStartBlobWorker(): Promise<boolean> {
     });
 }
 
-async function importOriginal(): Promise<unknown> {
+async function importAnywhere(): Promise<unknown> {
   // ffjavascript calls this function as it loads. A service worker lacks it, but starts no worker from the result.
   const isMissing = URL.createObjectURL === undefined;
   if (isMissing) URL.createObjectURL = () => '';
   try {
-    return await import('snarkjs');
+    return await importOriginal();
   } catch (cause) {
     const remedy = isMissing
       ? 'bundle the service worker as a single file, because it cannot import a chunk'
-      : "check that the bundler's chunks are deployed, and that the content security policy allows them";
+      : "check the connection, that the bundler's chunks are deployed, and that the content security policy allows them";
     throw new ZkraftError('backend_unavailable', `the original snarkjs did not load: ${messageOf(cause)}`, {
       remedy,
       cause,
@@ -44,7 +45,7 @@ async function importOriginal(): Promise<unknown> {
 /** Loads the original. Rejects with `backend_unavailable`. */
 export async function loadOriginal(): Promise<Record<string, Record<string, Forwarded>>> {
   const curve = curveGlobals.curve_bn128;
-  const snarkjs = (await importOriginal()) as Record<string, Record<string, Forwarded>>;
+  const snarkjs = (await importAnywhere()) as Record<string, Record<string, Forwarded>>;
   // Loading ffjavascript resets the global, which the program may still need in order to call `terminate`.
   if (curve) curveGlobals.curve_bn128 = curve;
   // The original waits forever for a worker that a content security policy blocks, so give it curves without workers.

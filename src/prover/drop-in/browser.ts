@@ -1,12 +1,14 @@
 /**
  * `zkraft/snarkjs` in a browser. The `groth16` functions use `zkraft/prover/browser`, or the original snarkjs where
- * that prover cannot start. Everything else is forwarded. Importing this module starts nothing. It runs only as
- * dist/bundles/browser/snarkjs.js, beside the prover's files. See docs/guides/browser.md.
+ * that prover cannot start. Everything else is forwarded. Importing this module starts no worker. It runs only as
+ * dist/bundles/browser/snarkjs.js. See docs/guides/browser.md.
  */
 import { ZkraftError } from '../../common/core/index.ts';
 import { type BrowserFile, type BrowserProveOptions, type BrowserProver, createProver } from '../browser/index.ts';
+import { prefetchScriptFile } from '../browser/worker-scripts.ts';
 import { parseProof, parsePublicSignals } from '../formats/core.ts';
 import type { CircuitInput } from '../types.ts';
+import { directoryUrl } from '../verifier/kernel-files.ts';
 import { cloneableInput } from '../witness/input.ts';
 import { toFileSource, type ZKArtifact } from './arguments.ts';
 import { loadOriginal } from './browser-original.ts';
@@ -35,8 +37,8 @@ const original = forwardAll(async (space, name, args) => {
 });
 
 let prover: BrowserProver | undefined;
-/** A prover that could not start is not tried again, because each attempt can last until its deadline. */
-let isUnavailable = false;
+/** Number of times that the prover could not start. */
+let failures = 0;
 /** Settles when all calls so far have ended. */
 let turn: Promise<unknown> = Promise.resolve();
 
@@ -50,27 +52,34 @@ function inTurn<T>(run: () => Promise<T>): Promise<T> {
   return result;
 }
 
-function start(): Promise<BrowserProver> {
+function assetsUrl(): URL | undefined {
   // An element with this ID is also a global, and must not choose the script that receives the secrets.
   const { ZKRAFT_ASSETS_URL: url } = settings;
-  return createProver(typeof url === 'string' || url instanceof URL ? { assetsUrl: url } : {});
+  return typeof url === 'string' || url instanceof URL ? directoryUrl(url, 'ZKRAFT_ASSETS_URL') : undefined;
 }
 
+// With snarkjs, a page that has loaded can prove offline.
+prefetchScriptFile(assetsUrl);
+
 /** Calls `use` with the shared prover. Resolves to undefined if the prover cannot start, or cannot restart its workers. */
-const withProver = <T>(use: (prover: BrowserProver) => Promise<T>): Promise<T | undefined> =>
-  inTurn(async () => {
-    if (isUnavailable) return undefined;
+function withProver<T>(use: (prover: BrowserProver) => Promise<T>): Promise<T | undefined> {
+  const earlierFailures = failures;
+  return inTurn(async () => {
+    // An attempt to start can last until its deadline, so the calls that waited for it share its failure.
+    if (failures > earlierFailures) return undefined;
     try {
-      prover ??= await start();
+      prover ??= await createProver({ assetsUrl: assetsUrl() });
       return await use(prover);
     } catch (error) {
       if (!(error instanceof ZkraftError && error.code === 'backend_unavailable')) throw error;
-      isUnavailable = true;
       const hint = error.field === 'assetsUrl' ? ' For snarkjs, assetsUrl is globalThis.ZKRAFT_ASSETS_URL.' : '';
-      warn(`${error.message}.${hint} Meanwhile, the slower original snarkjs runs.`, 'ZKRAFT_FALLBACK');
+      if (failures === 0)
+        warn(`${error.message}.${hint} Meanwhile, the slower original snarkjs runs.`, 'ZKRAFT_FALLBACK');
+      failures += 1;
       return undefined;
     }
   });
+}
 
 /** Ends the workers and frees their keys, after the calls so far. The next call starts a new prover. */
 const stop = (): Promise<void> =>

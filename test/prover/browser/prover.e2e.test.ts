@@ -67,8 +67,13 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
   });
 
   /** Opens a page. Unless `options` is null, creates its prover. */
-  async function open(t: TestContext, more: Record<string, Resource> = {}, options: BrowserProverOptions | null = {}) {
-    const site = await serveSite({ '/circuit.zkey': files.zkey, '/circuit.wasm': files.wasm, ...more });
+  async function open(
+    t: TestContext,
+    more: Record<string, Resource> = {},
+    options: BrowserProverOptions | null = {},
+    policy?: string,
+  ) {
+    const site = await serveSite({ '/circuit.zkey': files.zkey, '/circuit.wasm': files.wasm, ...more }, policy);
     const page = await openSite(browser, site.url);
     const uncaught: string[] = [];
     page.on('pageerror', (error) => uncaught.push(error.message));
@@ -120,13 +125,109 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     return writeZkey({ ...zkey, ...change(zkey) });
   };
 
-  it('importing starts nothing, and creating a prover downloads the worker and one kernel', async (t) => {
-    const { site, page } = await open(t, {}, null);
+  it('importing starts nothing, and with its circuit in memory a page makes no other request', async (t) => {
+    const wrong = changed(({ sections }) => void sections.c.set(g1ToMontgomery([G1.generator]), 64 * 5));
+    const { site, page } = await open(t, { '/wrong.zkey': wrong }, null, '');
     assert.deepEqual([site.paths, page.workers()], [['/index.html', '/page.js', '/zkraft/prover.js'], []]);
+    await page.evaluate(
+      "Promise.all(['circuit.zkey', 'circuit.wasm', 'wrong.zkey'].map(bytesAt)).then((files) => void (globalThis.files = files))",
+    );
+    const { length } = site.paths;
+    site.intercept = (_, response) => response.destroy();
     await start(page, {});
-    const tier = await page.evaluate('prover.tier');
-    assert.deepEqual([...new Set(site.paths.slice(3))].sort(), [`/zkraft/${tier}.wasm`, WORKER]);
-    assert.equal(await page.evaluate('crossOriginIsolated'), false);
+    const { codes, claim } = await page.evaluate(async (input) => {
+      const [zkey, wasm, wrong] = Reflect.get(globalThis, 'files');
+      const cancel = new AbortController();
+      const onProgress = (phase: string) => phase === 'prove' && cancel.abort();
+      // Both failures replace the workers.
+      const failures = [
+        await failureOf(prover.prove({ zkey, wasm }, input, { signal: cancel.signal, onProgress })),
+        await failureOf(prover.prove({ zkey: wrong, wasm }, input)),
+      ];
+      return { codes: failures.map(({ code }) => code), claim: await prover.prove({ zkey, wasm }, input) };
+    }, INPUT);
+    await assertValid(claim);
+    assert.deepEqual([codes, site.paths.slice(length)], [['prover_aborted', 'self_check_failed'], []]);
+  });
+
+  it('proves under the policies under which snarkjs does, without its file', async (t) => {
+    const { site, page } = await open(t, { [WORKER]: () => {} }, null, '');
+    const policies = [
+      { 'cross-origin-embedder-policy': 'require-corp' },
+      { 'content-security-policy': "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src blob:" },
+      { 'content-security-policy': "script-src 'nonce-a' 'strict-dynamic' 'wasm-unsafe-eval'" },
+      { 'content-security-policy': 'sandbox allow-scripts' },
+    ];
+    for (const headers of policies) {
+      site.files['/index.html'] = (response) =>
+        response.writeHead(200, headers).end('<script type="module" nonce="a" src="page.js"></script>');
+      await page.reload();
+      await start(page, { threads: 1 });
+      const claim = await page.evaluate(
+        ([zkey, wasm, input]) => prover.prove({ zkey: Uint8Array.from(zkey), wasm: Uint8Array.from(wasm) }, input),
+        [files.zkey, files.wasm, INPUT].map((each) => (each instanceof Uint8Array ? new Uint8Array(each) : each)) as [
+          Uint8Array,
+          Uint8Array,
+          typeof INPUT,
+        ],
+      );
+      await assertValid(claim);
+    }
+  });
+
+  it('where blob: workers are forbidden, all workers start at once, and a restart needs only the HTTP cache', async (t) => {
+    const { site, page } = await open(t, {}, null);
+    await page.evaluate("void Object.defineProperty(navigator, 'hardwareConcurrency', { value: 5 })");
+    await start(page, {});
+    // A small key has only four shards.
+    await until(() => page.workers().length === 6, 'the workers of a large key');
+    await page.evaluate('prover.close()');
+    await start(page, { threads: 1 });
+    const restart = async () => {
+      await page.evaluate((circuit) => {
+        const cancel = new AbortController();
+        const onProgress = (phase: string) => phase === 'load' && cancel.abort();
+        return failureOf(prover.warm(circuit, { signal: cancel.signal, onProgress }));
+      }, CIRCUIT);
+      return await fail(page, {});
+    };
+    site.files[WORKER] = (response) => response.destroy();
+    assertFailure(await restart(), 'backend_unavailable', /prover-worker\.js cannot be downloaded.*cache/);
+    site.files[WORKER] = (response) =>
+      response.setHeader('cache-control', 'max-age=600').end(builtFile('prover-worker.js'));
+    await page.evaluate('prover.close()');
+    await start(page, { threads: 1 });
+    site.files[WORKER] = (response) => response.destroy();
+    assert.equal((await restart()).code, 'none');
+  });
+
+  it("downloads with the application's fetch, which receives each URL as it was given", async (t) => {
+    const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
+    const { site, page } = await open(t, { '/witness.wtns': wtns });
+    site.intercept = (_, response) => response.req.headers.authorization !== 'key' && response.writeHead(401).end();
+    const { urls, claims, kept, aborted } = await page.evaluate(
+      async ([circuit, input]) => {
+        const [plain, urls] = [fetch, [] as unknown[]];
+        const download = (url: string) => plain(url, { headers: { authorization: 'key' } });
+        const own = new Uint8Array(await (await download('witness.wtns')).arrayBuffer());
+        const stream = new ReadableStream({ start: (queue) => [queue.enqueue(own), queue.close()] });
+        const responses: Record<string, unknown> = {
+          'app:witness': new Response(stream),
+          silent: new Promise(() => {}),
+        };
+        Object.assign(globalThis, {
+          fetch: async (url: string) => (urls.push(url) && responses[url]) || download(url),
+        });
+        const claims = [await prover.prove(circuit, input), await prover.proveWitness(circuit, 'app:witness')];
+        const aborted = await failureOf(prover.warm({ zkey: 'silent' }, { signal: AbortSignal.timeout(50) }));
+        claims.push(await prover.proveWitness(circuit, 'witness.wtns'));
+        return { urls: [...new Set(urls)], claims, kept: own.length, aborted: aborted.code };
+      },
+      [CIRCUIT, INPUT] as const,
+    );
+    for (const claim of claims) await assertValid(claim);
+    assert.deepEqual(urls, ['circuit.zkey', 'circuit.wasm', 'app:witness', 'silent', 'witness.wtns']);
+    assert.deepEqual([kept, aborted], [wtns.length, 'prover_aborted']);
   });
 
   it('the page in the guide proves', async (t) => {
@@ -155,10 +256,11 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
   });
 
   it('proves with any number of shards, both kernels, and standard and folded keys, and blinds each proof anew', async (t) => {
-    const { site, page } = await open(t, { '/folded.zkey': files.folded }, null);
+    const { page } = await open(t, { '/folded.zkey': files.folded }, null);
     const proofs = new Set<string>();
     for (const threads of [1, 3]) {
-      if (threads === 3) site.files['/zkraft/fma2.wasm'] = undefined;
+      // The prover detects relaxed SIMD with this function.
+      if (threads === 3) await page.evaluate('void (WebAssembly.validate = () => false)');
       await start(page, { threads });
       for (const zkey of ['circuit.zkey', 'folded.zkey', 'circuit.zkey']) {
         const claim = await prove(page, { ...CIRCUIT, zkey });
@@ -283,6 +385,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
       '/square.wasm': square.wasm,
       '/wrong.zkey': changed(({ sections }) => void sections.c.set(g1ToMontgomery([G1.generator]), 64 * 5)),
     });
+    await prove(page);
     const cases: [circuit: object, code: string, message: RegExp, input?: Record<string, string>][] = [
       [{ zkey: 'none.zkey?token=secret' }, 'file_not_found', /^zkey cannot .* http:\S+\/none\.zkey: HTTP status 404/],
       [{ wasm: 'none.wasm' }, 'file_not_found', /^wasm cannot be downloaded/],
@@ -301,8 +404,10 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
       assertFailure(await fail(page, circuit, input), code, message);
       const { claim, phases } = await phasesOf(page);
       await assertValid(claim);
-      if (input) assert.equal(phases, 'download,prove', 'a wrong input must not unload the key');
+      if (code !== 'self_check_failed') assert.equal(phases, 'download,prove', `${code} must not unload the key`);
     }
+    assert.equal((await page.evaluate((c) => failureOf(prover.proveWitness(c, 'none.wtns')), CIRCUIT)).field, 'wtns');
+    assert.equal((await phasesOf(page)).phases, 'download,prove', 'a missing witness must not unload the key');
     assert.ok(!site.requests.join().includes(INPUT.a));
   });
 
@@ -415,8 +520,14 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     const create = (page: Page, options = {}) => page.evaluate((o) => failureOf(zkraft.createProver(o)), options);
     const { site, page } = await open(t, {}, null);
     const workers: [Resource | undefined, RegExp][] = [
-      [undefined, /prover-worker\.js is missing or blocked/],
-      ['<!doctype html>', /missing or blocked/],
+      [
+        undefined,
+        /"script-src 'self' 'wasm-unsafe-eval'" forbids workers from blob: URLs, and .* status 404.*assetsUrl/,
+      ],
+      [
+        (response) => response.setHeader('content-type', 'text/html').end('<!doctype html>'),
+        /not served as JavaScript/,
+      ],
       ['postMessage({ version: "0.1.0" })', /is not the worker of zkraft/],
     ];
     for (const [worker, message] of workers) {
@@ -425,11 +536,29 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     }
     assertFailure(await create(page, { assetsUrl: 'nowhere' }), 'backend_unavailable', /\/nowhere\/.*assetsUrl/);
     assertFailure(await create(page, { threads: 0 }), 'config_invalid', /^threads is 0/);
-    for (const policy of ["worker-src 'none'", "script-src 'self'"]) {
+    assertFailure(
+      await create(page, { assetsUrl: 'http://localhost:1' }),
+      'backend_unavailable',
+      /not on the page's origin/,
+    );
+    const policies = [
+      [
+        "default-src 'self' 'wasm-unsafe-eval'; child-src 'none'",
+        /"child-src 'none'" forbids .* set worker-src 'self' blob:/,
+      ],
+      ["script-src 'self'", /allow 'wasm-unsafe-eval'/],
+      ["require-trusted-types-for 'script'", /require-trusted-types-for.*Trusted Types policy/],
+      ["worker-src 'self'", /"worker-src 'self'" forbids .*Cross-Origin-Embedder-Policy/],
+    ] as const;
+    for (const [policy, message] of policies) {
       const strict = await serveSite({}, policy);
       t.after(strict.close);
+      if (policy.startsWith('worker-src')) {
+        strict.intercept = (path, response) =>
+          void (path === '/index.html' && response.setHeader('cross-origin-embedder-policy', 'require-corp'));
+      }
       await page.goto(`${strict.url}/index.html`);
-      assertFailure(await create(page), 'backend_unavailable', /wasm-unsafe-eval/);
+      assertFailure(await create(page), 'backend_unavailable', message);
     }
     site.files[WORKER] = '// This worker never answers.';
     await page.clock.install();
@@ -440,7 +569,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     await until(() => page.workers().length === 0, 'the workers to end');
   });
 
-  it('proves with its files on another origin', async (t) => {
+  it('proves with its script on another origin', async (t) => {
     const [cdn, site] = [
       await serveSite({}),
       await serveSite({ '/circuit.zkey': files.zkey, '/circuit.wasm': files.wasm }, ''),
@@ -451,7 +580,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     await page.evaluate(`import('${cdn.url}/zkraft/prover.js').then((module) => void (globalThis.zkraft = module))`);
     await start(page, {});
     await assertValid(await prove(page));
-    assert.deepEqual([cdn.paths.includes(WORKER), site.paths.includes(WORKER)], [true, false]);
+    assert.deepEqual(cdn.paths, ['/zkraft/prover.js']);
   });
 
   it('no memory of a worker holds the secret after a proof or a failed one [mutant:browser-keeps-scalars]', async (t) => {

@@ -12,6 +12,7 @@ export interface Failure {
   readonly remedy?: string;
 }
 
+/** This policy forbids workers from `blob:` URLs, so they start from a file, which a test can change. */
 const POLICY = "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'";
 const PAGE_SCRIPT = `
 import * as zkraft from './zkraft/prover.js';
@@ -28,9 +29,7 @@ export function serveSite(given: Readonly<Record<string, Resource>>, policy = PO
   const files = {
     '/index.html': '<!doctype html><title>prover</title><script type="module" src="page.js"></script>',
     '/page.js': PAGE_SCRIPT,
-    ...Object.fromEntries(
-      ['prover.js', 'prover-worker.js', 'fma2.wasm', 'int2.wasm'].map((name) => [`/zkraft/${name}`, builtFile(name)]),
-    ),
+    ...Object.fromEntries(['prover.js', 'prover-worker.js'].map((name) => [`/zkraft/${name}`, builtFile(name)])),
     ...given,
   };
   return startHost({ files, policy });
