@@ -26,6 +26,12 @@ const PORTABLE_BUNDLES = {
   'verifier-embedded': 'src/prover/verifier/embedded.js',
 };
 
+/**
+ * The packages that the CommonJS libraries include, because test runners could not load them otherwise. Jest has no
+ * `import()` without a flag, and Vitest's VM pools reject the ES module that lru-cache exports for `require`.
+ */
+const INCLUDED_PACKAGES = /^(@noble\/hashes|csv-parse|lru-cache|micro-eth-signer)(\/|$)/;
+
 /** The modules whose file in `dist/src` includes the packages that they import. Each must import nothing else. */
 const INLINING_MODULES = [
   // These packages are slow to load.
@@ -87,6 +93,9 @@ const { setImmediate, setTimeout, clearTimeout } = require('node:timers');
 const { TextDecoder, TextEncoder } = require('node:util');
 const crypto = require('node:crypto');
 const { URL } = require('node:url');
+// On Node 20, the sandbox of a test runner can lack these symbols, which \`using\` needs.
+const __dispose = Symbol.dispose ?? Symbol.for('nodejs.dispose');
+const __asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose');
 ${URL_OF}`;
 
 /**
@@ -105,11 +114,17 @@ function preserveModuleUrls(outdir) {
   return { name: 'preserve-module-urls', setup: (plugin) => plugin.onLoad({ filter: /\.js$/ }, load) };
 }
 
-/** Returns the options that include lru-cache. For `require`, it exports an ES module, which Vitest's VM pools reject. */
-const withLruCache = () => ({
-  alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
-  footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
-});
+/** A plugin that leaves every package external, except `INCLUDED_PACKAGES` and what they import. */
+const externalPackages = {
+  name: 'external-packages',
+  setup: (plugin) =>
+    plugin.onResolve({ filter: /^[^./]/ }, ({ path, importer, kind }) => {
+      const isIncluded =
+        INCLUDED_PACKAGES.test(path) ||
+        relative(plugin.initialOptions.absWorkingDir, importer).includes('node_modules');
+      return isIncluded || kind === 'entry-point' ? undefined : { external: true };
+    }),
+};
 
 /** Returns the licence notices of the packages to which the files in `paths` belong. */
 export function licenceNotices(root, paths) {
@@ -157,7 +172,8 @@ async function bundleCli(root) {
     format: 'esm',
     splitting: true,
     packages: 'external',
-    ...withLruCache(),
+    alias: { 'lru-cache': fileURLToPath(import.meta.resolve('lru-cache')) },
+    footer: { js: '/*! May include lru-cache, which is licensed under https://blueoakcouncil.org/license/1.0.0 */' },
     sourcemap: 'inline',
     plugins: [preserveModuleUrls(outdir)],
   });
@@ -230,10 +246,11 @@ async function bundleTiming(root) {
   return { inputs: [...inputs, `${directory}/tsconfig.json`], outputs };
 }
 
-/** Replaces a compiled module with one that includes its packages and their licence notices. */
-async function inlinePackages(root, module) {
-  const outfile = `dist/${module.replace(/\.ts$/, '.js')}`;
-  const result = await build(root, { entryPoints: [module], outfile, format: 'esm' });
+/** Like `build`, and appends the licence notices of the packages that `outfile` includes. */
+async function buildWithNotices(root, options) {
+  const { outfile } = options;
+  const result = await build(root, options);
+  if (!result.inputs.some((path) => path.includes('node_modules/'))) return result;
   // A bundle that includes the module keeps a comment of this form.
   const notices = `/*! ${licenceNotices(root, result.inputs).replaceAll('*/', '* /')}\n*/\n`;
   const code = readFileSync(join(root, outfile), 'utf8');
@@ -243,6 +260,10 @@ async function inlinePackages(root, module) {
   );
   return result;
 }
+
+/** Replaces a compiled module with one that includes its packages. */
+const inlinePackages = (root, module) =>
+  buildWithNotices(root, { entryPoints: [module], outfile: `dist/${module.replace(/\.ts$/, '.js')}`, format: 'esm' });
 
 /** Writes the verifier for edge runtimes, and the kernel module that it imports. */
 async function bundleEdge(root) {
@@ -336,13 +357,13 @@ export async function bundle(root, step) {
   });
   const forNode = (name, entry, options) =>
     step(name, () =>
-      build(root, {
+      buildWithNotices(root, {
         entryPoints: [`dist/${entry}`],
-        outfile: join(outdir, `${name}.cjs`),
+        outfile: `dist/bundles/${name}.cjs`,
         format: 'cjs',
         platform: 'node',
         target: 'node20.19',
-        packages: 'external',
+        plugins: [externalPackages],
         logOverride: { 'empty-import-meta': 'error' },
         ...options,
       }),
@@ -350,8 +371,8 @@ export async function bundle(root, step) {
   for (const [name, entry] of Object.entries(INSTALLED_BUNDLES)) {
     await forNode(name, entry, {
       banner: { js: prologue(name) },
-      ...withLruCache(),
-      plugins: [preserveModuleUrls(outdir)],
+      define: { 'Symbol.dispose': '__dispose', 'Symbol.asyncDispose': '__asyncDispose' },
+      plugins: [externalPackages, preserveModuleUrls(outdir)],
     });
   }
   for (const [name, entry] of Object.entries(PORTABLE_BUNDLES)) {

@@ -352,12 +352,15 @@ function select(logs: readonly Log[], { address, topics }: LogFilter): Log[] {
     });
 }
 
+/** Decodes `0x` and hexadecimal digits. Under jsdom, the libraries for hashes and the ABI reject a `Buffer`. */
+export const bytesOfHex = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex.slice(2), 'hex'));
+
 /** Tests a block's 2048-bit bloom filter, in which each address and topic sets three bits (Yellow Paper, 4.4.1). */
 async function mayMatch(logsBloom: string, { address, topics }: LogFilter): Promise<boolean> {
   const { keccak_256: keccak } = await import('@noble/hashes/sha3');
   const bloom = BigInt(`0x0${logsBloom.slice(2)}`);
   const contains = (value: string): boolean => {
-    const digest = Buffer.from(keccak(Buffer.from(value.slice(2), 'hex')));
+    const digest = Buffer.from(keccak(bytesOfHex(value)));
     return [0, 2, 4].every((offset) => (bloom >> BigInt(digest.readUInt16BE(offset) % 2048)) & 1n);
   };
   return [[address], ...topics].every((values) => values?.some(contains) ?? true);

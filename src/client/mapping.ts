@@ -1,6 +1,6 @@
 /** Mappings, which translate the events of a contract into changes of a tree. The preset and `--event` produce one too. */
-import { hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/core/index.ts';
-import type { Log, LogFilter } from './evm-node.ts';
+import { concatBytes, hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { bytesOfHex, type Log, type LogFilter } from './evm-node.ts';
 
 /**
  * An element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string.
@@ -179,7 +179,7 @@ export async function compileMapping(
   const selectors = [...selected.filter((topic) => topic !== null), ...(calldata?.slice(10).match(/.{64}/g) ?? [])];
   const tools: MappingTools = {
     hashLeaf: hash,
-    keccak256: (...words) => BigInt(toHex(keccak(Buffer.concat(words.map((word) => toWord(BigInt(word))))))),
+    keccak256: (...words) => BigInt(toHex(keccak(concatBytes(words.map((word) => toWord(BigInt(word))))))),
     zeroValue: BigInt(tree.zero_value),
   };
   return {
@@ -421,7 +421,7 @@ function toAbi({ type }: Parameter, value: unknown): unknown {
   if (/^u?int\d*$/.test(type)) return BigInt(value as MappedValue);
   if (type === 'bytes32' && typeof value === 'bigint') return toWord(value);
   const isBytes = /^bytes\d*$/.test(type) && /^0x([0-9a-f]{2})*$/i.test(String(value));
-  return isBytes ? Buffer.from(String(value).slice(2), 'hex') : value;
+  return isBytes ? bytesOfHex(String(value)) : value;
 }
 
 function encodeCall(text: string, args: readonly unknown[], abi: Abi, reject: Reject): string {

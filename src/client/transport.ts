@@ -150,7 +150,8 @@ export function withQuery(path: string, parameters: object): string {
       for (const [field, text] of Object.entries(value)) query.set(`${name}.${field}`, String(text));
     } else if (value !== undefined) query.set(name, String(value));
   }
-  return query.size > 0 ? `${path}?${query}` : path;
+  // The jsdom of Jest 29 has no `query.size`.
+  return String(query) === '' ? path : `${path}?${query}`;
 }
 
 /**

@@ -30,7 +30,11 @@ export interface FileAccess {
 
 export const WEB_FILES: FileAccess = {
   async open(file, field) {
-    if (ArrayBuffer.isView(file)) return { bytes: file.length, read: async (start, end) => file.subarray(start, end) };
+    if (ArrayBuffer.isView(file)) {
+      // Under jsdom, the hash function rejects a `Buffer`.
+      const view = new Uint8Array(file.buffer, file.byteOffset, file.byteLength);
+      return { bytes: view.length, read: async (start, end) => view.subarray(start, end) };
+    }
     if (typeof file === 'string' || typeof file?.arrayBuffer !== 'function') {
       const message = `${field} must be a Blob or a Uint8Array`;
       const remedy = 'to pass a path, import createClient from zkraft/client/node';

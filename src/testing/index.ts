@@ -123,9 +123,7 @@ export async function startNetwork(options: NetworkOptions = {}): Promise<TestNe
   // Otherwise the tests would report only that the gateway cannot be reached.
   const report = (error: Error) => isStopping || process.stderr.write(`zkraft/testing: ${error.message}\n`);
   void exited.then(report, report);
-  // In the module sandbox of Jest on Node 20, `Symbol` lacks the property that Node adds.
-  const dispose: typeof Symbol.asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose');
-  return { url, client: createClient({ url }), stop, [dispose as typeof Symbol.asyncDispose]: stop };
+  return { url, client: createClient({ url }), stop, [Symbol.asyncDispose]: stop };
 }
 
 function flagsOf({ databaseUrl, depths, settings }: NetworkOptions, dataDir: string): string[] {

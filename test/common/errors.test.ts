@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { runInNewContext } from 'node:vm';
 import { createClient } from '../../src/client/index.ts';
 import { errorResponse } from '../../src/common/http/error-response.ts';
 import { ZkraftError } from '../../src/common/index.ts';
@@ -57,4 +58,10 @@ test("a peer's unknown, malformed or oversized remedy and details are dropped", 
     ];
     for (const error of errors) assert.deepEqual(error.toJSON(), general.toJSON());
   }
+});
+
+test('an error of another realm keeps its message, and a failed allocation is recognized', () => {
+  const from = (message: string) => ZkraftError.from(runInNewContext('new RangeError(message)', { message }));
+  assert.equal(from('too long').problem, 'too long');
+  assert.equal(from('Array buffer allocation failed').code, 'out_of_memory');
 });

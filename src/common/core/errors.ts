@@ -199,13 +199,17 @@ export class ZkraftError extends Error {
   static from(thrown: unknown): ZkraftError {
     if (thrown instanceof ZkraftError) return thrown;
     // An error that is not an instance of this class can still carry a known `code` and a `field`. Preserve both.
-    if (thrown instanceof Error && 'code' in thrown && typeof thrown.code === 'string' && isErrorCode(thrown.code)) {
+    if (isError(thrown) && 'code' in thrown && typeof thrown.code === 'string' && isErrorCode(thrown.code)) {
       const field = 'field' in thrown && typeof thrown.field === 'string' ? thrown.field : undefined;
       return new ZkraftError(thrown.code, thrown.message, { cause: thrown, ...(field ? { field } : {}) });
     }
     return allocationError(thrown) ?? new ZkraftError('internal', messageOf(thrown), { cause: thrown });
   }
 }
+
+/** Under Jest, the errors of Node's own modules belong to another realm, so `instanceof` alone misses them. */
+const isError = (thrown: unknown): thrown is Error =>
+  thrown instanceof Error || Object.prototype.toString.call(thrown) === '[object Error]';
 
 /** The messages of V8, SpiderMonkey and JavaScriptCore for a failure to create or grow a memory or an ArrayBuffer. */
 const ALLOCATION_FAILURE =
@@ -214,7 +218,7 @@ const ALLOCATION_FAILURE =
 /** Returns an `out_of_memory` error if `thrown` reports a failed memory allocation, and otherwise undefined. */
 export function allocationError(thrown: unknown): ZkraftError | undefined {
   // SpiderMonkey throws a string.
-  const message = thrown instanceof Error ? thrown.message : thrown;
+  const message = isError(thrown) ? thrown.message : thrown;
   if (typeof message !== 'string' || !ALLOCATION_FAILURE.test(message)) return undefined;
   return new ZkraftError(
     'out_of_memory',
@@ -236,10 +240,7 @@ export function requireObject(value: unknown, field: string, expected: string): 
   throw new ZkraftError('usage', `${field} is missing or has the wrong type`, { field, remedy: `pass ${expected}` });
 }
 
-/**
- * Returns the `code` property of a thrown value, such as `ENOENT`. The value need not be an instance of `Error`,
- * because under Jest the errors of Node's own modules belong to another realm.
- */
+/** Returns the `code` property of any thrown value, such as `ENOENT`. */
 export const systemCodeOf = (thrown: unknown): unknown => (thrown as { code?: unknown } | null | undefined)?.code;
 
 /** Returns why `fetch` rejected a server's certificate, if that caused `error`. Browsers do not give the reason. */
@@ -253,13 +254,13 @@ export function certificateFault(error: { readonly cause?: unknown }): 'untruste
 }
 
 /** Returns the message of an `Error`, or any other thrown value as a string. */
-export const messageOf = (thrown: unknown): string => (thrown instanceof Error ? thrown.message : String(thrown));
+export const messageOf = (thrown: unknown): string => (isError(thrown) ? thrown.message : String(thrown));
 
 /**
  * Describes a `JSON.parse` error by its position only, because the error's own message quotes the parsed text, which
  * may be private.
  */
 export function describeJsonError(thrown: unknown): string {
-  const match = thrown instanceof Error ? /at position (\d+)/.exec(thrown.message) : null;
+  const match = isError(thrown) ? /at position (\d+)/.exec(thrown.message) : null;
   return match ? `syntax error at character ${match[1]}` : 'it is truncated or malformed';
 }

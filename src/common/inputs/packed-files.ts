@@ -99,6 +99,8 @@ export async function unpackFile(path: string, kind?: PackedKind, options: Unpac
   } catch (error) {
     copy?.close();
     throw diskFailure(error, `the unpacked copy of ${path} in ${tmpdir()} (TMPDIR)`, 'file_invalid');
+  } finally {
+    unpacker.close();
   }
 }
 
@@ -122,8 +124,8 @@ const chunkLetterOf = (head: Buffer): string | undefined => /^zky([b-k])/.exec(h
 /** Finds the compression of a file, and returns the first bytes of its content. */
 async function inspect(source: Source): Promise<{ head: Buffer; compression: Compression }> {
   const peek = async (compression: Compression) => {
-    using reader = new ContentReader(source, compression);
-    return { head: await reader.upTo(FILE_HEAD_BYTES), compression };
+    const reader = new ContentReader(source, compression);
+    return { head: await reader.upTo(FILE_HEAD_BYTES).finally(() => reader.close()), compression };
   };
   const plain = await peek(undefined);
   if (plain.head[0] === 0x1f && plain.head[1] === 0x8b) return await peek('gzip');
@@ -227,7 +229,7 @@ class ContentReader {
     throw new ZkraftError('artifact_too_large', message, { field });
   }
 
-  [Symbol.dispose](): void {
+  close(): void {
     this.#stream.destroy();
   }
 }
@@ -248,6 +250,7 @@ class Unpacker {
   readonly #bytesMax: number;
   #openedBytes = 0;
   #declaredBytes = 0;
+  #reader: ContentReader | undefined;
 
   constructor(sources: readonly Source[], options: UnpackOptions) {
     this.#sources = sources;
@@ -262,14 +265,14 @@ class Unpacker {
 
   /** Unpacks a WebAssembly module, which does not declare its length. */
   async *module(): AsyncGenerator<Buffer> {
-    using reader = await this.#open(0);
+    const reader = await this.#open(0);
     yield* reader.blocksUpTo(this.#bytesMax);
     await reader.end(this.#limit);
   }
 
   /** Unpacks a .zkey or .r1cs file. */
   async *container(): AsyncGenerator<Buffer> {
-    using reader = await this.#open(0);
+    const reader = await this.#open(0);
     const header = await reader.take(12);
     yield header;
     // The parser rejects a larger count anyway, and millions of empty sections would take hours to copy.
@@ -288,7 +291,7 @@ class Unpacker {
     yield Buffer.concat([Buffer.from('zkey'), uint32(1), uint32(CHUNK_LETTERS.length)]);
     let expected: KeyShape | undefined;
     for (const [i, letter] of CHUNK_LETTERS.entries()) {
-      using reader = await this.#open(i);
+      const reader = await this.#open(i);
       const mismatch = (reason: string): ZkraftError => {
         const message = `${reader.source.path} ${reason}`;
         const remedy = 'download all ten chunks from the same release';
@@ -316,7 +319,13 @@ class Unpacker {
     }
   }
 
+  /** Closes the file that is being read. */
+  close(): void {
+    this.#reader?.close();
+  }
+
   async #open(index: number): Promise<ContentReader> {
+    this.close();
     const source = this.#sources[index] as Source;
     const { signal, onProgress } = this.#options;
     const { head, compression } = await inspect(source);
@@ -326,10 +335,11 @@ class Unpacker {
     }
     const start = this.#openedBytes;
     this.#openedBytes += source.bytes;
-    return new ContentReader(source, compression, (position) => {
+    this.#reader = new ContentReader(source, compression, (position) => {
       if (signal?.aborted) throw new ZkraftError('cancelled', `unpacking ${source.path} was interrupted`);
       onProgress?.((start + position) / this.#packedBytes);
     });
+    return this.#reader;
   }
 
   /** Decodes the length of a section, and counts it against the limit before any of it is written. */

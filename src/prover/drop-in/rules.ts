@@ -166,9 +166,8 @@ export class Groth16Rules {
         admitInsecureKey: () => this.#admitInsecureKey(),
         onStage: (stage) => logger?.debug?.(`Starting the ${stage} stage`),
       });
-      // Under Jest, objects received from a thread have the prototypes of another realm, so a caller's `toStrictEqual`
-      // assertion would fail without a copy.
-      return result && JSON.parse(JSON.stringify({ proof: result.proof, publicSignals: result.publicSignals }));
+      // The types of snarkjs have mutable arrays, and nothing else refers to these.
+      return result && ({ proof: result.proof, publicSignals: result.publicSignals } as unknown as ProofWithSignals);
     } catch (error) {
       if (hasCode(error, 'zkey_curve_unsupported')) return undefined;
       throw error;

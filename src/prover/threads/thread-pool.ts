@@ -111,7 +111,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       const entry = this.#running.get(message?.id);
       if (entry === undefined) return;
       try {
-        deliverEvent(entry, message.event);
+        deliverEvent(entry, inThisRealm(message.event));
       } catch (error) {
         // An exception from the caller's event listener fails the call.
         this.#cancel(entry, ZkraftError.from(error));
@@ -247,7 +247,7 @@ export class ThreadPool<Calls, Event = never> implements Executor<Calls, Event> 
       this.#piscina.options.maxThreads = Math.max(this.#piscina.minThreads, this.#running.size);
       this.#post(next)
         .then(
-          (response) => this.#onResponse(next, response),
+          (response) => this.#onResponse(next, inThisRealm(response)),
           (cause: unknown) => this.#onThreadLost(next, cause),
         )
         .finally(() => {
@@ -382,6 +382,17 @@ export function enqueue<Entry extends { options: CallOptions; queuedAtMs: number
 }
 
 const jobOf = <Calls, Event>(entry: Queued<Calls, Event>): object => entry.options.job ?? entry;
+
+/**
+ * Under Jest, the objects in a thread's message have the prototypes of another realm, so `toStrictEqual` would fail on a
+ * proof. Returns a copy of such arrays and plain objects, and any other value unchanged.
+ */
+function inThisRealm<T>(value: T): T {
+  if (value instanceof Object) return value;
+  if (Array.isArray(value)) return Array.from(value, inThisRealm) as T;
+  if (Object.prototype.toString.call(value) !== '[object Object]') return value;
+  return Object.fromEntries(Object.entries(value as object).map(([key, item]) => [key, inThisRealm(item)])) as T;
+}
 
 function deliverEvent<Calls, Event>(entry: Queued<Calls, Event>, event: Event): void {
   entry.eventsDelivered += 1;

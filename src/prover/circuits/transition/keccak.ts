@@ -9,4 +9,8 @@ import { bytesToHex, hexToBytes } from '@noble/hashes/utils';
 export const keccakOfHex = (hex: string): string => bytesToHex(keccak_256(hexToBytes(hex)));
 
 /** Returns the selector of a Solidity function as 8 hexadecimal digits. */
-export const selectorOf = (signature: string): string => bytesToHex(keccak_256(signature)).slice(0, 8);
+export function selectorOf(signature: string): string {
+  // A signature is ASCII, and jsdom has no TextEncoder.
+  const bytes = Uint8Array.from(signature, (char) => char.charCodeAt(0));
+  return bytesToHex(keccak_256(bytes)).slice(0, 8);
+}
