@@ -28,8 +28,9 @@ jobs:
       - uses: ./.github/actions/setup
       - run: apt-get install -y -qq --no-install-recommends firefox-esr iproute2 nftables systemd webkit2gtk-driver xvfb
       - run: npm run gpu:adapters
+      - run: micromamba create -q -y -p "$PWD/.cache/node24" --override-channels -c conda-forge nodejs=24
       # The tests of the containers need root on a host with cgroup v1, which hosted runners lack.
-      - run: npm run test:${{ matrix.tier }} -- --shard ${{ matrix.shard }} --exclude test/docker/ --no-skip --seed $(((SEED - 1) % 1000000000 + 1))
+      - run: ZKRAFT_TEST_NODES="$PWD/.cache/node24/bin/node" npm run test:${{ matrix.tier }} -- --shard ${{ matrix.shard }} --exclude test/docker/ --no-skip --seed $(((SEED - 1) % 1000000000 + 1))
         env:
           # Repeating a failed job keeps its seed, so that new cases cannot hide the failure.
           SEED: ${{ matrix.tier == 'nightly' && github.run_id || 1 }}

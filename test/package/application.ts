@@ -24,7 +24,10 @@ const HANG_TIMEOUT_MS = 480_000;
 
 export type PackageName = 'zkraft' | '@zkraft/client' | '@zkraft/prover' | '@zkraft/snarkjs';
 
-const NPM_FLAGS = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
+/** The Node.js executables with which to run installed packages. ZKRAFT_TEST_NODES adds others, separated by commas. */
+export const NODES = [process.execPath, ...(process.env.ZKRAFT_TEST_NODES?.split(',') ?? [])];
+
+export const NPM_FLAGS = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
 
 const tarballOf = (name: PackageName): string => `${name.replace('@', '').replace('/', '-')}-${VERSION}.tgz`;
 

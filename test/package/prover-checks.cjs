@@ -1,88 +1,119 @@
-// One check for each export of `@zkraft/prover`. prover.release.test.ts runs them in an application, and writes their files.
+/** Uses every export of `@zkraft/prover`, through watch.cjs. check-files.ts writes the files. */
 const assert = require('node:assert/strict');
 const { mkdtempSync, readFileSync } = require('node:fs');
 
-/** Runs the checks on the imported package, and prints the proofs that they made. */
-module.exports = async function check(zk) {
-  const expected = JSON.parse(readFileSync('expected.json', 'utf8'));
+/** This many entries start the hashing threads. */
+const THREADED_ENTRIES = 4096;
+
+async function collect(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
+}
+
+/** Returns the path of a folded key. */
+async function checkCeremony(zk) {
   const directory = mkdtempSync('keys-');
   const key = (step) => `${directory}/${step}.zkey`;
   const files = { r1cs: 'circuit.r1cs', ptau: 'pot.ptau' };
-  const claims = [];
-  const keep = ({ verificationKey }, { proof, publicSignals }) => claims.push([verificationKey, publicSignals, proof]);
-  let prover;
-  let store;
+  await zk.initCeremony({ ...files, out: key(0) });
+  await zk.contributeToKey({ zkey: readFileSync(key(0)), out: key(1), name: 'Alice' });
+  await zk.applyBeacon({ zkey: key(1), out: key(2), hash: Uint8Array.of(1), iterationsExp: 10 });
+  await zk.foldKey({ zkey: key(2), r1cs: files.r1cs, out: key(3) });
+  const { contributions, isFolded } = await zk.verifyCeremony({ ...files, zkey: key(3) });
+  assert.deepEqual([contributions.map(({ name }) => name), isFolded], [['Alice', undefined], true]);
+  await assert.rejects(zk.circuitFromFiles({ zkey: key(0) }), zk.ZkraftError);
+  return key(3);
+}
 
-  const checks = {
-    initCeremony: () => zk.initCeremony({ ...files, out: key(0) }),
-    contributeToKey: () => zk.contributeToKey({ zkey: key(0), out: key(1), name: 'Alice' }),
-    applyBeacon: () => zk.applyBeacon({ zkey: key(1), out: key(2), hash: Uint8Array.of(1), iterationsExp: 10 }),
-    foldKey: () => zk.foldKey({ zkey: key(2), r1cs: files.r1cs, out: key(3) }),
-    async verifyCeremony() {
-      const { contributions, isFolded } = await zk.verifyCeremony({ ...files, zkey: key(3) });
-      assert.deepEqual([contributions.map(({ name }) => name), isFolded], [['Alice', undefined], true]);
-    },
-    async createProver() {
-      prover = await zk.createProver({ threads: 2 });
-    },
-    async circuitFromFiles() {
-      const circuit = await zk.circuitFromFiles({ zkey: key(3), wasm: 'circuit.wasm' });
-      const result = await prover.prove(circuit, { a: 6n });
-      assert.equal(await prover.verify(circuit.verificationKey, result.proof, ['36']), true);
-      assert.equal(await prover.verify(circuit.verificationKey, result.proof, ['37']), false);
-      await assert.rejects(prover.prove(Promise.resolve(circuit), { a: 6n }), { field: 'circuit' });
-      keep(circuit, result);
-    },
-    ZkraftError: () => assert.rejects(zk.circuitFromFiles({ zkey: key(0) }), zk.ZkraftError),
-    async unpackFile() {
-      const file = await zk.unpackFile('circuit.zkey.gz');
-      assert.deepEqual(readFileSync(file.path), readFileSync('circuit.zkey'));
-      await file.close();
-    },
-    async openDirectoryArtifacts() {
-      store = await zk.openDirectoryArtifacts('.zkraft/artifacts');
-    },
-    async loadCircuit() {
-      const circuit = await zk.loadCircuit(store, 'merkle-4');
-      keep(circuit, await prover.proveMerkle(circuit, { leaves: [1n, 2n], leafIndex: 1, depth: 4, externalHash: 0n }));
-    },
-    async proveTransition() {
-      const circuit = await zk.loadCircuit(store, 'merkle-append-1-1');
-      const tree = await zk.MerkleTree.build({ leaves: [], depth: 1 });
-      const links = await tree.applyChanges([{ type: 'append', leaves: [5n] }], { circuits: [circuit.circuitId] });
-      for await (const link of zk.proveTransition(prover, links, () => circuit)) keep(circuit, link);
-    },
-    async MerkleTree() {
-      const leaves = Array.from({ length: expected.leafCount }, () => 1n);
-      assert.equal(`${(await zk.MerkleTree.build({ leaves, kind: 'lean', threads: 2 })).root}`, expected.root);
-    },
-    async pathToJson() {
-      const { root, siblings } = zk.pathToJson((await zk.MerkleTree.build({ leaves: [1n, 2n], depth: 1 })).path(0));
-      assert.deepEqual([root, siblings], [expected.hash, ['2']]);
-    },
-    async LeafFile() {
-      const warnings = [];
-      const leaves = new zk.LeafFile('rows.csv', { column: 'address', onWarning: (text) => warnings.push(text) });
-      assert.equal((await zk.MerkleTree.build({ leaves })).leafCount, 1);
-      assert.match(warnings.join(), /checksum/);
-    },
-    async SparseMerkleTree() {
-      await assert.rejects(zk.SparseMerkleTree.build({ leaves: [1n] }), { code: 'wrong_tree_kind' });
-      const tree = await zk.SparseMerkleTree.build({ entries: [{ key: 1n, value: 2n }] });
-      assert.equal(`${tree.root}`, expected.sparseRoot);
-    },
-    async EntryFile() {
-      const tree = await zk.SparseMerkleTree.build({ entries: new zk.EntryFile('entries.csv') });
-      assert.equal(`${tree.root}`, expected.sparseRoot);
-    },
-    hashLeaf: () => assert.equal(`${zk.hashLeaf([1, 2])}`, expected.hash),
-    createLeafHash: async () => assert.equal(`${(await zk.createLeafHash())([1, 2])}`, expected.hash),
-    parsePublicSignals: () => assert.deepEqual(zk.parsePublicSignals([36n]), ['36']),
-  };
+async function checkTrees(zk, watch, expected) {
+  const leaves = Array.from({ length: expected.leafCount }, () => 1n);
+  const { signal } = new AbortController();
+  const large = await watch(zk.MerkleTree).build({ leaves, kind: 'lean', threads: 2, signal });
+  assert.equal(`${large.root}`, expected.root);
 
-  const exported = Object.keys(zk).filter((name) => !['default', 'module.exports'].includes(name));
-  assert.deepEqual(exported.sort(), Object.keys(checks).sort());
-  for (const run of Object.values(checks)) await run();
+  const tree = watch(await zk.MerkleTree.build({ leaves: [7n], depth: 1 }));
+  await tree.append([8n]);
+  await tree.remove(0);
+  await tree.update([0, 1].map((leafIndex) => ({ leafIndex, leaf: BigInt(leafIndex + 1) })));
+  assert.deepEqual([tree.leaf(1), tree.indexOf('2'), tree.leafCount, tree.sequence], [2n, 1, 2, 5]);
+  assert.deepEqual([`${tree.root}`, tree.depth, tree.shape.kind, tree.backend], [expected.hash, 1, 'fixed', 'wasm']);
+  assert.deepEqual(zk.pathToJson(tree.path(0)).siblings, ['2']);
+  assert.equal(`${tree.circuitInput(0).root}`, expected.hash);
+  await assert.rejects(tree.applyChanges([{ type: 'append', leaves: [5n] }], { circuits: ['merkle-append-1-1'] }), {
+    code: 'tree_full',
+  });
+
+  const warnings = [];
+  const rows = new zk.LeafFile('rows.csv', { column: 'address', onWarning: (text) => warnings.push(text) });
+  assert.equal((await zk.MerkleTree.build({ leaves: watch(rows) })).leafCount, 1);
+  assert.match(warnings.join(), /checksum/);
+
+  await assert.rejects(zk.SparseMerkleTree.build({ leaves: [1n] }), { code: 'wrong_tree_kind' });
+  const sparse = watch(await watch(zk.SparseMerkleTree).build({ entries: watch(new zk.EntryFile('entries.csv')) }));
+  await sparse.set(
+    Array.from({ length: THREADED_ENTRIES }, (_, i) => ({ key: BigInt(i + 2), value: 1n })),
+    { threads: 2 },
+  );
+  await sparse.delete(Array.from({ length: THREADED_ENTRIES }, (_, i) => BigInt(i + 2)));
+  assert.deepEqual([`${sparse.root}`, sparse.size, sparse.depth], [expected.sparseRoot, 1, sparse.shape.depth]);
+  assert.deepEqual(await sparse.entries(), [{ key: 1n, value: 2n }]);
+  assert.equal((await sparse.lookup(1n)).value, 2n);
+  assert.equal(`${(await sparse.circuitInput(1n)).root}`, expected.sparseRoot);
+
+  assert.equal(`${zk.hashLeaf([1, 2])}`, expected.hash);
+  assert.equal(`${(await zk.createLeafHash())([1, 2])}`, expected.hash);
+}
+
+/** Returns proofs, each as the arguments of `groth16.verify`. */
+async function checkProofs(zk, watch, zkey) {
+  const internalMembers = ['slots', 'usage', 'gpuFailure', 'loadedCircuits', 'warmVerifier', 'verifyPacked'];
+  const prover = watch(await zk.createProver({ threads: 2 }), internalMembers);
+  assert.deepEqual([prover.backend, prover.threads, prover.device], ['wasm', 2, undefined]);
+  assert.match(prover.kernel, /^(fma2|int2)$/);
+  const options = { signal: new AbortController().signal };
+
+  const circuit = await zk.circuitFromFiles({ zkey, wasm: readFileSync('circuit.wasm') });
+  const key = circuit.verificationKey;
+  await prover.warm(circuit, options);
+  const { proof, publicSignals } = await prover.prove(circuit, { a: 6n }, options);
+  // The comparison fails for an object of another realm, like `toStrictEqual` in an application's test.
+  assert.deepEqual([proof, publicSignals], [JSON.parse(JSON.stringify(proof)), zk.parsePublicSignals([36n])]);
+  assert.deepEqual((await prover.proveWitness(circuit, 'circuit.wtns', options)).publicSignals, ['36']);
+  const [item] = await collect(prover.proveBatch(circuit, [{ a: 5 }], options));
+  assert.deepEqual(item.result.publicSignals, ['25']);
+  await assert.rejects(prover.prove(circuit, { b: 6n }), zk.ZkraftError);
+  await assert.rejects(prover.prove(Promise.resolve(circuit), { a: 6n }), { field: 'circuit' });
+  assert.equal(await prover.verify(key, proof, ['36'], options), true);
+  const invalid = await prover.verifyBatch(key, [{ proof, publicSignals: ['37'] }], options);
+  assert.deepEqual(
+    invalid.map(({ index }) => index),
+    [0],
+  );
+
+  const store = await zk.openDirectoryArtifacts('.zkraft/artifacts');
+  const merkle = await zk.loadCircuit(store, 'merkle-4');
+  const statement = { leaves: [1n, 2n], depth: 4, externalHash: 0n };
+  const member = await prover.proveMerkle(merkle, { ...statement, leafIndex: 1 }, options);
+  const batch = await collect(prover.proveMerkleBatch(merkle, { ...statement, leafIndices: [1, 1] }, options));
+  assert.deepEqual(batch[1].result.publicSignals, member.publicSignals);
+
+  const append = await zk.loadCircuit(store, 'merkle-append-1-1');
+  const tree = await zk.MerkleTree.build({ leaves: [], depth: 1 });
+  const links = await tree.applyChanges([{ type: 'append', leaves: [5n] }], { circuits: [append.circuitId] });
+  const [link] = await collect(zk.proveTransition(prover, links, () => append));
   await prover.close();
-  console.log(JSON.stringify(claims));
+  return [
+    [key, publicSignals, proof],
+    [merkle.verificationKey, member.publicSignals, member.proof],
+    [append.verificationKey, link.publicSignals, link.proof],
+  ];
+}
+
+exports.prover = async (zk, watch) => {
+  const file = watch(await zk.unpackFile('circuit.zkey.gz'));
+  assert.deepEqual(readFileSync(file.path), readFileSync('circuit.zkey'));
+  file.close();
+  await checkTrees(zk, watch, JSON.parse(readFileSync('expected.json', 'utf8')));
+  return await checkProofs(zk, watch, await checkCeremony(zk));
 };

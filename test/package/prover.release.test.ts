@@ -3,48 +3,24 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
-import { gzipSync } from 'node:zlib';
-import { poseidon2, poseidon3 } from 'poseidon-lite';
+import { poseidon2 } from 'poseidon-lite';
 import { semaphorePathSignals } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { withPtau } from '../support/ceremonies.ts';
-import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
 import { semaphoreKeys } from '../support/foreign-packages.ts';
 import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
 import { AVX2_SKIP } from '../support/kernels.ts';
-import { putBuiltInKeys, putMerkleKeys } from '../support/shared-keys.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { Application } from './application.ts';
+import { writeCheckFiles } from './check-files.ts';
 
 const NAME = '@zkraft/prover';
-/** A tree of this depth has enough blocks to start the hashing threads. */
-const TREE_DEPTH = 14;
 
 const app = new Application({ [NAME]: NAME });
 const installed = (path: string): string => readFileSync(app.path(`node_modules/${NAME}/${path}`), 'utf8');
 
 before(async () => {
   await app.install([]);
-  const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
-  const { zkey } = await cachedSetup(r1cs);
-  await putBuiltInKeys(await putMerkleKeys(app.path('.zkraft/artifacts'), [4]), 'merkle-append-1-1');
-  let root = 1n;
-  for (let level = 0; level < TREE_DEPTH; level++) root = poseidon2([root, root]);
-  const [hash, sparseRoot] = [`${poseidon2([1, 2])}`, `${poseidon3([1, 2, 1])}`];
-  for (const [name, contents] of Object.entries({
-    'checks.cjs': readFileSync(new URL('./prover-checks.cjs', import.meta.url)),
-    'circuit.r1cs': r1cs,
-    'circuit.wasm': wasm,
-    'circuit.zkey': zkey,
-    'circuit.zkey.gz': gzipSync(zkey),
-    'entries.csv': 'key,value\n1,2\n',
-    'expected.json': JSON.stringify({ leafCount: 2 ** TREE_DEPTH, root: `${root}`, hash, sparseRoot }),
-    'pot.ptau': (await withPtau(r1cs)).ptau,
-    // The checksum of this address is wrong.
-    'rows.csv': `address,amount\n0x${'aB'.repeat(20)},1\n`,
-  })) {
-    app.write(name, contents);
-  }
+  await writeCheckFiles(app);
 });
 after(() => app.remove());
 after(closeSnarkjs);
@@ -83,11 +59,12 @@ it('the installation has at most 8 MB, no GPL package and no install script', as
   assert.match(await app.check('publint', NAME, '--strict'), /All good/);
 });
 
-for (const [file, program] of Object.entries({
-  'exports.mjs': `import * as zk from '${NAME}'; import check from './checks.cjs'; await check(zk);`,
-  'exports.cjs': `require('./checks.cjs')(require('${NAME}'));`,
+for (const [file, imports] of Object.entries({
+  'exports.mjs': `import { useAll } from './watch.cjs'; import { prover } from './prover-checks.cjs'; import * as zk from '${NAME}';`,
+  'exports.cjs': `const { useAll } = require('./watch.cjs'), { prover } = require('./prover-checks.cjs'), zk = require('${NAME}');`,
 })) {
   it(`${file} uses every export, and snarkjs verifies its proofs`, async () => {
+    const program = `${imports} useAll(zk, prover).then((claims) => console.log(JSON.stringify(claims)));`;
     const claims: Parameters<typeof snarkjsVerify>[] = JSON.parse(await app.node(app.write(file, program)));
     assert.equal(claims.length, 3);
     for (const claim of claims) assert.equal(await snarkjsVerify(...claim), true);

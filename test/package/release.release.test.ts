@@ -1,16 +1,12 @@
-/**
- * Checks that the package is ready to publish. ZKRAFT_TEST_NODES lists further Node.js executables, separated by
- * commas, with which to run the installed package.
- */
+/** Checks that the package is ready to publish. */
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { TestProcess } from '../support/network/process.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
-import { Application } from './application.ts';
+import { Application, NODES } from './application.ts';
 
 const MAIN = 'node_modules/.bin/zkraft';
-const NODES = [process.execPath, ...(process.env.ZKRAFT_TEST_NODES?.split(',') ?? [])];
 
 const PROGRAM = `
 import { createClient } from 'zkraft/client';

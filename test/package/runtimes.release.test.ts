@@ -1,14 +1,27 @@
 /**
  * Runs the installed packages in each runtime, test runner and framework that docs/guides/prove-locally.md lists. Every
- * row makes the calls of runtime-checks.cjs, against a real network. Needs Linux on x64 and the npm registry.
+ * row makes the calls of runtime-checks.cjs, against a real network. The test runners also use every export of the small
+ * packages, on each of `NODES`. Needs Linux on x64 and the npm registry.
  */
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { buildSync } from 'esbuild';
+import { BlockExport } from '../../src/client/block-export.ts';
+import { createClient } from '../../src/client/index.ts';
 import { groth16 } from '../../src/prover/drop-in/index.ts';
+import {
+  createProver,
+  loadCircuit,
+  MerkleTree,
+  openDirectoryArtifacts,
+  proveTransition,
+} from '../../src/prover/index.ts';
+import { hashRows } from '../../src/prover/trees/leaves.ts';
+import { Anvil } from '../support/anvil.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
@@ -18,17 +31,18 @@ import { TestProcess } from '../support/network/process.ts';
 import { serveFiles } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
+import { deploySemaphore } from '../support/semaphore-contract.ts';
 import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
+import { type StaticHost, startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { Application } from './application.ts';
+import { Application, NODES, NPM_FLAGS } from './application.ts';
+import { writeCheckFiles } from './check-files.ts';
 
 const TOOLS = [
   '@cloudflare/workerd-linux-64@1.20261211.1',
   '@deno/linux-x64-glibc@2.9.6',
   '@oven/bun-linux-x64@1.5.0',
   'happy-dom@21.0.4',
-  'jest@30.5.2',
-  'jest-environment-jsdom@30.5.2',
   'jsdom@24.1.3',
   'next@16.5.3',
   'react@19.3.1',
@@ -36,6 +50,10 @@ const TOOLS = [
   'vitest@3.2.7',
   'wrangler@4.80.0',
 ];
+
+/** Jest resolves its environments from its root directory, so each version is installed in a directory of its own. */
+const JEST_VERSIONS = ['29.7.0', '30.5.2'];
+const TEST_TIMEOUT_MS = 120_000;
 
 Object.assign(process.env, {
   DENO_NO_UPDATE_CHECK: '1',
@@ -61,17 +79,67 @@ const ALL = Object.keys(CHECKS) as Check[];
 const WEB: Check[] = ['client', 'verifier'];
 const expected = (names: Check[]): string => names.map((name) => CHECKS[name].result).join('\n');
 
-/** Returns the start of a program. It defines `run`, which resolves to the results of the checks. */
-function program(names: Check[], format: 'cjs' | 'esm' = 'esm', root = '.'): string {
-  const load = (name: string, module: string, binding = `* as ${name}`): string =>
-    format === 'cjs' ? `const ${name} = require('${module}');` : `import ${binding} from '${module}';`;
-  return `${load('checks', `${root}/runtime-checks.cjs`, 'checks')}
-    ${names.map((name) => load(name, CHECKS[name].module)).join('\n')}
-    const run = async () => [${names.map((name) => `await checks.${name}(${name})`)}].join('\\n');`;
+/** The checks that use every export of a module, with their files. */
+const EXPORT_CHECKS = {
+  client: { module: '@zkraft/client', file: 'client-checks.cjs' },
+  clientNode: { module: '@zkraft/client/node', file: 'client-checks.cjs' },
+  verifier: { module: '@zkraft/client/verifier', file: 'client-checks.cjs' },
+  prover: { module: '@zkraft/prover', file: 'prover-checks.cjs' },
+  snarkjs: { module: 'snarkjs', file: 'snarkjs-checks.cjs' },
+};
+type ExportCheck = keyof typeof EXPORT_CHECKS;
+
+const ALL_EXPORTS = Object.keys(EXPORT_CHECKS) as ExportCheck[];
+/** The original snarkjs cannot start its threads from another thread. */
+const WITHOUT_ORIGINAL = ALL_EXPORTS.filter((name) => name !== 'snarkjs');
+/** The checks that need neither the network nor the original snarkjs. */
+const LOCAL: Check[] = ['verifier', 'snarkjs', 'prover'];
+
+type Format = 'cjs' | 'esm';
+
+/** Returns a statement that loads a library, or the default export of a file. */
+function load(format: Format, name: string, module: string): string {
+  if (format === 'cjs') return `const ${name} = require('${module}');`;
+  return `import ${module.startsWith('.') ? '' : '* as '}${name} from '${module}';`;
 }
 
-const testFile = (names: Check[], format: 'cjs' | 'esm'): string =>
-  `${program(names, format)} test('checks', async () => expect(await run()).toBe(${JSON.stringify(expected(names))}), 300000);`;
+/** Returns the start of a program. It defines `run`, which resolves to the results of the checks. */
+function program(names: Check[], format: Format = 'esm', root = '.'): string {
+  return `${load(format, 'checks', `${root}/runtime-checks.cjs`)}
+    ${names.map((name) => load(format, name, CHECKS[name].module)).join('\n')}
+    const run = async () => ${resultsOf(names)};`;
+}
+
+const resultsOf = (names: Check[]): string => `[${names.map((name) => `await checks.${name}(${name})`)}].join('\\n')`;
+
+/**
+ * Returns a file with four tests, and one more for each of `exportChecks`. The first test starts the threads under fake
+ * timers. The globals are compared before any test loads the original snarkjs.
+ */
+function testFile(names: Check[], exportChecks: ExportCheck[], format: Format, root = '.'): string {
+  const runner = format === 'cjs' ? 'jest' : 'vi';
+  const loads = ALL_EXPORTS.flatMap((name) => [
+    load(format, `${name}Module`, EXPORT_CHECKS[name].module),
+    load(format, `${name}Checks`, `${root}/${EXPORT_CHECKS[name].file}`),
+  ]);
+  const testOf = (name: ExportCheck): string =>
+    exportChecks.includes(name)
+      ? `test('${name}', async () => void (await watch.useAll(${name}Module, ${name}Checks.${name})));`
+      : '';
+  return `${load(format, 'watch', `${root}/watch.cjs`)}
+    ${loads.join('\n')}
+    ${program(names, format, root)}
+    afterEach(() => void ${runner}.useRealTimers());
+    test('fake timers', async () => {
+      ${runner}.useFakeTimers();
+      expect(${resultsOf(LOCAL)}).toBe(${JSON.stringify(expected(LOCAL))});
+    });
+    ${WITHOUT_ORIGINAL.map(testOf).join('\n')}
+    test('own functions of the drop-in', () => snarkjsChecks.own(snarkjsModule));
+    test('globals', watch.assertNoAddedGlobals);
+    test('checks', async () => expect(await run()).toBe(${JSON.stringify(expected(names))}));
+    ${testOf('snarkjs')}`;
+}
 
 /** The environment that the guide gives. The client needs `fetch`, and the original snarkjs needs Node's APIs. */
 const JSDOM_WITH_NODE = `
@@ -79,7 +147,7 @@ module.exports = class extends require('jest-environment-jsdom').TestEnvironment
   customExportConditions = ['node'];
   constructor(...args) {
     super(...args);
-    Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder, setImmediate });
+    Object.assign(this.global, { fetch, AbortController, AbortSignal, TextDecoder, TextEncoder, setImmediate });
   }
 };`;
 
@@ -104,12 +172,15 @@ const config :Workerd.Config = (
 const app = new Application({
   zkraft: 'zkraft',
   '@zkraft/client': '@zkraft/client',
+  '@zkraft/prover': '@zkraft/prover',
   'external-client': '@zkraft/client',
   snarkjs: '@zkraft/snarkjs',
   'bundled-snarkjs': '@zkraft/snarkjs',
 });
 const dataDir = temporaryDirectory('runtimes');
 let dev: DevProcess;
+let chain: Anvil;
+let blockHost: StaticHost;
 
 function write(name: string, contents: string): string {
   mkdirSync(dirname(app.path(name)), { recursive: true });
@@ -127,9 +198,47 @@ async function get(server: TestProcess, url: string): Promise<string> {
   return await response.text();
 }
 
+/** Returns the address of a Semaphore contract whose first group has the members 1 and 2. */
+async function deployGroup() {
+  const semaphore = await deploySemaphore(chain);
+  await semaphore.send('createGroup');
+  await semaphore.send('addMembers', 0, [1n, 2n]);
+  return { rpcUrl: chain.url, address: semaphore.address };
+}
+
+/** Serves the blocks of a lean tree with the leaves 1 and 2. */
+async function serveBlocks(): Promise<StaticHost> {
+  const client = createClient({ url: dev.gatewayUrl });
+  const tree = await client.appendLeaves((await client.createTree({ kind: 'lean' })).tree_id, [1n, 2n]);
+  const blocks = await BlockExport.open(client, tree, app.path('blocks'), { hashRows });
+  await blocks.write(tree).finally(() => blocks.close());
+  return await startHost({ directories: [app.path('blocks')] });
+}
+
+async function proveAppend() {
+  const circuit = await loadCircuit(await openDirectoryArtifacts(app.path('.zkraft/artifacts')), 'merkle-append-1-1');
+  const tree = await MerkleTree.build({ leaves: [], depth: 1 });
+  const links = await tree.applyChanges([{ type: 'append', leaves: [5n] }], { circuits: [circuit.circuitId] });
+  await using prover = await createProver({ threads: 0 });
+  for await (const { link, proof } of proveTransition(prover, links, () => circuit)) {
+    return { link, proof, key: circuit.verificationKey };
+  }
+  assert.fail('the transition has no link');
+}
+
 before(async () => {
   await app.install(TOOLS);
-  dev = await startDev(dataDir, ['--cors-enabled=true', '--cors-allowed-origins=*'], [4]);
+  for (const version of JEST_VERSIONS) {
+    write(`jest-${version}/package.json`, '{}');
+    const packages = [`jest@${version}`, `jest-environment-jsdom@${version}`];
+    await app.run('npm', ['install', ...NPM_FLAGS, `--prefix=jest-${version}`, ...packages]);
+  }
+  chain = await Anvil.start();
+  dev = await startDev(
+    dataDir,
+    ['--cors-enabled=true', '--cors-allowed-origins=*', '--webhooks-allowed-private-addresses=127.0.0.1'],
+    [4],
+  );
   const { wasm, zkey, verificationKey: key } = await hostileCircuit('honest');
   const { proof } = await groth16.fullProve(
     BENIGN_INPUT,
@@ -137,10 +246,19 @@ before(async () => {
     app.write('product.zkey', zkey),
   );
   app.write('product.wtns', await snarkjsWtns(wasm, BENIGN_INPUT));
-  app.write('fixture.json', JSON.stringify({ url: dev.gatewayUrl, key, proof }));
+  await writeCheckFiles(app);
+  const transition = await proveAppend();
+  const contract = await deployGroup();
+  blockHost = await serveBlocks();
+  app.write(
+    'fixture.json',
+    JSON.stringify({ url: dev.gatewayUrl, key, proof, transition, contract, blocks: blockHost.url }),
+  );
   cpSync(new URL('./runtime-checks.cjs', import.meta.url), app.path('runtime-checks.cjs'));
 });
 after(async () => {
+  await blockHost?.close();
+  await chain?.stop();
   await dev?.stop('SIGINT');
   await removePrivatePostgres(`${dataDir}/postgres`);
   app.remove();
@@ -166,34 +284,56 @@ describe('runtimes', () => {
   }
 });
 
-describe('test runners', () => {
-  for (const [environment, names] of [
-    ['node', ALL],
-    ['jsdom', ['verifier', 'snarkjs', 'prover']],
-    ['./jsdom-with-node.cjs', ALL],
-  ] as [string, Check[]][]) {
-    it(`Jest runs ${names.join(', ')} in the environment ${environment}`, async () => {
-      write('jsdom-with-node.cjs', JSDOM_WITH_NODE);
-      const flags = ['--json', `--env=${environment}`, '--cacheDirectory=jest-cache'];
-      const report = await app.node('node_modules/.bin/jest', ...flags, write('jest.test.js', testFile(names, 'cjs')));
-      assert.equal(JSON.parse(report).numPassedTests, 1);
-    });
-  }
+for (const node of NODES) {
+  describe(`test runners on Node ${execFileSync(node, ['--version'], { encoding: 'utf8' }).trim()}`, () => {
+    for (const version of JEST_VERSIONS) {
+      for (const [environment, names, exportChecks] of [
+        ['node', ALL, ALL_EXPORTS],
+        ['jsdom', LOCAL, ['verifier', 'prover']],
+        ['./jsdom-with-node.cjs', ALL, ALL_EXPORTS],
+      ] as [string, Check[], ExportCheck[]][]) {
+        it(`Jest ${version} runs ${exportChecks.join(', ')} in the environment ${environment}, and exits by itself`, async () => {
+          const root = `jest-${version}`;
+          write(`${root}/jsdom-with-node.cjs`, JSDOM_WITH_NODE);
+          write(`${root}/jest.test.js`, testFile(names, exportChecks, 'cjs', '..'));
+          const config = {
+            rootDir: root,
+            testEnvironment: environment,
+            testTimeout: TEST_TIMEOUT_MS,
+            cacheDirectory: 'cache',
+          };
+          const flags = ['--json', `--config=${JSON.stringify(config)}`];
+          const report = await app.run(node, [`${root}/node_modules/.bin/jest`, ...flags]);
+          assert.equal(JSON.parse(report).numPassedTests, 4 + exportChecks.length);
+        });
+      }
+    }
 
-  for (const environment of ['node', 'jsdom', 'happy-dom']) {
-    for (const pool of ['forks', 'threads', 'vmThreads']) {
-      it(`Vitest runs every library in the environment ${environment} and the pool ${pool}`, async () => {
-        const flags = ['run', '--globals', `--environment=${environment}`, `--pool=${pool}`];
-        const report = await app.node(
-          'node_modules/.bin/vitest',
-          ...flags,
-          write('vitest.test.mjs', testFile(ALL, 'esm')),
-        );
-        assert.match(report, /Tests.*1 passed/);
+    for (const [environment, pool, exportChecks] of [
+      ['node', 'forks', ALL_EXPORTS],
+      ['node', 'threads', WITHOUT_ORIGINAL],
+      ['node', 'vmForks', ALL_EXPORTS],
+      ['node', 'vmThreads', WITHOUT_ORIGINAL],
+      ['jsdom', 'forks', ALL_EXPORTS],
+      ['jsdom', 'vmThreads', WITHOUT_ORIGINAL],
+      // happy-dom sends an origin, so the gateway forbids the calls of an operator.
+      ['happy-dom', 'forks', ['verifier', 'prover']],
+      ['happy-dom', 'vmThreads', ['verifier']],
+    ] as [string, string, ExportCheck[]][]) {
+      it(`Vitest runs ${exportChecks.join(', ')} in the environment ${environment} and the pool ${pool}`, async () => {
+        const flags = [
+          '--globals',
+          `--environment=${environment}`,
+          `--pool=${pool}`,
+          `--testTimeout=${TEST_TIMEOUT_MS}`,
+        ];
+        const file = write('vitest.test.mjs', testFile(ALL, exportChecks, 'esm'));
+        const report = await app.run(node, ['node_modules/.bin/vitest', 'run', ...flags, file]);
+        assert.match(report, new RegExp(`Tests.* ${4 + exportChecks.length} passed`));
       });
     }
-  }
-});
+  });
+}
 
 describe('deployments', () => {
   for (const bundler of ['turbopack', 'webpack']) {
