@@ -19,7 +19,6 @@ import {
   ZkraftError,
   zeroValueOf,
 } from '../common/core/index.ts';
-import { shapesDiffer } from '../common/inputs/core.ts';
 import {
   type Block,
   blockBytes,
@@ -68,21 +67,18 @@ export interface BlockPathOptions {
   /** The root of the tree, from a source that you trust, such as the contract. */
   readonly root: FieldElement;
   /**
-   * What you know about the tree with that root: the kind, and the depth and zero value of a fixed tree or the size of a
-   * lean one. A root does not determine these. Without them, a hostile host cannot alter `siblings` or `pathIndices`,
-   * but can misstate the other fields that depend on the shape, and hide leaves in spite of `checkAll`.
+   * The shape of the tree with that root, from the same source. `zeroValue` is 0 by default. A root does not determine the
+   * shape, so without this option the host states it. A hostile host then still cannot alter `siblings` or `pathIndices`,
+   * but can misstate `leafIndex` and `zeroValue`.
    */
   readonly tree?:
-    | {
-        readonly kind: 'fixed' | 'lean';
-        readonly depth?: number | undefined;
-        readonly zeroValue?: bigint | undefined;
-        readonly size?: number | undefined;
-      }
+    | { readonly kind: 'fixed'; readonly depth: number; readonly zeroValue?: FieldElement | undefined }
+    | { readonly kind: 'lean'; readonly size: number }
     | undefined;
   /**
-   * Check every block against the root, so that a forged block fails for all members and not only for its own. This takes
-   * as long as rebuilding the tree in JavaScript: seconds for 2^16 leaves. Default: false, which checks only the path.
+   * Check every block against the root, so that a forged export fails for all members and not only for chosen ones. This
+   * requires `tree`, and takes as long as rebuilding the tree in JavaScript: seconds for 2^16 leaves. Default: false,
+   * which checks only the path.
    */
   readonly checkAll?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -110,6 +106,7 @@ export interface BlockPathOptions {
 export async function pathFromBlocks(url: string | URL, options: BlockPathOptions): Promise<BlockPath> {
   const leaf = parseElement(options?.leaf, 'leaf', 'invalid_leaf');
   const root = parseElement(options.root, 'root', 'invalid_request');
+  const isExpected = shapeCheck(options);
   const stop = new AbortScope(options.signal);
   try {
     const host = new Host(url, options, stop.signal);
@@ -119,10 +116,10 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
     };
     const head = await host.head(root);
     const { shape, size } = head;
-    const { tree } = options;
-    if (tree && (shapesDiffer(tree, shape) || (tree.size ?? size) !== size)) {
+    if (!isExpected(head)) {
       const message = `the tree at ${host.name} does not have the given kind, depth, zero value or size`;
-      throw new ZkraftError('file_corrupt', message, { field: 'tree', remedy: 'check the tree option and the URL' });
+      const remedy = 'check the URL and the tree option, in which zeroValue is 0 by default';
+      throw new ZkraftError('file_corrupt', message, { field: 'tree', remedy });
     }
     const hasher = await TierHasher.create(shape, hashRows);
 
@@ -192,6 +189,28 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
   } finally {
     stop.abort();
   }
+}
+
+/**
+ * Returns a function that compares a head with the `tree` option.
+ *
+ * A host that chooses part of the shape can hide a member and keep the root: it presents the leaf's parent as a leaf, or
+ * names the leaf as the zero value. The option must therefore state all that, with the root, determines the leaves. The
+ * size of a fixed tree is not part of that, because it only says how many of the trailing zero values are listed.
+ */
+function shapeCheck({ tree, checkAll }: BlockPathOptions): (head: Head) => boolean {
+  if (tree === undefined && !checkAll) return () => true;
+  if (tree?.kind === 'lean' && Number.isInteger(tree.size))
+    return ({ shape, size }) => shape.kind === 'lean' && size === tree.size;
+  if (tree?.kind === 'fixed' && Number.isInteger(tree.depth)) {
+    const zeroValue = parseElement(tree.zeroValue ?? 0n, 'tree.zeroValue', 'invalid_request');
+    return ({ shape }) => shape.kind === 'fixed' && shape.depth === tree.depth && shape.zeroValue === zeroValue;
+  }
+  const message = tree === undefined ? 'checkAll requires the tree option' : 'tree is not the complete shape of a tree';
+  throw new ZkraftError('invalid_request', message, {
+    field: 'tree',
+    remedy: "pass { kind: 'fixed', depth } or { kind: 'lean', size }, with the depth or size as a number",
+  });
 }
 
 /** Returns the position of the first of `count` leaves that equals `wanted`, or -1. Reads all of them in either case. */

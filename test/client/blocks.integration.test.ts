@@ -226,8 +226,9 @@ describe('a reader and its host', () => {
     const smallHead = headOf(other, small);
     forge(smallHead, 0, blockOf(other, smallHead, 0).fill(1, 32, 64));
     assert.equal((await find(other, small, leafAt(100))).leafIndex, 100);
+    const strict = { checkAll: true, tree: { ...LEAN, size: 200 } };
     for (const index of [1, 100])
-      await assert.rejects(find(other, small, leafAt(index), { checkAll: true }), isCodedError('file_corrupt'));
+      await assert.rejects(find(other, small, leafAt(index), strict), isCodedError('file_corrupt'));
   });
 
   it('a damaged or missing block fails for every member, and is not requested again', async () => {
@@ -276,7 +277,7 @@ describe('a reader and its host', () => {
     const { index: _, ...path } = await find(name, tree, FIRST);
     forge({ ...head, kind: 'fixed', depth: 15, zero_value: '0' });
     assert.deepEqual(await find(name, tree, FIRST), path);
-    assert.equal((await observe(FIRST, { tree: LEAN })).outcome, 'file_corrupt');
+    assert.equal((await observe(FIRST, { tree: { ...LEAN, size: SIZE } })).outcome, 'file_corrupt');
     // The second value is a sibling plus the modulus, which has the same hash.
     for (const [index, value] of [
       [4096 + 9, 5n],
@@ -289,21 +290,55 @@ describe('a reader and its host', () => {
     }
   });
 
-  it('the tree option exposes a host that presents an inner node as a leaf', async () => {
-    const small = await create(LEAN, [1n, 2n, 3n, 4n]);
-    const other = await exported(small);
-    const honest = await find(other, small, 1n, { tree: { kind: 'lean', size: 4 } });
-    forge(
-      { ...headOf(other, small), size: 3 },
-      0,
-      packElements([1n, 2n, poseidon2([3n, 4n]), BigInt(small.root ?? 0)]),
-    );
-    assert.deepEqual(await find(other, small, 1n, { checkAll: true }), honest);
-    for (const known of [
-      { kind: 'lean', size: 4 },
-      { kind: 'fixed', depth: 2 },
-    ] as const)
-      await assert.rejects(find(other, small, 1n, { tree: known }), isCodedError('file_corrupt', /tree option/));
+  it('with checkAll, a false shape that keeps the root gives all members their true paths, or fails for all', async () => {
+    const members = [1n, 2n, 3n];
+    const [left, right] = [poseidon2([1n, 2n]), poseidon2([3n, 0n])];
+    const lean = { kind: 'lean' };
+    const asFixed = (depth: number, zero: bigint) => ({ kind: 'fixed', depth, zero_value: String(zero) });
+    /** The heads and leaves of trees that have the same root. */
+    const exports = {
+      fixed: [asFixed(2, 0n), members],
+      'fixed, with the empty leaf listed': [asFixed(2, 0n), [...members, 0n]],
+      'fixed, with a member as the zero value': [asFixed(2, 2n), [...members, 0n]],
+      'fixed, with parents as leaves': [asFixed(1, 0n), [left, right]],
+      lean: [lean, [...members, 0n]],
+      'lean, with a parent as a leaf': [lean, [1n, 2n, right]],
+    } as const;
+    const root = poseidon2([left, right]);
+    const callers = [
+      [{ kind: 'fixed', depth: 2 }, fixed(2), ['fixed', 'fixed, with the empty leaf listed']],
+      [{ kind: 'lean', size: 4 }, LEAN, ['lean']],
+    ] as const;
+    for (const [title, [shape, leaves]] of Object.entries(exports)) {
+      const head = { ...headOf(name, tree), ...shape, size: leaves.length, root: String(root) };
+      forge({ ...head, blocks: [{ sha256: '', root: head.root }] }, 0, packElements([...leaves, root]));
+      // Only the shape is wrong: the host's own leaves lead to the root.
+      assert.equal((await find(name, head, leaves[0])).root, root, title);
+      for (const [known, trueShape, accepted] of callers) {
+        const reference = await ReferenceTree.create(trueShape, [...members, 0n]);
+        for (const [index, leaf] of members.entries()) {
+          const path = find(name, head, leaf, { checkAll: true, tree: known });
+          if (accepted.some((each) => each === title)) assert.deepEqual(await path, reference.path(index), title);
+          else await assert.rejects(path, isCodedError('file_corrupt', /tree option/), title);
+        }
+      }
+    }
+  });
+
+  it('an incomplete tree option, and checkAll without one, are refused before any request', async () => {
+    const incomplete = [
+      { checkAll: true },
+      { tree: {} },
+      { tree: { kind: 'lean', depth: 15 } },
+      { tree: { kind: 'lean', size: BigInt(SIZE) } },
+      { tree: { kind: 'fixed', size: SIZE, zeroValue: 0n } },
+      { tree: { kind: 'fixed', depth: 15, zeroValue: R } },
+      { tree: { depth: 15, size: SIZE } },
+    ];
+    for (const options of incomplete) {
+      const { outcome, made } = await observe(FIRST, options as never);
+      assert.deepEqual([outcome, made], ['invalid_request', []], inspect(options));
+    }
   });
 
   it('a wrong URL, an unknown root and invalid arguments have their own errors', async () => {
