@@ -67,6 +67,28 @@ it('prove accepts a witness from snarkjs and returns a result of the same shape 
   assert.equal(await snarkjs.groth16.verify(verificationKey, ['36'], result.proof), true);
 });
 
+it('prove gives a false witness its public signals and a proof that fails, as snarkjs does, but warns and reveals nothing', async (t) => {
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  const witness = inMemory();
+  await snarkjs.wtns.calculate({ a: 6 }, wasm, witness);
+  /** Returns the witness with another private input, which is its last wire. */
+  const altered = (a: number) => Uint8Array.from(witness.data ?? []).fill(a, -32, -31);
+  const bytes = altered(5);
+  const ours = await groth16.prove(zkey, bytes);
+  assert.deepEqual(bytes, altered(5));
+  assert.deepEqual(await groth16.prove(zkey, write('false.wtns', altered(7))), ours);
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[1]),
+    Array(2).fill({ code: 'ZKRAFT_INVALID_PROOF' }),
+  );
+  for (const { proof, publicSignals } of [ours, await snarkjs.groth16.prove(zkey, bytes)]) {
+    const error = t.mock.fn();
+    assert.deepEqual(publicSignals, ['36']);
+    assert.equal(await snarkjs.groth16.verify(verificationKey, publicSignals, proof, { error }), false);
+    assert.deepEqual(error.mock.calls[0]?.arguments, ['Invalid proof']);
+  }
+});
+
 it('concurrent fullProve calls that share an input object each use the values present at call time, even if one call fails', async () => {
   const input = { a: '' };
   const calls = ['2', 'invalid', '3', '4'].map((a) => groth16.fullProve(Object.assign(input, { a }), wasm, zkey));

@@ -3,10 +3,11 @@
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { isOnDisk } from '../formats/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
+import { type BinaryFile, isOnDisk, parseWtns, readRange, witnessValue } from '../formats/index.ts';
 import { type KernelChoice, openFile } from '../node/index.ts';
 import { createProver } from '../prover.ts';
-import type { CircuitInput, IntegerLike, ProofLike, VerificationKeyLike } from '../types.ts';
+import type { CircuitArtifacts, CircuitInput, IntegerLike, ProofLike, VerificationKeyLike } from '../types.ts';
 import { runWithLog } from '../validation/circuit-log.ts';
 import { createVerifier } from '../verifier/node.ts';
 import { type Logger, type ProofWithSignals, toFileSource, type ZKArtifact } from './arguments.ts';
@@ -40,6 +41,20 @@ async function prepare({ admitInsecureKey, onStage }: Call, zkey: ZKArtifact, wa
   return { circuit, prover, options: { timeoutMs: TIMEOUT_MS, onStage } };
 }
 
+/**
+ * Returns the public signals of a false witness, with a well-formed proof that does not verify.
+ *
+ * snarkjs proves a false witness, and tests of circuits rely on that: they alter a witness and expect `verify` to return
+ * false. The computed proof would not be zero-knowledge, so this one consists of points of the verification key.
+ */
+function invalidProof({ verificationKey }: CircuitArtifacts, wtns: BinaryFile) {
+  const { vk_alpha_1: alpha, vk_beta_2: beta, nPublic, protocol, curve } = verificationKey;
+  const witness = parseWtns(isOnDisk(wtns) ? readRange(wtns) : wtns);
+  const publicSignals = Array.from({ length: nPublic }, (_, i) => String(witnessValue(witness, i + 1)));
+  witness.values.fill(0);
+  return { proof: { pi_a: alpha, pi_b: beta, pi_c: alpha, protocol, curve }, publicSignals };
+}
+
 const rules = new Groth16Rules({
   original,
   defineCurve,
@@ -56,7 +71,13 @@ const rules = new Groth16Rules({
   async proveWitness(zkey, wtns, call) {
     const file = openFile(toFileSource(wtns), 'wtns');
     const { circuit, prover, options } = await prepare(call, zkey);
-    return await prover.proveWitness(circuit, isOnDisk(file) ? file.path : file, options);
+    try {
+      return await prover.proveWitness(circuit, isOnDisk(file) ? file.path : file, options);
+    } catch (error) {
+      if (ZkraftError.from((error as Error).cause).code !== 'self_check_failed') throw error;
+      process.emitWarning((error as Error).message, { code: 'ZKRAFT_INVALID_PROOF' });
+      return invalidProof(circuit, file);
+    }
   },
   verify: async (...claim) => await (await sharedVerifier()).verify(...claim, { allowInsecureKey: true }),
 });
@@ -73,7 +94,11 @@ export async function fullProve(
   return await rules.fullProve(input, wasmFile, zkeyFile, logger, witnessOptions, proverOptions);
 }
 
-/** Creates a proof from a witness in .wtns format. The options have an effect only in the original snarkjs. */
+/**
+ * Creates a proof from a witness in .wtns format. A witness that does not satisfy the circuit gives a proof that does not
+ * verify, as in snarkjs, and the warning `ZKRAFT_INVALID_PROOF`. In a browser, it gives `wtns_invalid`. The options have an
+ * effect only in the original snarkjs.
+ */
 export async function prove(
   zkeyFile: ZKArtifact,
   witnessFile: ZKArtifact,
