@@ -18,7 +18,7 @@ const GPL = [
 /** Pairs the path pattern of each adapter module with the GPL packages that the module may import. */
 const ADAPTERS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^src\/prover\/backends\/snarkjs\//, ['snarkjs']],
-  [/^src\/prover\/drop-in\/(browser-original\.ts|require-original\.cjs)$/, ['snarkjs']],
+  [/^src\/prover\/drop-in\/(import-original\.ts|require-original\.cjs)$/, ['snarkjs']],
   [/^src\/prover\/setup\/(compile|circom2\.d)\.ts$/, ['circom2', 'circomlib']],
   // The benchmarks compare zkraft's performance with that of the following packages.
   [/^bench\/prover\/circomlibjs\.ts$/, ['circomlibjs']],
