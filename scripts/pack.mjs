@@ -91,6 +91,13 @@ const PACKAGES = {
       bin: { snarkjs: 'build/cli.cjs' },
       dependencies: { ...dependencies('piscina'), [SNARKJS_ALIAS]: `npm:snarkjs@${zkraft.dependencies.snarkjs}` },
       bundleDependencies: [SNARKJS_ALIAS],
+      // See `writeOriginalForVite`. webpack defines the same constants as Vite, but its chunks load in more places.
+      imports: {
+        '#original': {
+          webpack: './dist/bundles/browser/original-chunk.js',
+          default: './dist/bundles/browser/original-asset.js',
+        },
+      },
     },
   },
 };
@@ -152,13 +159,33 @@ function writeOriginalForVite(stage) {
   const write = (name, text) => writeFileSync(join(stage, 'dist/bundles/browser', name), text);
   const bundle = readFileSync(join(stage, 'node_modules', SNARKJS_ALIAS, 'build/snarkjs.min.js'), 'utf8');
   write('snarkjs-original.js', `/*! snarkjs (GPL-3.0) */\n${bundle}\nexport default snarkjs;\n`);
+  write('import-original.js', "export * from '#original';\n");
+  write('original-chunk.js', `export const importOriginal = () => import('${SNARKJS_ALIAS}');\n`);
   write(
-    'import-original.js',
-    `export async function importOriginal() {
-  // This holds only in a build of Vite, which replaces it with a constant and then removes the other import.
+    'original-asset.js',
+    `const locate = () => new URL('./snarkjs-original.js', import.meta.url);
+
+function assetUrl() {
+  try {
+    return locate();
+  } catch {
+    // An inline worker or a UMD library has no usable base, and only that expression knows the asset's path.
+    const Standard = URL;
+    globalThis.URL = function (path) {
+      return new Standard(path, location.origin);
+    };
+    try {
+      return locate();
+    } finally {
+      globalThis.URL = Standard;
+    }
+  }
+}
+
+export async function importOriginal() {
+  // A build of Vite replaces this condition with a constant, and then removes the other import.
   if (import.meta.env?.SSR === false && !import.meta.hot) {
-    const { href } = new URL('./snarkjs-original.js', import.meta.url);
-    return (await import(/* @vite-ignore */ /* webpackIgnore: true */ href)).default;
+    return (await import(/* @vite-ignore */ /* webpackIgnore: true */ assetUrl().href)).default;
   }
   return await import('${SNARKJS_ALIAS}');
 }

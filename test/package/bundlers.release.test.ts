@@ -3,7 +3,7 @@
  * webpack, Next.js and esbuild, without a setting. Proves in Chromium, in the page and in the application's own worker. Needs the npm registry.
  */
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { verifyProof } from '@semaphore-protocol/proof';
 import { build } from 'esbuild';
@@ -65,6 +65,13 @@ function inWorker(name) {
 }
 Object.assign(globalThis, { program, inWorker });`;
 
+/** Vite embeds this worker in the page's script, and starts it from a blob: URL. */
+const INLINE_MAIN = `import Inline from './inline-worker.js?worker&inline';
+globalThis.program = new Promise((resolve) => (new Inline().onmessage = ({ data }) => resolve(data)));`;
+
+const INLINE_WORKER = `import { zKey } from 'snarkjs';
+zKey.exportVerificationKey(location.origin + '/area.zkey').then(postMessage, (error) => postMessage(String(error)));`;
+
 const NEXT_PAGE = `'use client';
 import { useEffect } from 'react';
 import { program } from '../program.js';
@@ -87,7 +94,7 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
   before(async () => {
     await app.install(PACKAGES);
     const semaphore = await semaphoreKeys();
-    for (const directory of ['public', 'app', 'html']) mkdirSync(app.path(directory));
+    for (const directory of ['public', 'app', 'html', 'inline']) mkdirSync(app.path(directory));
     for (const type of ['wasm', 'zkey'] as const) cpSync(semaphore[type], app.path(`public/semaphore.${type}`));
     app.write('public/area.wasm', wasm);
     app.write('public/area.zkey', zkey);
@@ -96,6 +103,8 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
     app.write('worker.js', WORKER);
     app.write('index.html', '<script type="module" src="/main.js"></script>');
     app.write('html/index.html', '<script src="/main.js"></script>');
+    app.write('inline/index.html', `<script type="module">${INLINE_MAIN}</script>`);
+    app.write('inline/inline-worker.js', INLINE_WORKER);
     browser = await launchBrowser();
   });
   after(async () => {
@@ -163,6 +172,13 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
       await assertZkraftProves(t, await serve(t, ['dist'], STRICT_POLICY));
     });
 
+    it(`an inline worker in a build of ${name} loads the original`, async (t) => {
+      await app.node(`node_modules/${vite}`, 'build', 'inline');
+      const { page } = await open(t, await serve(t, ['inline/dist', 'public'], ''));
+      const key = await page.evaluate<typeof verificationKey>('program');
+      assert.deepEqual(key.IC ?? key, verificationKey.IC);
+    });
+
     it(`zkraft proves on the development server of ${name}`, async (t) => {
       await assertZkraftProves(t, (await startServer(t, vite, '--force', '--host', '127.0.0.1', '--port')).url);
     });
@@ -171,6 +187,9 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
   it('zkraft proves in a build of webpack, under a strict policy', async (t) => {
     assert.equal(await app.node(app.write('webpack.cjs', WEBPACK)), 'webpack compiled successfully');
     await assertZkraftProves(t, await serve(t, ['webpack', 'html', 'public'], STRICT_POLICY));
+    // A service worker, or a page whose scripts are on another origin, could not import the asset that Vite's builds use.
+    const isAsset = (file: string) => readFileSync(app.path(`webpack/${file}`), 'utf8').startsWith('/*! snarkjs');
+    assert.deepEqual(readdirSync(app.path('webpack')).filter(isAsset), []);
   });
 
   it('zkraft proves in a client component of Next.js that the server renders', async (t) => {
