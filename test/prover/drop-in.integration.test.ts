@@ -87,6 +87,9 @@ it('prove gives a false witness its public signals and a proof that fails, as sn
     assert.equal(await snarkjs.groth16.verify(verificationKey, publicSignals, proof, { error }), false);
     assert.deepEqual(error.mock.calls[0]?.arguments, ['Invalid proof']);
   }
+  // A caller that prepares the proof for a contract must not damage the loaded key.
+  ours.proof.pi_b[0]?.reverse();
+  assert.deepEqual((await groth16.prove(zkey, altered(6))).publicSignals, ['36']);
 });
 
 it('concurrent fullProve calls that share an input object each use the values present at call time, even if one call fails', async () => {

@@ -52,7 +52,15 @@ function invalidProof({ verificationKey }: CircuitArtifacts, wtns: BinaryFile) {
   const witness = parseWtns(isOnDisk(wtns) ? readRange(wtns) : wtns);
   const publicSignals = Array.from({ length: nPublic }, (_, i) => String(witnessValue(witness, i + 1)));
   witness.values.fill(0);
-  return { proof: { pi_a: alpha, pi_b: beta, pi_c: alpha, protocol, curve }, publicSignals };
+  // Callers edit proofs, and the key stays loaded.
+  const proof = {
+    pi_a: [...alpha],
+    pi_b: beta.map((coordinate) => [...coordinate]),
+    pi_c: [...alpha],
+    protocol,
+    curve,
+  };
+  return { proof, publicSignals };
 }
 
 const rules = new Groth16Rules({
