@@ -38,7 +38,7 @@ import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
 import { openFile, selectKernels, selectProvingKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
-import { throwIfAborted } from './threads/errors.ts';
+import { falseWitnessError, throwIfAborted } from './threads/errors.ts';
 import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
 import { allowedThreads, checkThreads } from './threads/thread-count.ts';
 import { ThreadPool } from './threads/thread-pool.ts';
@@ -235,13 +235,7 @@ export class PooledProver implements Prover {
     try {
       return await this.#prove(circuit, { wtns }, options);
     } catch (cause) {
-      if (ZkraftError.from(cause).code !== 'self_check_failed') throw cause;
-      // A zkey omits the C matrix of the constraints, so the prover cannot check the witness separately to determine
-      // whether the witness or the zkey is wrong.
-      const message = 'the witness does not give a valid proof with this zkey';
-      const remedy =
-        'check that the witness satisfies the circuit from which the zkey was generated, and that neither file is corrupt';
-      throw new ZkraftError('wtns_invalid', message, { field: 'wtns', cause, remedy });
+      throw ZkraftError.from(cause).code === 'self_check_failed' ? falseWitnessError(cause) : cause;
     } finally {
       if (!isOnDisk(wtns)) wtns.fill(0);
     }

@@ -36,8 +36,8 @@ export class Download {
    * Calls the application's `fetch`. A wrapper may recognize a file by its relative URL, so it receives that URL, unless
    * the page has moved since the call.
    */
-  fetch(signal: AbortSignal): Promise<Response> {
-    return fetch(new Request(this.#given).url === this.href ? this.#given : this.href, { signal });
+  async fetch(signal: AbortSignal): Promise<Response> {
+    return await fetch(new Request(this.#given).url === this.href ? this.#given : this.href, { signal });
   }
 }
 
@@ -101,13 +101,18 @@ async function download(file: Download, field: string, context: FileContext): Pr
   // An application's `fetch` may ignore the signal that it receives.
   const wait = <T>(step: Promise<T>) => withTimeout(untilAborted(step, context.signal), STALL_TIMEOUT_MS, stalled);
   const request = new AbortController();
+  const answer = file.fetch(request.signal);
   let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
   try {
-    const response = await wait(file.fetch(request.signal));
-    // A polyfill's response has no stream.
-    reader = (response.body ?? (await wait(response.blob())).stream()).getReader() as NonNullable<typeof reader>;
-    // The status is 0 for a file: URL.
-    if (response.status !== 200 && response.status !== 0) throw failed(`HTTP status ${response.status}`);
+    let response = await wait(answer).catch((error: unknown) => {
+      // Abort only for a cancellation or a stall, because an application's `fetch` may share a request between calls.
+      if (error instanceof ZkraftError) request.abort();
+      throw error;
+    });
+    if (response.status >= 300) throw failed(`HTTP status ${response.status}`);
+    // snarkjs calls only `arrayBuffer`, so the result of an application's `fetch` may have nothing else that works.
+    if (!response.body || response.bodyUsed) response = new Response(await wait(response.arrayBuffer()));
+    reader = response.body?.getReader() as NonNullable<typeof reader>;
     const id = versionOf(file, response);
     const same = context.known.find((stored) => stored.id === id);
     if (same) return same;
@@ -125,9 +130,7 @@ async function download(file: Download, field: string, context: FileContext): Pr
     if (error instanceof ZkraftError) throw error;
     throw failed('the connection failed, or CORS or the content security policy (connect-src) blocked it', error);
   } finally {
-    // Aborting would also break a clone of the response that the application is still reading.
-    if (reader) reader.cancel().catch(() => {});
-    else request.abort();
+    answer.then(({ body }) => (reader ?? body)?.cancel()).catch(() => {});
   }
 }
 

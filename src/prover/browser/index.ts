@@ -25,11 +25,11 @@ const THREADS_MAX = 32;
  * policy forbids workers from `blob:` URLs. Rejects with `config_invalid` for an invalid option, and with
  * `backend_unavailable` if the prover cannot start here, or has not started after 20 s.
  *
+ * @experimental
  * @example
  * const prover = await createProver();
  * const circuit = { zkey: 'circuit.zkey', wasm: 'circuit.wasm' };
  * const { proof, publicSignals } = await prover.prove(circuit, { a: 3, b: 11 });
- * @experimental
  */
 export async function createProver({ threads, assetsUrl }: BrowserProverOptions = {}): Promise<BrowserProver> {
   if (threads !== undefined && !(Number.isInteger(threads) && threads >= 1 && threads <= THREADS_MAX)) {

@@ -3,7 +3,7 @@ import { untilAborted, ZkraftError } from '../../common/core/index.ts';
 import type { PartResult } from '../backends/wasm/groth16/core.ts';
 import type { CircuitInput, IntegerLike, KeyPolicy, ProofClaim, ProofLike, VerificationKeyLike } from '../claims.ts';
 import type { ZkeyFile } from '../formats/index.ts';
-import { abortedError, closedError, queueFullError, timeoutError } from '../threads/errors.ts';
+import { abortedError, closedError, falseWitnessError, queueFullError, timeoutError } from '../threads/errors.ts';
 import { DEFAULT_CIRCUITS_MAX } from '../types.ts';
 import { cloneableInput } from '../witness/input.ts';
 import { classify, Download, type StoredFile, storeFile } from './files.ts';
@@ -107,6 +107,8 @@ export class PageProver implements BrowserProver {
         const file = copy instanceof Download ? (await storeFile(copy, 'wtns', context)).blob : copy;
         return await this.#withKey(files, job, (key) => this.#prove(key, { wtns: file }, files, job));
       });
+    } catch (cause) {
+      throw ZkraftError.from(cause).code === 'self_check_failed' ? falseWitnessError(cause) : cause;
     } finally {
       // A copy that has moved to the lead is empty here.
       if (copy instanceof Uint8Array && copy.length > 0) copy.fill(0);

@@ -72,7 +72,7 @@ export function watchPolicy(listener: (blocked: Blocked) => void): () => void {
     const { disposition, effectiveDirective, blockedURI, originalPolicy } = event as unknown as PolicyViolation;
     if (disposition !== 'enforce' || !WORKER_DIRECTIVES.includes(effectiveDirective)) return;
     const directives = originalPolicy.split(';').map((text) => text.trim().replace(/ 'nonce-[^']*'/g, ''));
-    const [directive] = WORKER_DIRECTIVES.flatMap((name) => directives.filter((text) => text.split(' ')[0] === name));
+    const [directive] = WORKER_DIRECTIVES.flatMap((name) => directives.filter((text) => text.split(/\s/)[0] === name));
     listener({ [blockedURI.startsWith('blob') ? 'blob' : 'file']: directive });
   }
   scope.addEventListener('securitypolicyviolation', onViolation);

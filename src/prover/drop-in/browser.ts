@@ -58,7 +58,6 @@ function assetsUrl(): URL | undefined {
   return typeof url === 'string' || url instanceof URL ? directoryUrl(url, 'ZKRAFT_ASSETS_URL') : undefined;
 }
 
-// With snarkjs, a page that has loaded can prove offline.
 prefetchScriptFile(assetsUrl);
 
 /** Calls `use` with the shared prover. Resolves to undefined if the prover cannot start, or cannot restart its workers. */

@@ -8,6 +8,18 @@ export const timeoutError = (timeoutMs: number): ZkraftError =>
 export const queueFullError = (waiting: number): ZkraftError =>
   new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting)`, { remedy: 'retry later' });
 
+/**
+ * Returns the error for a given witness whose proof has failed its check. A zkey omits the C matrix of the constraints,
+ * so the prover cannot determine whether the witness or the zkey is wrong.
+ */
+export const falseWitnessError = (cause: unknown): ZkraftError =>
+  new ZkraftError('wtns_invalid', 'the witness does not give a valid proof with this zkey', {
+    field: 'wtns',
+    cause,
+    remedy:
+      'check that the witness satisfies the circuit from which the zkey was generated, and that neither file is corrupt',
+  });
+
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw abortedError();
 }

@@ -205,7 +205,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     const wtns = encodeWtns(new WitnessCalculator(files.wasm).run(INPUT));
     const { site, page } = await open(t, { '/witness.wtns': wtns });
     site.intercept = (_, response) => response.req.headers.authorization !== 'key' && response.writeHead(401).end();
-    const { urls, claims, kept, aborted } = await page.evaluate(
+    const { urls, claims, kept, codes } = await page.evaluate(
       async ([circuit, input]) => {
         const [plain, urls] = [fetch, [] as unknown[]];
         const download = (url: string) => plain(url, { headers: { authorization: 'key' } });
@@ -213,6 +213,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
         const stream = new ReadableStream({ start: (queue) => [queue.enqueue(own), queue.close()] });
         const responses: Record<string, unknown> = {
           'app:witness': new Response(stream),
+          'app:bytes': { arrayBuffer: async () => own.slice().buffer },
           silent: new Promise(() => {}),
         };
         Object.assign(globalThis, {
@@ -220,14 +221,32 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
         });
         const claims = [await prover.prove(circuit, input), await prover.proveWitness(circuit, 'app:witness')];
         const aborted = await failureOf(prover.warm({ zkey: 'silent' }, { signal: AbortSignal.timeout(50) }));
-        claims.push(await prover.proveWitness(circuit, 'witness.wtns'));
-        return { urls: [...new Set(urls)], claims, kept: own.length, aborted: aborted.code };
+        for (const url of ['witness.wtns', 'app:bytes']) claims.push(await prover.proveWitness(circuit, url));
+        const wrong = await failureOf(prover.proveWitness(circuit, own.slice().fill(1, -32, -31)));
+        return { urls: [...new Set(urls)], claims, kept: own.length, codes: [aborted.code, wrong.code] };
       },
       [CIRCUIT, INPUT] as const,
     );
     for (const claim of claims) await assertValid(claim);
-    assert.deepEqual(urls, ['circuit.zkey', 'circuit.wasm', 'app:witness', 'silent', 'witness.wtns']);
-    assert.deepEqual([kept, aborted], [wtns.length, 'prover_aborted']);
+    assert.deepEqual(urls, ['circuit.zkey', 'circuit.wasm', 'app:witness', 'silent', 'witness.wtns', 'app:bytes']);
+    assert.deepEqual([kept, codes], [wtns.length, ['prover_aborted', 'wtns_invalid']]);
+  });
+
+  it("a cancellation aborts a request of the application's fetch, but the failure of the other download does not", async (t) => {
+    const { page } = await open(t, { '/silent': () => {} });
+    const aborted = await page.evaluate(async () => {
+      const [plain, signals] = [fetch, [] as AbortSignal[]];
+      function wrapped(url: string, init: { signal: AbortSignal }) {
+        if (url === 'silent') signals.push(init.signal);
+        return plain(url, init);
+      }
+      Object.assign(globalThis, { fetch: wrapped });
+      await failureOf(prover.warm({ zkey: 'none.zkey', wasm: 'silent' }));
+      await failureOf(prover.warm({ zkey: 'silent' }, { signal: AbortSignal.timeout(500) }));
+      await failureOf(prover.warm({ zkey: 'none.zkey' }));
+      return signals.map((signal) => signal.aborted);
+    });
+    assert.deepEqual(aborted, [false, true]);
   });
 
   it('the page in the guide proves', async (t) => {
