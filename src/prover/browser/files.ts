@@ -102,7 +102,7 @@ async function download(file: Download, field: string, context: FileContext): Pr
   const wait = <T>(step: Promise<T>) => withTimeout(untilAborted(step, context.signal), STALL_TIMEOUT_MS, stalled);
   const request = new AbortController();
   const answer = file.fetch(request.signal);
-  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  let reader: ChunkReader | undefined;
   try {
     let response = await wait(answer).catch((error: unknown) => {
       // Abort only for a cancellation or a stall, because an application's `fetch` may share a request between calls.
@@ -112,20 +112,21 @@ async function download(file: Download, field: string, context: FileContext): Pr
     if (response.status >= 300) throw failed(`HTTP status ${response.status}`);
     // snarkjs calls only `arrayBuffer`, so the result of an application's `fetch` may have nothing else that works.
     if (!response.body || response.bodyUsed) response = new Response(await wait(response.arrayBuffer()));
-    reader = response.body?.getReader() as NonNullable<typeof reader>;
     const id = versionOf(file, response);
     const same = context.known.find((stored) => stored.id === id);
     if (same) return same;
     const length = Number(response.headers.get('content-length'));
-    const blob = new BlobWriter();
-    for (let chunk = await wait(reader.read()); !chunk.done; chunk = await wait(reader.read())) {
-      blob.write(chunk.value);
-      // The chunks of a response that the application has made may be its own buffers.
-      if (response.type === 'basic' || response.type === 'cors') discard(chunk.value);
-      if (blob.size > FILE_BYTES_MAX) throw failed('it is larger than 4 GiB');
-      context.onBytes(blob.size, length);
-    }
-    return { id, blob: blob.end() };
+    reader = chunkReader(response.body as ReadableStream<Uint8Array>);
+    const { read } = reader;
+    let received = 0;
+    const blob = await collect(field, async () => {
+      const chunk = await wait(read());
+      received += chunk?.length ?? 0;
+      if (received > FILE_BYTES_MAX) throw failed('it is larger than 4 GiB');
+      context.onBytes(received, length);
+      return chunk;
+    });
+    return { id, blob };
   } catch (error) {
     if (error instanceof ZkraftError) throw error;
     throw failed('the connection failed, or CORS or the content security policy (connect-src) blocked it', error);
@@ -134,30 +135,48 @@ async function download(file: Download, field: string, context: FileContext): Pr
   }
 }
 
-/** Collects bytes in a `Blob`, which the browser keeps outside the page's heap. */
-class BlobWriter {
-  size = 0;
-  readonly #parts: Blob[] = [];
-  /** Holds the bytes that no part has yet. A `Blob` for each chunk of a download would be slow to create and to read. */
-  readonly #slice = new Uint8Array(SLICE_BYTES);
+interface ChunkReader {
+  /** Returns the next chunk, or undefined at the end. A chunk is valid only until the next call. */
+  read(): Promise<Uint8Array | undefined>;
+  cancel(): Promise<void>;
+}
 
-  write(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
-      const filled = this.size % SLICE_BYTES;
-      const piece = bytes.subarray(at, at + SLICE_BYTES - filled);
-      this.#slice.set(piece, filled);
-      at += piece.length;
-      this.size += piece.length;
-      if (this.size % SLICE_BYTES === 0) this.#parts.push(new Blob([this.#slice]));
+/** Reuses one buffer if the stream allows it, because the garbage collector would keep a whole key's chunks. */
+function chunkReader(body: ReadableStream<Uint8Array>): ChunkReader {
+  try {
+    const reader = body.getReader({ mode: 'byob' });
+    let buffer = new ArrayBuffer(SLICE_BYTES);
+    async function read(): Promise<Uint8Array | undefined> {
+      const { done, value } = await reader.read(new Uint8Array(buffer));
+      if (done) return undefined;
+      buffer = value.buffer;
+      return value;
     }
+    return { read, cancel: () => reader.cancel() };
+  } catch {
+    const reader = body.getReader();
+    return { read: async () => (await reader.read()).value, cancel: () => reader.cancel() };
   }
+}
 
-  end(): Blob {
-    const blob = new Blob([...this.#parts, this.#slice.subarray(0, this.size % SLICE_BYTES)]);
-    // The file can be a witness.
-    discard(this.#slice.fill(0));
-    return blob;
-  }
+/** Collects chunks in a `Blob`. Chromium keeps a large `Blob` on disk if it comes from a stream, but not if it comes from bytes. */
+function collect(field: string, read: ChunkReader['read']): Promise<Blob> {
+  return new Promise((resolve, reject) => {
+    async function pull(queue: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
+      try {
+        const chunk = await read();
+        if (chunk) queue.enqueue(chunk);
+        else queue.close();
+      } catch (error) {
+        // `blob()` would report an error of the browser in place of this one.
+        reject(error);
+        queue.error(error);
+      }
+    }
+    // Without a queue, the browser asks for a chunk only after it has copied the previous one.
+    const stream = new ReadableStream({ pull }, { highWaterMark: 0 });
+    new Response(stream).blob().then(resolve, (cause) => reject(unreadable(field, cause)));
+  });
 }
 
 /** Returns a text that identifies the contents of a response, or an empty string if its headers do not. */
@@ -185,13 +204,13 @@ async function digestOf(file: Blob | Uint8Array, signal: AbortSignal): Promise<s
 }
 
 async function blobOf(bytes: Uint8Array, signal: AbortSignal): Promise<Blob> {
-  const blob = new BlobWriter();
+  const parts: Blob[] = [];
   for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
     signal.throwIfAborted();
-    blob.write(bytes.subarray(at, at + SLICE_BYTES));
+    parts.push(new Blob([sliceOf(bytes, at)]));
     await nextTask();
   }
-  return blob.end();
+  return new Blob(parts);
 }
 
 /** The browser's functions refuse a view of shared memory. */
