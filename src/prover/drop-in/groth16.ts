@@ -3,7 +3,7 @@
  * start on first use. Settings come from the environment, because snarkjs's signatures have no parameter for these
  * settings. Calls for BLS12-381 go to the original snarkjs. See docs/guides/prove-locally.md.
  */
-import { ZkraftError } from '../../common/core/index.ts';
+import { type Groth16Proof, ZkraftError } from '../../common/core/index.ts';
 import { type BinaryFile, isOnDisk, parseWtns, readRange, witnessValue } from '../formats/index.ts';
 import { type KernelChoice, openFile } from '../node/index.ts';
 import { createProver } from '../prover.ts';
@@ -52,14 +52,8 @@ function invalidProof({ verificationKey }: CircuitArtifacts, wtns: BinaryFile) {
   const witness = parseWtns(isOnDisk(wtns) ? readRange(wtns) : wtns);
   const publicSignals = Array.from({ length: nPublic }, (_, i) => String(witnessValue(witness, i + 1)));
   witness.values.fill(0);
-  // Callers edit proofs, and the key stays loaded.
-  const proof = {
-    pi_a: [...alpha],
-    pi_b: beta.map((coordinate) => [...coordinate]),
-    pi_c: [...alpha],
-    protocol,
-    curve,
-  };
+  // Callers edit proofs, and the key stays loaded. Jest's jsdom has no `structuredClone`.
+  const proof: Groth16Proof = JSON.parse(JSON.stringify({ pi_a: alpha, pi_b: beta, pi_c: alpha, protocol, curve }));
   return { proof, publicSignals };
 }
 
