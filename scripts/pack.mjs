@@ -66,7 +66,6 @@ const PACKAGES = {
       'dist/src/prover/trees/tree-thread.js',
     ],
     copies: ADDON_COPY,
-    vendored: ['@noble/hashes/sha3', 'csv-parse', 'lru-cache'],
     manifest: {
       description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',
       dependencies: dependencies('piscina'),

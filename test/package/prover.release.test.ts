@@ -55,7 +55,9 @@ it('the installation has at most 8 MB, no GPL package and no install script', as
     assert.equal(license, 'MIT', path);
     assert.doesNotMatch(Object.keys(scripts).join(), /install/, path);
   }
-  assert.doesNotMatch(installed('licences.txt'), /GPL/);
+  const notices = installed('dist/bundles/prover-standalone.cjs').split('/*! ').at(-1) as string;
+  for (const name of ['@noble/hashes', 'csv-parse', 'lru-cache']) assert.ok(notices.includes(name), name);
+  assert.doesNotMatch(notices, /GPL/);
   assert.match(await app.check('publint', NAME, '--strict'), /All good/);
 });
 
