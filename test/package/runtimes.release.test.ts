@@ -285,7 +285,8 @@ describe('runtimes', () => {
 });
 
 for (const node of NODES) {
-  describe(`test runners on Node ${execFileSync(node, ['--version'], { encoding: 'utf8' }).trim()}`, () => {
+  const nodeVersion = execFileSync(node, ['--print', 'process.versions.node'], { encoding: 'utf8' }).trim();
+  describe(`test runners on Node ${nodeVersion}`, () => {
     for (const version of JEST_VERSIONS) {
       for (const [environment, names, exportChecks] of [
         ['node', ALL, ALL_EXPORTS],
@@ -309,7 +310,7 @@ for (const node of NODES) {
       }
     }
 
-    for (const [environment, pool, exportChecks] of [
+    for (const [environment, pool, poolChecks] of [
       ['node', 'forks', ALL_EXPORTS],
       ['node', 'threads', WITHOUT_ORIGINAL],
       ['node', 'vmForks', ALL_EXPORTS],
@@ -320,6 +321,10 @@ for (const node of NODES) {
       ['happy-dom', 'forks', ['verifier', 'prover']],
       ['happy-dom', 'vmThreads', ['verifier']],
     ] as [string, string, ExportCheck[]][]) {
+      // Vitest replaces AbortSignal with that of jsdom, which `fetch` rejects from Node 24 on. The guide states this limit.
+      const canFetch = environment !== 'jsdom' || Number.parseInt(nodeVersion, 10) < 24;
+      const canRun = (name: string): boolean => canFetch || !name.startsWith('client');
+      const exportChecks = poolChecks.filter(canRun);
       it(`Vitest runs ${exportChecks.join(', ')} in the environment ${environment} and the pool ${pool}`, async () => {
         const flags = [
           '--globals',
@@ -327,7 +332,7 @@ for (const node of NODES) {
           `--pool=${pool}`,
           `--testTimeout=${TEST_TIMEOUT_MS}`,
         ];
-        const file = write('vitest.test.mjs', testFile(ALL, exportChecks, 'esm'));
+        const file = write('vitest.test.mjs', testFile(ALL.filter(canRun), exportChecks, 'esm'));
         const report = await app.run(node, ['node_modules/.bin/vitest', 'run', ...flags, file]);
         assert.match(report, new RegExp(`Tests.* ${4 + exportChecks.length} passed`));
       });

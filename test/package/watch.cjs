@@ -15,10 +15,22 @@ function listGlobals() {
   const members = BUILT_INS.flatMap((name) =>
     [...namesOf(globalThis[name]), ...namesOf(globalThis[name]?.prototype)].map((member) => `${name}.${member}`),
   );
-  // happy-dom keeps its timers in the prototype, from which fake timers copy them.
-  return [...namesOf(globalThis), ...namesOf(Object.getPrototypeOf(globalThis)), ...members];
+  return [...namesOf(globalThis), ...members];
 }
-const allowedGlobals = new Set([...listGlobals(), ...CURVES]);
+
+/** happy-dom's global object inherits these, and Vitest's fake timers leave copies of them on the object itself. */
+const TIMERS = [
+  'setTimeout',
+  'clearTimeout',
+  'setInterval',
+  'clearInterval',
+  'setImmediate',
+  'clearImmediate',
+  'requestAnimationFrame',
+  'cancelAnimationFrame',
+];
+const inherited = [...namesOf(Object.getPrototypeOf(globalThis)), ...TIMERS.filter((name) => name in globalThis)];
+const allowedGlobals = new Set([...listGlobals(), ...inherited, ...CURVES]);
 
 exports.assertNoAddedGlobals = () => {
   const added = listGlobals().filter((name) => !allowedGlobals.has(name));
