@@ -188,8 +188,7 @@ describe('bundlers', { skip: skipWithoutBrowser }, () => {
     assert.equal(await app.node(app.write('webpack.cjs', WEBPACK)), 'webpack compiled successfully');
     await assertZkraftProves(t, await serve(t, ['webpack', 'html', 'public'], STRICT_POLICY));
     // A service worker, or a page whose scripts are on another origin, could not import the asset that Vite's builds use.
-    const isAsset = (file: string) =>
-      readFileSync(app.path(`webpack/${file}`), 'utf8').includes('export default snarkjs');
+    const isAsset = (file: string) => /export default \w+;\s*$/.test(readFileSync(app.path(`webpack/${file}`), 'utf8'));
     assert.deepEqual(readdirSync(app.path('webpack')).filter(isAsset), []);
   });
 
