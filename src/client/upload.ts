@@ -31,7 +31,7 @@ export interface FileAccess {
 export const WEB_FILES: FileAccess = {
   async open(file, field) {
     if (ArrayBuffer.isView(file)) {
-      // Under jsdom, the hash function rejects a `Buffer`.
+      // Under jsdom, the hash function rejects the byte arrays that Node.js creates.
       const view = new Uint8Array(file.buffer, file.byteOffset, file.byteLength);
       return { bytes: view.length, read: async (start, end) => view.subarray(start, end) };
     }
