@@ -319,7 +319,7 @@ async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): 
 }
 
 async function checkNotRunning(dir: string): Promise<void> {
-  // A directory of an older format cannot be locked, so nothing would show that its coordinator still runs.
+  // A directory of another format cannot be locked, so nothing would show that its coordinator still runs.
   checkDirectoryFormat(dir, { field: 'raft-dir', remedy: 'stop its coordinator, and move the directory aside' });
   try {
     await (await lockDirectory(dir)).release();

@@ -35,7 +35,7 @@ export interface PreparedDatabase {
 }
 
 /**
- * Throws `config_invalid` if the network in `dir` has a Raft directory of an older format. Call it before starting the
+ * Throws `config_invalid` if the network in `dir` has a Raft directory of another format. Call it before starting the
  * network's database, which changes that database's files. The error names the setting or flag `field`.
  */
 export function checkDataFormat(dir: string, field: string): void {

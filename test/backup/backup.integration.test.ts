@@ -10,7 +10,7 @@ import { decodeManifest, encodeManifest, FORMAT, type Manifest } from '../../src
 import { diskFailure, ZkraftError } from '../../src/common/index.ts';
 import { inspectDirectory, type LockedDirectory, lockDirectory } from '../../src/raft/index.ts';
 import { appliedTexts, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
-import { lowerFormat } from '../raft/storage/raft-directory.ts';
+import { setFormat } from '../raft/storage/raft-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const MANIFEST: Manifest = {
@@ -156,7 +156,7 @@ describe('Raft directory backup and restore', () => {
     await createSingleNodeLog();
     await backUp();
     await restore();
-    await lowerFormat(at('restored'));
+    await setFormat(at('restored'), 1);
     await assert.rejects(restore({ replaceRaftDir: at('restored') }), { code: 'config_invalid', field: 'raft-dir' });
   });
 

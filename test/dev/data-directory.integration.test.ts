@@ -8,7 +8,7 @@ import { encryptionKeyFile, postgresDir } from '../../src/dev/local-network.ts';
 import { KIND_ENTRIES } from '../../src/dev/postgres/layout.ts';
 import { openDirectoryArtifacts } from '../../src/prover/internal.ts';
 import { generateMasterKey } from '../../src/store/index.ts';
-import { createRaftDirectory, digestsOf, lowerFormat } from '../raft/storage/raft-directory.ts';
+import { createRaftDirectory, digestsOf, setFormat } from '../raft/storage/raft-directory.ts';
 import { HOUR_MS } from '../store/support.ts';
 import { FREE_PORTS, zkraft } from '../support/cli.ts';
 import { startTestPostgres } from '../support/postgres.ts';
@@ -53,7 +53,7 @@ for (const [command, flags, raft] of [
     const dir = temporaryDirectory('older');
     cpSync((await createRaftDirectory(true, 1)).dir, join(dir, raft), { recursive: true });
     mkdirSync(join(postgresDir(dir), KIND_ENTRIES.embedded), { recursive: true });
-    await lowerFormat(join(dir, raft));
+    await setFormat(join(dir, raft), 1);
     const found = await digestsOf(dir);
     const { code, stderr } = await zkraft([...command.split(' '), ...flags, dir]);
     assert.equal(code, 2, stderr);

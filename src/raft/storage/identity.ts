@@ -4,7 +4,10 @@ import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
 import type { LogIdentity } from './log-storage.ts';
 
 export const IDENTITY_FILE = 'identity.json';
-/** Format of the whole Raft directory. This file is read first, so a directory of another format is never opened. */
+/**
+ * Format of the whole Raft directory. This file is read first, so a directory of another format is never opened. A later
+ * format must keep this file's fields and checksum, or this release will report the directory as damaged.
+ */
 const FORMAT_VERSION = 2;
 const NAME_MAX = 128;
 
@@ -32,7 +35,7 @@ export function encodeIdentity(identity: LogIdentity): Uint8Array {
   return Buffer.from(`${JSON.stringify(json, null, 2)}\n`);
 }
 
-/** Decodes the file of the directory `dir`. Throws `config_invalid` for an older format, and otherwise `log_corrupt`. */
+/** Decodes the file of the directory `dir`. Throws `config_invalid` for another format, and otherwise `log_corrupt`. */
 export function decodeIdentity(bytes: Uint8Array, dir: string): LogIdentity {
   const damaged = (reason: string): ZkraftError => new ZkraftError('log_corrupt', `${IDENTITY_FILE} ${reason}`);
   let json: Partial<LogIdentity> & { readonly version?: unknown; readonly sha256?: unknown };
@@ -41,16 +44,13 @@ export function decodeIdentity(bytes: Uint8Array, dir: string): LogIdentity {
   } catch {
     throw damaged('is not valid JSON');
   }
-  const { version } = json;
-  if (typeof version !== 'number' || version > FORMAT_VERSION) {
-    throw damaged(`has format ${String(version)}; this version of zkraft reads only format ${FORMAT_VERSION}`);
-  }
-  const { clusterId, nodeName, nodeId, incarnationId } = json;
-  if (!clusterId || !nodeName || !nodeId || !incarnationId) throw damaged('is missing a required field');
+  const { version, clusterId, nodeName, nodeId, incarnationId } = json;
+  if (typeof version !== 'number' || !clusterId || !nodeName || !nodeId || !incarnationId)
+    throw damaged('is missing a required field');
   const identity: LogIdentity = { clusterId, nodeName, nodeId, incarnationId };
   if (json.sha256 !== sha256Hex(canonical(identity, version))) throw damaged('fails its checksum');
-  // The checksum comes first, so that a damaged number is not mistaken for an older format.
-  if (version < FORMAT_VERSION) {
+  // The checksum comes first, so that a damaged number is not mistaken for another format.
+  if (version !== FORMAT_VERSION) {
     throw new ZkraftError(
       'config_invalid',
       `the Raft directory ${dir} has format ${version}, but this release needs format ${FORMAT_VERSION} and cannot convert it. The directory was not changed`,
@@ -64,7 +64,7 @@ export function decodeIdentity(bytes: Uint8Array, dir: string): LogIdentity {
   return identity;
 }
 
-/** Throws `config_invalid`, with the caller's field and remedy, if `dir` is a Raft directory of an older format. */
+/** Throws `config_invalid`, with the caller's field and remedy, if `dir` is a Raft directory of another format. */
 export function checkDirectoryFormat(dir: string, advice: { readonly field: string; readonly remedy: string }): void {
   const identity = tryReadFile(join(dir, IDENTITY_FILE));
   if (identity === undefined) return;

@@ -34,7 +34,7 @@ export interface OpenLogOptions extends DurableLogOptions {
 
 /**
  * Opens and verifies a log. The log takes ownership of `disk`. May reject with `already_running`, `disk_full`, `log_corrupt` or
- * `log_write_failed`. Rejects with `config_invalid` if the log is absent, is inaccessible, has an older format or belongs to another node.
+ * `log_write_failed`. Rejects with `config_invalid` if the log is absent, is inaccessible, has another format or belongs to another node.
  */
 export async function openLog(disk: Disk, options: OpenLogOptions = {}): Promise<LogStorage> {
   const identity = await readIdentity(disk);

@@ -16,7 +16,7 @@ import { decodeEntry, encodeEntry } from '../../../src/raft/storage/entry-codec.
 import { createLog, openLevelLog, openLog } from '../../../src/raft/storage/index.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
 import { CONF, entry, entryRange, hasCode, IDENTITY } from './log-fixtures.ts';
-import { boot, change, createRaftDirectory, digestsOf, filesOf, lowerFormat } from './raft-directory.ts';
+import { boot, change, createRaftDirectory, digestsOf, filesOf, setFormat } from './raft-directory.ts';
 
 /** Creates a cleanly closed log with entries 1 to 20, written two at a time in batches 2 to 11. */
 async function createDisk(text = 'entry'): Promise<SimulatedDisk> {
@@ -99,10 +99,6 @@ describe('log corruption detection', () => {
         disk.damage('identity.json', (bytes) => Buffer.from(Buffer.from(bytes).toString().replace('7d7f', '7d7e'))),
       /identity.json fails its checksum/,
     ],
-    'an identity file in a newer format': [
-      (disk) => disk.damage('identity.json', () => Buffer.from('{"version":3}')),
-      /identity.json has format 3; this version of zkraft reads only format 2/,
-    ],
     'an identity file whose format number is damaged': [
       (disk) => disk.damage('identity.json', (bytes) => Buffer.from(Buffer.from(bytes).toString().replace(/\d/, '0'))),
       /identity.json fails its checksum/,
@@ -126,17 +122,17 @@ describe('log corruption detection', () => {
     });
   }
 
-  test('a directory of an older format is refused by a node and by the offline commands, and is not changed', async () => {
-    const { dir } = await createRaftDirectory(false, 2);
-    await lowerFormat(dir);
-    const found = await digestsOf(dir);
-    for (const open of [boot, inspectDirectory, lockDirectory, () => recoverDirectory({ dir, consent: true })])
-      await assert.rejects(
-        open(dir),
-        hasCode('config_invalid', /has format 1, .* needs format 2 .* start a new network/),
-      );
-    assert.deepEqual(await digestsOf(dir), found);
-  });
+  for (const [age, version] of Object.entries({ 'an older': 1, 'a newer': 3 })) {
+    test(`a directory of ${age} format is refused by a node and by the offline commands, and is not changed`, async () => {
+      const { dir } = await createRaftDirectory(false, 2);
+      await setFormat(dir, version);
+      const found = await digestsOf(dir);
+      const message = new RegExp(`has format ${version}, .* needs format 2 .* use the release that created it`);
+      for (const open of [boot, inspectDirectory, lockDirectory, () => recoverDirectory({ dir, consent: true })])
+        await assert.rejects(open(dir), hasCode('config_invalid', message));
+      assert.deepEqual(await digestsOf(dir), found);
+    });
+  }
 
   test('openLog tolerates damage to one of the two slots of the end.mark file, but not to both', async () => {
     const disk = await createDisk();

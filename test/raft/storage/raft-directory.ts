@@ -93,11 +93,11 @@ export async function change(path: string, edit: (bytes: Buffer) => Buffer): Pro
   await writeFile(path, edit(await readFile(path)));
 }
 
-/** Gives a directory the format number before the present one, with a valid checksum. */
-export const lowerFormat = (dir: string): Promise<void> =>
+/** Gives a directory another format number, with a valid checksum. */
+export const setFormat = (dir: string, version: number): Promise<void> =>
   change(join(dir, 'identity.json'), (bytes) => {
     const { sha256: _, ...fields } = JSON.parse(bytes.toString());
-    fields.version -= 1;
+    fields.version = version;
     return Buffer.from(JSON.stringify({ ...fields, sha256: sha256Hex(JSON.stringify(Object.values(fields))) }));
   });
 
