@@ -79,7 +79,7 @@ export async function measureCircuit(
       take: async () => [{ ...command, ...(await call()) }],
     })),
     ...WARM_MEASURES.filter((measure) => measures.includes(measure)).map((measure) => ({
-      title: `${MEASURES[measure].title}s`,
+      title: `each ${MEASURES[measure].title}`,
       take: () => sampleWarm(measure, paths, options, context.signal),
     })),
   ];

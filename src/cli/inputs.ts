@@ -175,18 +175,18 @@ const IRREPLACEABLE: readonly (readonly [RegExp, string])[] = [
 const PACKED_KEY = /zkey[b-k]?\.(gz|br)$/;
 
 /**
- * Checks the file that `flag` names as output, if any. It may exist, but rejects with `file_exists` if it is an input of the
+ * Checks the file that `--out` names, if any. It may exist, but rejects with `file_exists` if it is an input of the
  * command, a proving key or a secret.
  */
-export async function checkOut(argv: object, flag = 'out'): Promise<void> {
-  const out = Reflect.get(argv, flag);
+export async function checkOut(argv: object): Promise<void> {
+  const out = Reflect.get(argv, 'out');
   if (typeof out !== 'string' || !(await stat(out).catch(() => undefined))?.isFile()) return;
   const input = await inputFlagOf(argv, out);
   const head = PACKED_KEY.test(out) ? 'zkey' : await fileHead(out).catch(() => '');
   const contents = input ? `the same file as ${input}` : IRREPLACEABLE.find(([start]) => start.test(head))?.[1];
   if (contents === undefined) return;
-  const message = `--${flag} ${out} ${input ? 'is' : 'looks like'} ${contents}, and was not changed`;
-  throw new ZkraftError('file_exists', message, { field: flag, remedy: 'choose another file name' });
+  const message = `--out ${out} ${input ? 'is' : 'looks like'} ${contents}, and was not changed`;
+  throw new ZkraftError('file_exists', message, { field: 'out', remedy: 'choose another file name' });
 }
 
 /**

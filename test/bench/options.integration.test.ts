@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { BENCHMARKS } from '../../bench/index.ts';
@@ -6,6 +9,7 @@ import { INTERNAL_BENCHMARKS } from '../../bench/internal/index.ts';
 import { INTERNAL_OPTIONS } from '../../bench/internal/options.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { loadConfig } from '../../src/config/index.ts';
+import { callCli } from '../support/cli.ts';
 
 it('flags are parsed as integers and comma-separated lists, and absent ones take their defaults', () => {
   const flags = { measures: 'fairness,throughput', workers: '2, 4', rate: '200' };
@@ -74,3 +78,17 @@ it('bench trees --kind sparse rejects too many entries, a depth at which random 
 it('bench cluster --url rejects the flags of a local cluster', async () => {
   await assert.rejects(run('cluster', { url: 'http://a', threads: '2' }), { code: 'usage', field: 'threads' });
 });
+
+for (const flag of ['out', 'html']) {
+  it(`a benchmark does not start if --${flag} names an existing file, and leaves that file unchanged`, async (t) => {
+    const directory = await mkdtemp(join(tmpdir(), 'zkraft-bench-'));
+    t.after(() => rm(directory, { recursive: true }));
+    const file = join(directory, 'report');
+    await writeFile(file, 'an earlier report');
+    const finished = await callCli(['bench', 'trees', '--measures', 'hash', '--runs', '1', `--${flag}`, file]);
+    assert.notEqual(finished.code, 0);
+    assert.match(finished.stderr, new RegExp(`--${flag} \\S+ already exists.*choose another.*file_exists`, 's'));
+    assert.doesNotMatch(finished.stderr, /timing/);
+    assert.equal(await readFile(file, 'utf8'), 'an earlier report');
+  });
+}

@@ -1,12 +1,12 @@
 /** `zkraft bench`: one subcommand for each entry of the benchmark registry, and the timing page. */
-import { access, constants, mkdir, writeFile } from 'node:fs/promises';
+import { access, constants, mkdir, stat, writeFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timingPage } from '../../../bench/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { connect } from '../gateway-calls.ts';
-import { checkOut, writeJson, writeOut } from '../inputs.ts';
+import { writeJson, writeOut } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { type CommandContext, stopped } from '../run.ts';
@@ -89,21 +89,31 @@ export const commandOf = (benchmark: Benchmark): CommandModule =>
           type: 'boolean',
           describe: 'Print every table and explain its terms, and not only the answer',
         })
-        .option('out', stringOption('Write the JSON report to this file'))
-        .option('html', stringOption('Write a self-contained HTML report with charts to this file'))
+        .option('out', stringOption('Write the JSON report to this new file'))
+        .option('html', stringOption('Write a self-contained HTML report with charts to this new file'))
         .option('json', JSON_OPTION);
     },
     (argv, context) => runBenchmark(benchmark, argv, context),
   );
 
+/** Rejects with `file_invalid` if `file` cannot be created, and with `file_exists` if a report would replace its contents. */
+async function checkNewFile(file: string, flag: string): Promise<void> {
+  await writeOut(file, (path) => access(dirname(path), constants.W_OK), flag);
+  const existing = await stat(file).catch(() => undefined);
+  const hasContents = existing?.isFile() && existing.size > 0;
+  if (!hasContents) return;
+  throw new ZkraftError('file_exists', `--${flag} ${file} already exists, and was not changed`, {
+    field: flag,
+    remedy: 'choose another file name, or delete that file',
+  });
+}
+
 async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal }: CommandContext): Promise<number> {
   const { html } = argv;
   let { out } = argv;
-  // Check the directories first, so that a mistyped path does not cost a whole run.
-  for (const [flag, file] of Object.entries({ out, html })) {
-    if (file !== undefined) await writeOut(file, (path) => access(dirname(path), constants.W_OK), flag);
-    await checkOut(argv, flag);
-  }
+  // Check the paths first, so that a mistake does not cost a whole run.
+  if (out !== undefined) await checkNewFile(out, 'out');
+  if (html !== undefined) await checkNewFile(html, 'html');
   const config = settingsOf(argv);
   const dataDir = resolve(config.get('data.dir'));
   const save = async (report: Report): Promise<void> => {
