@@ -6,6 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { raftAdmin } from '../../src/common/rpc/index.ts';
 import { createRaftAdminService } from '../../src/raft/index.ts';
 import { type ClusterNode, DiskCluster, eventually, text } from '../raft/node/cluster-fixture.ts';
+import { change, createRaftDirectory, filesOf } from '../raft/storage/raft-directory.ts';
 import { callCli } from '../support/cli.ts';
 import { startEgressProxy } from '../support/egress-proxy.ts';
 
@@ -86,7 +87,16 @@ describe('zkraft admin raft', () => {
     assert.equal(status.generation, 1);
     const textOutput = await callCli(['admin', 'raft', 'list-peers', '--address', addresses.get('a') ?? '']);
     assert.match(textOutput.stdout, /^NODE +ROLE +LEADER +RAFT/);
-    assert.deepEqual((await raft('a', 'snapshot-info')).json().snapshots, []);
+    assert.deepEqual((await raft('a', 'snapshot-info')).json(), { success: true, snapshots: [] });
+  });
+
+  it('snapshot-info lists a damaged snapshot, exits with 1 and does not report success', async () => {
+    const { dir } = await createRaftDirectory(true, 2);
+    const file = (await filesOf(dir)).find(({ name }) => name.startsWith('snapshots/')) ?? assert.fail();
+    await change(join(dir, file.name), (bytes) => bytes.subarray(0, -1));
+    const { code, json } = await callCli(['admin', 'raft', 'snapshot-info', '--raft-dir', dir, '--json']);
+    const { success, snapshots } = json() as { success: boolean; snapshots: Row[] };
+    assert.deepEqual([code, success, typeof snapshots[0]?.problem], [1, false, 'string']);
   });
 
   it('zkraft admin raft can transfer leadership to a known peer and can make the leader step down', async () => {

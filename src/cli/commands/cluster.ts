@@ -266,13 +266,14 @@ const status = defineCommand(
       child.url,
       child.activity,
     ]);
-    terminal.result({ success: true, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
+    const success = processes.every(({ health }) => health === 'ok');
+    terminal.result({ success, gateway_url: gatewayUrl, leader, processes: processes.map(rowOf) }, [
       ...table(['PROCESS', 'PID', 'HEALTH', 'ADDRESS', 'ACTIVITY'], rows),
       ...processes.flatMap(({ name, problems, logFile, health }) =>
         health === 'ok' ? [] : [`${name}: ${problems.join('; ') || 'not responding'} (${logFile})`],
       ),
     ]);
-    return processes.every(({ health }) => health === 'ok') ? 0 : 1;
+    return success ? 0 : 1;
   },
 );
 

@@ -1,5 +1,6 @@
 /** Runs `zkraft cluster up` as a child process, with three coordinators, a gateway and two workers. */
 
+import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { startService, zkraft } from '../cli.ts';
@@ -53,6 +54,7 @@ export class ClusterUnderTest {
 
   async status(): Promise<ClusterStatus & { readonly code: number | null }> {
     const { code, json } = await zkraft(['cluster', 'status', '--dir', this.dir, '--json']);
+    assert.equal(json().success, code === 0, 'the JSON and the exit code must agree');
     return { ...(json() as unknown as ClusterStatus), code };
   }
 

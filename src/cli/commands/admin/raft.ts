@@ -142,8 +142,9 @@ const snapshots = defineCommand(
       argv['raft-dir'] === undefined
         ? (await call(argv, 'snapshotInfo', {})).snapshots.map(snapshotRow)
         : await offlineSnapshots(argv['raft-dir']);
+    const success = found.every(({ problem }) => problem === undefined);
     terminal.result(
-      { success: true, snapshots: found },
+      { success, snapshots: found },
       found.length === 0
         ? ['this node has no snapshots']
         : table(
@@ -151,7 +152,7 @@ const snapshots = defineCommand(
             found.map((s) => [s.index, s.term, s.voters.length, s.learners.length, s.bytes, s.problem]),
           ),
     );
-    return found.some(({ problem }) => problem !== undefined) ? 1 : 0;
+    return success ? 0 : 1;
   },
 );
 
