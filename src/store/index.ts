@@ -139,10 +139,10 @@ export {
   type StoredTree,
   type TreeCaller,
   type TreeHistory,
-  type TreePaths,
   type TreeQuota,
   type TreeRetention,
   type TreeVersion,
   UPDATES_MAX,
+  type VersionedPath,
   type VersionSelector,
 } from './trees/types.ts';

@@ -16,10 +16,8 @@ import { checkTreeKind, type ErrorCode, parseElement, unpackElements, ZkraftErro
 import {
   depthOf,
   pathToJson,
-  type SparsePath,
   sparsePathToJson,
   type TreeHasher,
-  type TreePath,
   type TreeShape,
   treeShape,
   zeroValueOf,
@@ -33,10 +31,10 @@ import {
   type ListedTree,
   type StoredTree,
   type TreeCaller,
-  type TreePaths,
   type TreeStore,
   type TreeVersion,
   UPDATES_MAX,
+  type VersionedPath,
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
@@ -665,7 +663,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         return successBody(request, describePath(await trees.path(owner, params.id, at, selection, hasher)));
       }
       const selection = { key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' };
-      const { treeId, version, paths } = await trees.path(
+      const { treeId, version, path } = await trees.path(
         owner,
         params.id,
         at,
@@ -673,8 +671,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         hasher,
         admission.reservePeak,
       );
-      const path = sparsePathToJson(paths[0] as SparsePath);
-      return successBody(request, { tree_id: treeId, kind: 'sparse' as const, version, ...path });
+      return successBody(request, { tree_id: treeId, kind: 'sparse' as const, version, ...sparsePathToJson(path) });
     },
   );
 }
@@ -761,9 +758,9 @@ const describeVersion = (request: FastifyRequest, version: TreeVersion) => ({
       : version.change,
 });
 
-const describePath = ({ treeId, shape, version, paths }: TreePaths) => ({
+const describePath = ({ treeId, shape, version, path }: VersionedPath) => ({
   tree_id: treeId,
   version,
-  ...pathToJson(paths[0] as TreePath),
+  ...pathToJson(path),
   ...describeShape(shape),
 });

@@ -67,6 +67,7 @@ import {
   type TreeVersion,
   type TreeWrite,
   type Truncation,
+  type VersionedPath,
   type VersionSelector,
   type VersionState,
 } from './types.ts';
@@ -487,10 +488,11 @@ export class TreeStore {
     request: Request,
     hasher: TreeHasher,
     meter?: MemoryMeter,
-  ): Promise<TreePaths<PathOf<Request>>> {
-    const found = await this.paths(owner, reference, at, [request], hasher, meter);
-    if (found.paths[0] instanceof ZkraftError) throw found.paths[0];
-    return found as TreePaths<PathOf<Request>>;
+  ): Promise<VersionedPath<PathOf<Request>>> {
+    const { paths, ...version } = await this.paths(owner, reference, at, [request], hasher, meter);
+    const [path] = paths;
+    if (path instanceof ZkraftError) throw path;
+    return { path: path as PathOf<Request>, ...version };
   }
 
   /** Removes a bounded number of expired versions. Returns whether more work may remain. */

@@ -87,6 +87,9 @@ export interface TreePaths<Path = TreePath> {
   readonly paths: Path[];
 }
 
+/** One path, with the tree and the version that it belongs to. */
+export type VersionedPath<Path = TreePath> = Omit<TreePaths, 'paths'> & { readonly path: Path };
+
 /** The origin of a write, for access control, idempotency and the audit log. */
 export interface TreeCaller {
   readonly owner: string;
