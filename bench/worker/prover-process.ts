@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { deserialize } from 'node:v8';
 import type { MerklePath } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
+import { WORKER_LEASES_MAX } from '../../src/common/rpc/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { createWorkerProver } from '../../src/launch/worker.ts';
 import {
@@ -40,8 +41,6 @@ type Runs = Readonly<Record<string, Run>>;
 
 /** The leader gives a slot about this many Merkle tasks at a time. The proofs of such a chunk share work. */
 const CHUNK_TASKS = 16;
-/** The leader's `WORKER_LEASES_MAX`. It leases no more tasks to one worker, so a large worker gets smaller chunks. */
-const LEASES_MAX = 980;
 /** V8 optimizes the kernels during the first proofs. */
 const WARM_UP = { chunkTasks: 4, ms: 1_500 };
 
@@ -79,7 +78,7 @@ async function loadMerkle(tasks: Tasks & { kind: 'merkle' }): Promise<Runs> {
     return backends;
   };
   await runBacklog(chunksOf(random, WARM_UP.chunkTasks), prover.slots, WARM_UP.ms);
-  const size = Math.min(CHUNK_TASKS, Math.floor(LEASES_MAX / (prover.slots + 1)));
+  const size = Math.min(CHUNK_TASKS, Math.floor(WORKER_LEASES_MAX / (prover.slots + 1)));
   return { 'random leaves': chunksOf(random, size), 'adjacent leaves': chunksOf(adjacent, size) };
 }
 

@@ -22,6 +22,12 @@ export * from './worker-key.ts';
  */
 export const REPORT_BYTES_MAX = 16 * 1024;
 
+/**
+ * Maximum leased tasks per worker, with those in its spare slot. A worker lists up to 1,000 leases in a heartbeat, among
+ * them a few that have just ended.
+ */
+export const WORKER_LEASES_MAX = 980;
+
 /** Number of the worker protocol, whose rules of change are in proto/zkraft/v1/worker.proto. */
 export const WORKER_PROTOCOL = 2;
 /** Lowest protocol number that a coordinator serves. It stays the same within a major version. */

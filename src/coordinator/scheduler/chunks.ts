@@ -9,6 +9,7 @@
  */
 
 import { QUICK_PROOF_MS } from '../../common/index.ts';
+import { WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
@@ -31,11 +32,6 @@ const ONE_THREAD_CHUNK_MS = 24_000;
  */
 const INITIAL_CHUNK_SIZE = 4;
 const CHUNK_SIZE_MAX = 128;
-/**
- * Maximum leased tasks per worker, with those in its spare slot. A worker lists up to 1,000 leases in a heartbeat, among
- * them a few that have just ended.
- */
-export const WORKER_LEASES_MAX = 980;
 /**
  * The leader would spend more time on hundreds of tiny assignments than they save. A pass therefore spreads a group of
  * quick proofs over this many slots, and takes another only when those chunks are full or have `EFFICIENT_CHUNK_SIZE`

@@ -1,4 +1,5 @@
 /** Combines the replicated state with the leader's own observations into the scheduler's view of the workers. */
+import { WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import {
@@ -10,7 +11,7 @@ import {
   type TaskSpec,
   type Worker,
 } from '../state/index.ts';
-import { chunkSize, WORKER_LEASES_MAX } from './chunks.ts';
+import { chunkSize } from './chunks.ts';
 import { CircuitBreaker, scopeOf } from './circuit-breaker.ts';
 import type { TaskChannel } from './deliveries.ts';
 import type { HeartbeatTable } from './liveness.ts';
