@@ -420,6 +420,7 @@ export const SETTINGS = {
     '24h',
     'Maximum duration of one proving attempt on this worker. The shorter of this setting and the deadline that the coordinator assigns applies.',
   ),
+  // The default covers proofs of 10 minutes, and costs an idle worker nothing.
   'worker.drain_timeout': setting(
     duration('0s', '24h'),
     '15m',

@@ -29,7 +29,10 @@ const PER_PROOF_BYTES = 768 * MIB;
 const OFFER_BYTES_MIN = 64 * MIB;
 /** The address space that Node reserves for a WebAssembly memory, however little it holds, and the most that it can hold. */
 const WASM_MEMORY = { reservedBytes: 10 * GIB, bytesMax: 4 * GIB };
-/** A thread has WebAssembly memories for its verifier, two built-in witness generators, and calculators. */
+/**
+ * A thread has WebAssembly memories for its verifier, two built-in witness generators, and calculators. The check of
+ * the address space uses this estimate, because loading every thread would slow the start.
+ */
 const THREAD_MEMORIES = 5;
 /** The main thread, the spare thread and the thread of a test proof. */
 const OTHER_THREADS = 3;

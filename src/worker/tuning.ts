@@ -81,6 +81,7 @@ export class Tuning {
     if (hasWorkedThroughout && cpu && last.cpu) {
       // Further threads would only wait for each other.
       const cpusMax = Math.min(this.#options.threads, this.#system.availableParallelism());
+      // The lower of two consecutive counts keeps a short burst from counting as demand for the whole interval.
       window.neededCpuMs += ms * Math.min(cpusMax, cpu.runnableThreads, last.cpu.runnableThreads);
       // The total falls when a descendant loses its parent.
       window.cpuMs += Math.max(0, cpu.cpuMs - last.cpu.cpuMs);

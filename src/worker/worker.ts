@@ -44,7 +44,10 @@ const HOST_NAME_CHARS_MAX = 128;
 const SLOTS_SURPLUS_MAX = 0.5;
 /** Time after which the worker reports ready even if it has not finished preloading keys. */
 const PRELOAD_MS_MAX = 120_000;
-/** Time after which large downloads start even if the worker has not finished preloading keys. */
+/**
+ * Time after which large downloads start even if the worker has not finished preloading keys. They wait because small
+ * tasks need the preloaded keys, and workers that start together often share CPUs.
+ */
 const PRELOAD_ALONE_MS = 10_000;
 /** Time for which a stopping worker waits for a leader to accept its last proofs. It covers a coordinator's restart. */
 const DELIVERY_MS_MAX = 60_000;

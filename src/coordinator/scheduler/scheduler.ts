@@ -114,7 +114,10 @@ const OWNERS_PER_QUERY_MAX = 16;
 export const RESULT_BYTES_MAX = 32 * 1024 * 1024;
 /** Maximum number of an owner's tasks that a pass skips. Its later tasks wait until some of those are leased. */
 export const SKIPPED_MAX = 4_096;
-/** Number of skipped tasks that await the confirmation of a fault, after which a pass reads no more such tasks. */
+/**
+ * Number of skipped tasks that await the confirmation of a fault, after which a pass reads no more such tasks. Any
+ * number of them therefore leaves the owner's other tasks within reach.
+ */
 const UNCONFIRMED_MAX = 64;
 /** Number of used attempts after which a task waits for a reliable worker. Until then, any worker can prove itself on it. */
 const AT_RISK_ATTEMPTS = 4;
