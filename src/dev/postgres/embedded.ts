@@ -17,6 +17,7 @@ import { connectionString, socketFile } from './server-process.ts';
 
 /** An abandoned transaction ends before the clients that wait for it give up. */
 const IDLE_MS_MAX = EMBEDDED_WAIT_MS / 2;
+/** Interval between vacuums and checkpoints. PGlite starts neither, so its tables and log would grow without limit. */
 const MAINTENANCE_MS = 15_000;
 /** Time limit for a clean shutdown. Without one, the next start replays the write-ahead log. */
 const STOP_MS = 10_000;

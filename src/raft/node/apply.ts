@@ -25,6 +25,7 @@ export interface SliceLimits {
   readonly durationMsMax: number;
 }
 
+/** Limits the entries that one iteration of the driver applies, so that a backlog cannot delay heartbeats. */
 const SLICE_LIMITS: SliceLimits = { entriesMax: 2_048, durationMsMax: 5 };
 /** Number of entries applied between checks of the time limit, to reduce the cost of reading the clock. */
 const ENTRIES_PER_CLOCK_READ = 16;

@@ -9,6 +9,7 @@ import { entryBytes } from '../core/entry-size.ts';
 import type { Entry, HardState, LogIndex, SnapshotMetadata, Term } from '../types.ts';
 import type { LogAppend } from './log-storage.ts';
 
+/** If the newer snapshot is damaged, the node starts from the older one. */
 const SNAPSHOTS_KEPT = 2;
 
 /** The state that a batch builds on: the durable log or the previous batch. */

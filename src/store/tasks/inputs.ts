@@ -27,6 +27,7 @@ const READ = `
 SELECT task_id AS id, ciphertext, ${hasDedicatedWorkers('task_inputs.owner')} AS is_dedicated
 FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
+/** Keeps a step of the cleanup within the limit on buffers that test/store/aged.nightly.test.ts checks. */
 const ERASE_ROWS_MAX = 400;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
 const ERASE = `

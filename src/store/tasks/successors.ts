@@ -37,7 +37,8 @@ export interface ResubmitOutcome {
 
 /**
  * A task, the failed and cancelled items of a batch, or the tasks that have failed since a time. The last form omits input
- * faults, and tasks and batches with a cancellation request.
+ * faults, and tasks and batches with a cancellation request. It includes circuit faults, because a worker's wrong
+ * limits can look like one, and a circuit that is really broken is suspended again.
  */
 export type RequeueSelection =
   | { readonly taskId: string }
