@@ -90,6 +90,7 @@ export class MerkleRequests {
   /**
    * Trees built from `leaves`. The trees are cached because clients often submit several tasks for one tree. Entries
    * expire quickly, because they hold private leaves. Caching the promise lets concurrent requests share one build.
+   * Each owner has its own entries, so that response times do not reveal another owner's leaves.
    */
   readonly #inlineTrees = new Map<string, Promise<MerkleTree>>();
 

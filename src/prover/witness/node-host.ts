@@ -4,7 +4,10 @@ import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
 import { tryReadFile } from '../../common/node/index.ts';
 
-/** A calculator is not blamed for a timeout if its CPU time, plus a margin for the scheduler, is below this share. */
+/**
+ * A calculator is not blamed for a timeout if its CPU time, plus a margin for the scheduler, is below this share. The
+ * default time limit is at least 50 times the calculator's cost, so this share is enough for a normal run.
+ */
 const STARVED = { share: 0.05, marginMs: 50 };
 
 /** Returns this thread's CPU time, or 0 if the system does not report it. */
