@@ -98,6 +98,7 @@ export async function pruneVersions(database: Database, retention: TreeRetention
         await database.transaction(operation, (run) => pruneTree(run, owner, id, limits));
         hasPruned = true;
       } catch (error) {
+        // Leave a locked tree for a later step, because all of this gateway's cleanup would wait behind it.
         if (!['tree_busy', 'tree_not_found'].includes(ZkraftError.from(error).code)) throw error;
       }
     }

@@ -82,6 +82,7 @@ export const TREE_WRITERS_MAX = 8;
 export const TREE_POOL_LIMITS = {
   maxConnections: TREE_WRITERS_MAX + 2,
   idleConnections: 0,
+  // This also limits an idle transaction, and so the time for which a frozen gateway keeps a tree locked.
   statementTimeoutMs: 120_000,
   // Force index scans, because an import grows the tables faster than PostgreSQL updates their statistics.
   plannerSettings: { enable_seqscan: 'off', enable_bitmapscan: 'off' },
