@@ -144,7 +144,10 @@ async function checkAdministration(client) {
   await rejects(client.cancelInvitation('0123456789ab'), 'invitation_not_found');
 }
 
-/** Uses what both entry points export. Returns the client, a tree and a circuit. */
+/**
+ * Uses the exports that `@zkraft/client` and `@zkraft/client/node` have in common. Returns the client, and the IDs of a
+ * tree and a circuit.
+ */
 async function checkShared(sdk, watch, files) {
   const { url, blocks } = readJson('fixture.json');
   const client = watch(sdk.createClient({ url }));

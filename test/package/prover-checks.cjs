@@ -2,7 +2,7 @@
 const assert = require('node:assert/strict');
 const { mkdtempSync, readFileSync } = require('node:fs');
 
-/** This many entries start the hashing threads. */
+/** A change of this many entries is large enough for a sparse tree to hash it on threads (`THREADED_ENTRIES_MIN`). */
 const THREADED_ENTRIES = 4096;
 
 async function collect(iterable) {

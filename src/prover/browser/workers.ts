@@ -35,7 +35,7 @@ interface Connection {
   readonly worker: WebWorker | undefined;
   /** The receivers of the replies that are due, in order. */
   readonly waiting: ((reply: Reply) => void)[];
-  /** Resolves when the worker has sent its greeting. */
+  /** Resolves when the worker's first message shows that it has loaded the right version of its script. */
   readonly loaded: Promise<void>;
 }
 

@@ -28,7 +28,7 @@ const EARLY_BATCH_MIN = 128;
 /** Returns the base-2 logarithm of the number of cells in the hash table for `count` scalars. */
 const cellBitsOf = (count: number): number => 1 + Math.ceil(Math.log2(Math.max(count, PROBES_MAX)));
 const HASH_KEY_BYTES = 64;
-/** Returns the size in bytes of the key and the cells of that table. */
+/** Returns the size in bytes of the hash table for `count` scalars, including the random key of its hash function. */
 const hashTableBytes = (count: number): number => HASH_KEY_BYTES + 8 * 2 ** cellBitsOf(count);
 
 /**

@@ -33,8 +33,8 @@ const WIDTH_MIN = 3;
 /** Maximum window width in bits. Wider windows need so many buckets that cache misses outweigh the saved additions. */
 const WIDTH_MAX = 16;
 /**
- * A batch adds at most one point to each bucket, so with few buckets most additions wait in a queue, where they cost
- * nearly twice as much. Passes with narrow windows therefore run side by side, on up to this many buckets in total.
+ * A batch adds at most one point to each bucket, so with few buckets most additions wait in a queue, which is slower.
+ * Passes with narrow windows therefore run side by side, on up to this many buckets in total.
  */
 const SIDE_BY_SIDE_BUCKETS = 8 * BATCH;
 /** Cost of one doubling in Horner's rule, relative to a batched addition. Each doubling needs its own inversion. */

@@ -139,7 +139,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
       const [zkey, wasm, wrong] = Reflect.get(globalThis, 'files');
       const cancel = new AbortController();
       const onProgress = (phase: string) => phase === 'prove' && cancel.abort();
-      // Both failures replace the workers.
+      // A cancellation and an invalid proof each make the prover start new workers, which must need no request either.
       const failures = [
         await failureOf(prover.prove({ zkey, wasm }, input, { signal: cancel.signal, onProgress })),
         await failureOf(prover.prove({ zkey: wrong, wasm }, input)),

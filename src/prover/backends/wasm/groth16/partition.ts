@@ -16,7 +16,10 @@ const G2_COST = 2.4;
 const READ_COST = 1.2;
 /** Maximum number of blocks of a table whose costs are estimated separately. */
 const BLOCKS = 128;
-/** Fraction by which a thread's work may exceed its share in order to avoid a split, which would add about as much. */
+/**
+ * Fraction by which a thread's work may exceed its share, so that the thread can finish an MSM instead of splitting it.
+ * The additional bucket reduction of a split would cost about the same fraction.
+ */
 const OVERHANG = 0.07;
 /** A smaller part would spend most of its time in the call and the bucket reduction. */
 const PART_COST_MIN = 10_000;

@@ -116,7 +116,10 @@ function noGpuError(facts: GpuFacts, symptom = 'no GPU is usable', field = 'back
   return new ZkraftError('backend_unavailable', text, { field, remedy: cause?.remedy });
 }
 
-/** Rejects with the error of opening a GPU. A process that died could not name the driver, so this looks for it. */
+/**
+ * Rethrows `error`, with which opening a GPU failed. If the GPU process crashed, it could not report the cause. This
+ * function then lists the adapters in a new process, and if that fails too, throws a diagnosis of the driver instead.
+ */
 export async function explainFailedOpen(error: unknown, signal?: AbortSignal): Promise<never> {
   if (ZkraftError.from(error).code !== 'prover_crashed') throw error;
   const facts = await findFacts(signal);

@@ -115,7 +115,7 @@ export type FromGpuProcess =
   | { readonly type: 'ready'; readonly report: AdapterReport }
   /** Heartbeat during a call: the GPU has completed its submitted work. */
   | { readonly type: 'alive' }
-  /** The compilation of `shader` begins. Without a name, the compilation has ended. */
+  /** Sent with a shader's name when its compilation begins, and with `shader` undefined when the compilation ends. */
   | { readonly type: 'compiling'; readonly shader: string | undefined }
   | { readonly type: 'done'; readonly id: number; readonly result: unknown }
   | { readonly type: 'failed'; readonly id: number; readonly error: PackedError }

@@ -18,7 +18,8 @@ import { type FromGpuProcess, type GpuProcessOptions, PAYLOAD_FD, type ToGpuProc
 const START_MS_MAX = 60_000;
 /**
  * Time without a message after which a busy process is considered hung. A software adapter needs seconds of CPU time for
- * the smallest possible submission, and many times as long on a loaded machine.
+ * the smallest possible submission, and many times as long on a loaded machine. For example, SwiftShader took 4.6 s for
+ * one workgroup of a G2 table, which cannot be split.
  */
 const SILENCE_MS_MAX = { hardware: 30_000, software: 300_000 };
 const TIMEOUT_REMEDY =
