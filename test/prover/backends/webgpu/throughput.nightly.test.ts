@@ -49,7 +49,7 @@ describe('simulated threads and a simulated GPU with 30 ms of latency reach 85% 
           const slots = found.slots === undefined ? '' : `, ${found.slots} slots`;
           const figures = `${percent}% of ${Number(sum.toPrecision(3))} proofs/s, GPU ${Math.round(100 * found.gpuShare)}%`;
           t.diagnostic(`${t.name}: ${figures}${slots}`);
-          // A worker holds at most 512 tasks. At these rates, that is too few for calls that make up for their latency.
+          // At these rates, the tasks that a worker may hold are too few for calls that make up for their latency.
           const isLimited = load === 'chunks' && sum > 1_000;
           assert.ok(percent >= (isLimited ? 55 : 85), figures);
         });
