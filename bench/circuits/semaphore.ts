@@ -1,4 +1,4 @@
-/** The files and the input format of the Semaphore v4 circuit, for benchmarks, tests and examples. */
+/** The files of the Semaphore v4 circuit, for benchmarks, tests and examples. */
 import type { PublishedKey } from './npm-package.ts';
 
 export const SEMAPHORE_DEPTH = 20;
@@ -11,10 +11,3 @@ export const SEMAPHORE_KEY: PublishedKey = {
   zkey: `semaphore-${SEMAPHORE_DEPTH}.zkey`,
   wasm: `semaphore-${SEMAPHORE_DEPTH}.wasm`,
 };
-
-/** Converts a Merkle path from a lean tree to input signals of the circuit. */
-export const semaphorePathSignals = (path: { index?: number; siblings: readonly (bigint | string)[] }) => ({
-  merkleProofLength: path.siblings.length,
-  merkleProofIndex: path.index ?? 0,
-  merkleProofSiblings: Array.from({ length: SEMAPHORE_DEPTH }, (_, i) => path.siblings[i] ?? 0n),
-});

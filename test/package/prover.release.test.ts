@@ -4,9 +4,8 @@ import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync 
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite';
-import { semaphorePathSignals } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { semaphoreKeys } from '../support/foreign-packages.ts';
+import { semaphoreKeys, semaphorePathSignals } from '../support/foreign-packages.ts';
 import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
 import { AVX2_SKIP } from '../support/kernels.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';

@@ -7,7 +7,7 @@
 
 import { join } from 'node:path';
 import { downloadKey, type PinnedPackage, unpackPackage } from '../../bench/circuits/npm-package.ts';
-import { SEMAPHORE_KEY } from '../../bench/circuits/semaphore.ts';
+import { SEMAPHORE_DEPTH, SEMAPHORE_KEY } from '../../bench/circuits/semaphore.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { makeOnce, withLock } from './fixture-cache.ts';
 
@@ -71,3 +71,10 @@ export const semaphoreKeys = () =>
       ? new RegistryUnavailable('the Semaphore key was not downloaded', { cause })
       : cause;
   });
+
+/** Converts a Merkle path from a lean tree to input signals of Semaphore's circuit. */
+export const semaphorePathSignals = (path: { index?: number; siblings: readonly (bigint | string)[] }) => ({
+  merkleProofLength: path.siblings.length,
+  merkleProofIndex: path.index ?? 0,
+  merkleProofSiblings: Array.from({ length: SEMAPHORE_DEPTH }, (_, i) => path.siblings[i] ?? 0n),
+});
