@@ -1,25 +1,64 @@
 /** Generates the command reference from the CLI's help output. */
 import { commandName, standardArguments } from '../../src/cli/parser.ts';
 import { COMMAND_SECTIONS, program } from '../../src/cli/program.ts';
-import { page } from './page.ts';
+import { fenced, link, page } from './page.ts';
+import { type Entry, SharedEntries } from './shared-entries.ts';
+
+/** A line at the end of the help of most commands that call a gateway. The page prints it once, in the introduction. */
+const API_KEY_NOTE = 'If the gateway requires an API key, use zkraft login or set ZKRAFT_API_KEY.';
 
 export async function commandsPage(): Promise<string> {
-  const sections: string[] = [];
+  const helps = new Map<string, string>();
   for (const words of await commandPaths()) {
-    const fullHelp = await helpText([...words, '--help-all']);
-    const blocks = fullHelp.split('\n\n').filter((block) => !block.startsWith('Settings ('));
-    sections.push(`## ${['zkraft', ...words].join(' ')}`, '', '```text', blocks.join('\n\n'), '```', '');
-    const links = [...fullHelp.matchAll(/^Settings \((\w+)\):$/gm)].map(([, name]) => `[${name}](settings.md#${name})`);
-    if (links.length > 0) sections.push(`Also accepts these settings as flags: ${links.join(', ')}.`, '');
+    helps.set(['zkraft', ...words].join(' '), await helpText([...words, '--help-all']));
   }
+  // A required option stays in the section of its command, so that the section suffices for a first call.
+  const optional = [...helps.values()].map((help) =>
+    optionsOf(help).filter(({ text }) => !text.includes('[required]')),
+  );
+  const shared = new SharedEntries('Option', optional);
+  const topLevel = await subcommandsOf([]);
   return page('Commands', 'the CLI help', [
+    `- Commands: ${topLevel.map((name) => link(`zkraft ${name}`, name)).join(', ')}`,
+    `- ${link('Shared options')}, which several commands accept`,
+    '',
     'In a clone, run `zkraft COMMAND` as `npm run -s zkraft -- COMMAND`. `--help` shows the main options of a command, and',
     '`--help-all` adds the other options, which this page includes, and the [settings](settings.md). With `--json`, standard',
     'output contains only JSON. Exit codes are listed in [errors.md](errors.md). `zkraft --completion` prints a tab',
     'completion script for the shell that `SHELL` names, bash or zsh.',
     '',
-    ...sections,
+    `Many commands call a gateway. ${API_KEY_NOTE}`,
+    '',
+    ...[...helps].flatMap(([title, help]) => section(title, help, shared)),
+    '## Shared options',
+    '',
+    'Each description applies to the commands that link to it. In another command, an option of the same name can differ.',
+    '',
+    ...shared.sections((options) => [fenced('text', options.map(({ text }) => text).join('\n')), '']),
   ]);
+}
+
+/** Splits the block "Options:" of a command's help into options. An option continues on lines that are indented further. */
+function optionsOf(help: string): Entry[] {
+  const block = help.split('\n\n').find((text) => text.startsWith('Options:')) ?? '';
+  const options = block.matchAll(/^ {2}(?:-\w, | {4})?(--[\w-]+).*(?:\n {7}.*)*/gm);
+  return [...options].map(([text, name = '']) => ({ name, text }));
+}
+
+function section(title: string, help: string, shared: SharedEntries<Entry>): string[] {
+  const moved = optionsOf(help).filter((option) => shared.has(option));
+  let rest = help;
+  for (const text of [...moved.map((option) => option.text), API_KEY_NOTE]) rest = rest.replace(`\n${text}`, '');
+  const blocks = rest.split('\n\n').filter((block) => block !== 'Options:' && !block.startsWith('Settings ('));
+  const settings = [...help.matchAll(/^Settings \((\w+)\):$/gm)].map(([, name]) => `[${name}](settings.md#${name})`);
+  return [
+    `## ${title}`,
+    '',
+    fenced('text', blocks.join('\n\n').trimEnd()),
+    '',
+    ...(moved.length > 0 ? [`Shared options: ${shared.links(moved).join(', ')}.`, ''] : []),
+    ...(settings.length > 0 ? [`Also accepts these settings as flags: ${settings.join(', ')}.`, ''] : []),
+  ];
 }
 
 /**

@@ -15,7 +15,8 @@ import {
   type Type,
 } from 'typescript/unstable/sync';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { page, table } from './page.ts';
+import { anchorOf, fenced, groupBy, link, page, table } from './page.ts';
+import { type Entry, SharedEntries } from './shared-entries.ts';
 
 interface EntryPoint {
   readonly name: string;
@@ -100,14 +101,6 @@ interface Item {
   /** Whether the item is listed under its entry point, rather than with the types. */
   isCallable: boolean;
 }
-
-const anchorOf = (title: string): string =>
-  title
-    .toLowerCase()
-    .replaceAll(/[^a-z0-9 _-]/g, '')
-    .replaceAll(' ', '-');
-
-const link = (title: string): string => `[${title}](#${anchorOf(title)})`;
 
 /** Collects the exports of the entry points, and every declaration of ours that their signatures name. */
 class Collector {
@@ -246,25 +239,41 @@ function docOf(node: Node): string {
   const comment = /\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\n *$/.exec(trivia)?.[1] ?? '';
   const [prose = '', ...examples] = comment.replaceAll(/^ *\* ?/gm, '').split('@example');
   const text = prose.replace(/\s*@experimental/, `\n\n**${EXPERIMENTAL_LINK}.**`);
-  return [text.trim(), ...examples.map((example) => `Example:\n\n${fenced(example.trim())}`)].join('\n\n');
+  return [text.trim(), ...examples.map((example) => `Example:\n\n${fenced('ts', example.trim())}`)].join('\n\n');
 }
 
-const fenced = (code: string): string => `\`\`\`ts\n${code}\n\`\`\``;
+/** Matches a doc comment in a declaration, and captures its text and the name of the field that follows. */
+const FIELD_COMMENT = /^ +\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\n(?= +(\w+)\??:)/gm;
 
-function render(item: Item, level: string): string[] {
-  const blocks = item.signatures.flatMap(({ doc, code, uses }) => {
-    const others = uses.filter((used) => used !== item).map(({ title }) => link(title));
-    return [fenced(code), doc, others.length > 0 ? `See ${others.join(', ')}.` : ''];
+const fieldOf = (name: string, comment: string): Entry => ({ name, text: comment.replaceAll(/\n *\*?/g, '').trim() });
+
+const commentedFields = ({ code }: Signature): Entry[] =>
+  [...code.matchAll(FIELD_COMMENT)].map(([, comment = '', name = '']) => fieldOf(name, comment));
+
+function render(item: Item, level: string, shared: SharedEntries<Entry>): string[] {
+  const blocks = item.signatures.flatMap((signature) => {
+    const code = signature.code.replaceAll(FIELD_COMMENT, (whole, comment, name) =>
+      shared.has(fieldOf(name, comment)) ? '' : whole,
+    );
+    const fields = shared.links(commentedFields(signature));
+    const others = signature.uses.filter((used) => used !== item).map(({ title }) => link(title));
+    return [
+      fenced('ts', code),
+      signature.doc,
+      fields.length > 0 ? `Shared fields: ${fields.join(', ')}.` : '',
+      others.length > 0 ? `See ${others.join(', ')}.` : '',
+    ];
   });
-  const exporters = item.exporters.map((name) => `\`${name}\``).join(', ');
-  const origin = exporters === '' ? 'Not exported by name.' : `Exported by ${exporters}.`;
   return [
     `${level} ${item.title}`,
-    item.isCallable ? '' : origin,
     ...blocks,
-    ...item.members.flatMap((member) => render(member, `${level}#`)),
+    ...item.members.flatMap((member) => render(member, `${level}#`, shared)),
   ];
 }
+
+/** Returns the heading under which a type is listed. */
+const typeHeading = ({ exporters }: Item): string =>
+  exporters.length > 0 ? `Types of ${exporters.join(', ')}` : 'Types that are not exported by name';
 
 /** Loads files, given relative to the repository, into the compiler. That is much faster than the whole repository. */
 export function withProject<T>(files: readonly string[], use: (project: Project) => T): T {
@@ -289,6 +298,9 @@ export function sdkPage(): string {
     }
     return [...collector.items.values()];
   });
+  const signatures = items.flatMap((item) => [item, ...item.members]).flatMap((item) => item.signatures);
+  const sharedFields = new SharedEntries('Field', signatures.map(commentedFields));
+  const renderAll = (list: readonly Item[]): string[] => list.flatMap((item) => render(item, '###', sharedFields));
   const sections = ENTRY_POINTS.flatMap((entry) => {
     const own = items.filter((item) => item.entry === entry && item.isCallable);
     // Error classes are collected where a signature first names them, but belong at the end.
@@ -302,10 +314,20 @@ export function sdkPage(): string {
         : `- ${link(title)}`,
     );
     if (shared.length > 0) index.push(`- Also exported: ${shared.map(({ title }) => link(title)).join(', ')}`);
-    return [`## ${entry.name}`, entry.summary, index.join('\n'), ...own.flatMap((item) => render(item, '###'))];
+    return [`## ${entry.name}`, entry.summary, index.join('\n'), ...renderAll(own)];
   });
   const types = items.filter((item) => !item.isCallable).sort((a, b) => a.title.localeCompare(b.title, 'en'));
-  const blocks = [...sections, '## Types', ...types.flatMap((item) => render(item, '###'))];
+  const typeGroups = [...groupBy(types, typeHeading)].sort(([a], [b]) => a.localeCompare(b, 'en'));
+  const blocks = [
+    ...sections,
+    '## Types',
+    'The types are grouped by the entry points that export them.',
+    typeGroups.map(([heading]) => `- ${link(heading)}`).join('\n'),
+    ...typeGroups.flatMap(([heading, group]) => [`## ${heading}`, ...renderAll(group)]),
+    '## Shared fields',
+    'Each description applies to the types that link to it. In another type, a field of the same name can differ.',
+    ...sharedFields.sections((fields) => fields.map(({ name, text }) => `\`${name}\`: ${text}`)),
+  ];
   return page('SDK', 'the TypeScript declarations', [
     ...table(
       ['Import', 'Contents'],
@@ -313,7 +335,8 @@ export function sdkPage(): string {
     ),
     'Requests and results of the client are the JSON of the [HTTP API](http.md), in snake_case. Options that only the library',
     'interprets are in camelCase. Responses give field elements as decimal strings, and times in RFC 3339. Failures are',
-    `reported as a ${link('ZkraftError')}, whose \`code\` is one of the [error codes](errors.md). The ${link('Types')} are at the end.`,
+    `reported as a ${link('ZkraftError')}, whose \`code\` is one of the [error codes](errors.md).`,
+    `The ${link('Types')} are at the end, followed by the ${link('Shared fields', 'fields that several types share')}.`,
     `${EXPERIMENTAL_LINK} declarations have the tag \`@experimental\`, and can change in any release.`,
     'For examples, see [Submit tasks](../guides/submit.md#from-typescript).',
     '',
