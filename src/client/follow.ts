@@ -22,18 +22,18 @@ import {
 import {
   type Change,
   type CompiledMapping,
+  type ContractSource,
   compileMapping,
   invalidOption,
   type MappingTools,
   rootMissing,
-  type TreeSource,
 } from './mapping.ts';
 import { pause } from './transport.ts';
 import { CHANGE_ROWS } from './tree-diff.ts';
 import type { CallOptions, ChangeOptions, TreeClient } from './types.ts';
 import { checkInteger } from './values.ts';
 
-export type FollowOptions = TreeSource & {
+export type FollowOptions = ContractSource & {
   /** HTTP(S) URL of a JSON-RPC node. A user name and password in it are sent with Basic authentication. */
   readonly rpcUrl: string;
   /** Replacement for the global `fetch` in the calls to the node, for example to use a proxy. */

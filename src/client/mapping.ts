@@ -88,7 +88,7 @@ export interface ContractEvent {
 }
 
 /** A contract, the events that change its tree, and the source of its roots. */
-export type TreeSource = (
+export type ContractSource = (
   | {
       /** @experimental */
       readonly mapping: Mapping;
@@ -153,7 +153,7 @@ export const rootMissing = (problem: string): ZkraftError =>
 
 /** Validates a source. `hash` computes Poseidon for the mapping's `hashLeaf`. Throws `invalid_request`, naming the option. */
 export async function compileMapping(
-  source: TreeSource,
+  source: ContractSource,
   tree: { readonly kind: string; readonly zero_value: string },
   hash: MappingTools['hashLeaf'] = hashLeaf,
 ): Promise<CompiledMapping> {
@@ -212,7 +212,7 @@ function explained<T>(context: string, compute: () => T): T {
   }
 }
 
-function resolve(source: TreeSource, kind: string, abi: Abi) {
+function resolve(source: ContractSource, kind: string, abi: Abi) {
   const { mapping, preset, event } = source as Partial<{ mapping: Mapping } & SemaphoreGroup & ContractEvent>;
   if ([mapping, preset, event].filter((given) => given !== undefined).length !== 1) {
     throw invalidMapping('or else preset (--preset) or event (--event) is required, and only one of them');
@@ -224,7 +224,7 @@ function resolve(source: TreeSource, kind: string, abi: Abi) {
     throw new ZkraftError('wrong_tree_kind', message, { field: 'tree' });
   }
   const build = preset === undefined ? eventMapping : semaphoreMapping;
-  return build(source as TreeSource & ContractEvent & SemaphoreGroup, abi, kind) as Resolved;
+  return build(source as ContractSource & ContractEvent & SemaphoreGroup, abi, kind) as Resolved;
 }
 
 function semaphoreMapping(source: SemaphoreGroup, _abi: Abi, kind: string) {
@@ -254,7 +254,7 @@ function semaphoreMapping(source: SemaphoreGroup, _abi: Abi, kind: string) {
   return { mapping, group };
 }
 
-function eventMapping(source: TreeSource & ContractEvent, abi: Abi) {
+function eventMapping(source: ContractSource & ContractEvent, abi: Abi) {
   const { event, firstIndex, rootCheck = true } = source;
   if (source.leafArg === undefined) throw invalidOption('leafArg', 'is required with an event');
   if (![undefined, 0, 1].includes(firstIndex)) throw invalidOption('firstIndex', 'must be 0 or 1');

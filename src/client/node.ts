@@ -19,13 +19,13 @@ export type { JobCircuit } from './job-pass.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 export type {
   ContractEvent,
+  ContractSource,
   MappedChange,
   MappedEvent,
   MappedValue,
   Mapping,
   MappingTools,
   SemaphoreGroup,
-  TreeSource,
 } from './mapping.ts';
 
 /** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */
