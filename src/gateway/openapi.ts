@@ -70,6 +70,8 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         { name: 'circuits', description: 'Available circuits and their verification keys' },
         { name: 'monitoring', description: 'Your identity, statistics, and the coordinators and workers' },
         { name: 'notifications', description: 'The event stream and webhooks' },
+        { name: 'keys', description: 'API keys' },
+        { name: 'workers', description: 'Invitations and the administration of workers' },
         { name: 'service', description: 'Service information, health and metrics' },
       ],
       ...(withKeys
