@@ -338,7 +338,7 @@ export function sdkPage(): string {
     `reported as a ${link('ZkraftError')}, whose \`code\` is one of the [error codes](errors.md).`,
     `The ${link('Types')} are at the end, followed by the ${link('Shared fields', 'fields that several types share')}.`,
     `${EXPERIMENTAL_LINK} declarations have the tag \`@experimental\`, and can change in any release.`,
-    'For examples, see [Submit tasks](../guides/submit.md#from-typescript).',
+    'For examples, see [Submit Merkle tasks](../guides/merkle-tasks.md#prove-from-typescript).',
     '',
     blocks.filter((block) => block !== '').join('\n\n'),
   ]);

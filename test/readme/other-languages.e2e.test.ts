@@ -1,8 +1,8 @@
-/** Runs the curl commands of the guide to trees, and examples/python, on a network that requires API keys. */
+/** Runs the commands of the guide to Merkle tasks, and examples/python, on a network that requires API keys. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { Webhook } from 'standardwebhooks';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { type DevProcess, MAIN, startDev } from '../support/cli.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -18,11 +18,12 @@ import { skipWithout } from '../support/programs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { blocksOf } from './blocks.ts';
 
-const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/trees.md'), 'utf8');
-const root = /rows with addresses \| `(\d+)`/.exec(guide)?.[1];
+const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/merkle-tasks.md'), 'utf8');
+/** The root of the guide's list, which is also the list of the Python example. */
+const root = blocksOf(guide, 'text')[0]?.trim();
 const address = (digit: number): string => `0x${`${digit}`.repeat(40)}`;
 
-describe('without JavaScript', { skip: skipWithout('python3', 'curl', 'jq') }, () => {
+describe('from the shell and from Python', { skip: skipWithout('python3', 'curl') }, () => {
   const dir = temporaryDirectory('python');
   let postgres: TestPostgres;
   let network: DevProcess;
@@ -68,10 +69,24 @@ describe('without JavaScript', { skip: skipWithout('python3', 'curl', 'jq') }, (
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
 
-  it("the guide's commands give verified proofs for the root in its test vectors", async () => {
-    const section = /^## From a list to verified proofs$.*?^## /ms.exec(guide)?.[0] ?? '';
-    const { stdout } = await shell(`${blocksOf(section, 'sh').join('')}python3 groth16.py payees; echo $ROOT`);
-    assert.ok(stdout.endsWith(`true\nVerified 2 proofs.\nVerified 2 proofs.\n${root}\n`), stdout);
+  it("the guide's commands and programs print the output that it shows", async () => {
+    const [installation = '', start, ...commands] = blocksOf(guide, 'sh');
+    assert.ok(installation.includes(`npm install ./zkraft-${VERSION}.tgz`), installation);
+    assert.equal(start, 'zkraft dev\n');
+    // This link and the test's network replace those two blocks.
+    mkdirSync(join(dir, 'node_modules'));
+    symlinkSync(PACKAGE_ROOT, join(dir, 'node_modules/zkraft'));
+    const [prove = '', check = ''] = blocksOf(guide, 'js');
+    writeFileSync(join(dir, 'prove.mjs'), prove);
+    writeFileSync(join(dir, 'check.mjs'), check);
+
+    const { stdout } = await shell(`${commands.join('')}python3 groth16.py job`);
+    let position = 0;
+    for (const output of [...blocksOf(guide, 'text'), 'Verified 3 proofs.\n']) {
+      position = stdout.indexOf(`\n${output}`, position);
+      assert.notEqual(position, -1, `${output}is missing from:\n${stdout}`);
+      position += output.length;
+    }
   });
 
   it("the README's command appends each row once, although responses are lost", async (t) => {

@@ -148,7 +148,7 @@ describe('the tutorials', () => {
   });
 
   it('the commands, the circuit and the program in the guide to sparse trees work', async (t) => {
-    const guide = /^## Sparse trees$.*?^## /ms.exec(read('docs/guides/trees.md'))?.[0] ?? '';
+    const guide = read('docs/guides/sparse-trees.md');
     for (const language of ['circom', 'json', 'ts'])
       app.write(`status.${language}`, blocksOf(guide, language).join(''));
     await shell(blocksOf(guide, 'sh').join(''));
