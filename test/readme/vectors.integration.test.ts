@@ -15,7 +15,7 @@ const guide = read('docs/guides/trees.md');
 /** Returns the cells of the table that has this header. */
 function table(header: string): string[][] {
   const text = guide.split(`| ${header} |\n`)[1]?.split('\n\n')[0] ?? assert.fail(header);
-  const [, ...lines] = text.split('\n');
+  const [, ...lines] = text.trimEnd().split('\n');
   return lines.map((line) => line.slice(2, -2).split(' | '));
 }
 
