@@ -1,4 +1,5 @@
 /** Generates the HTTP reference from the gateway's OpenAPI document. */
+import { capitalized } from '../../bench/harness/report.ts';
 import { type ErrorCode, explainCode } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
@@ -57,7 +58,7 @@ export async function httpPage(): Promise<string> {
   const shared = new SharedEntries('Input', optionalInputs);
   const topics = [...new Set([...tags.map(({ name }) => name), ...routes.flatMap((route) => route.tags)])];
   return page('HTTP', 'the schemas that validate requests', [
-    `- Operations: ${topics.map((topic) => link(capitalize(topic))).join(', ')}`,
+    `- Operations: ${topics.map((topic) => link(capitalized(topic))).join(', ')}`,
     `- ${link('Common errors')}, which most operations can return`,
     `- ${link('Shared inputs')}, which several operations accept`,
     '',
@@ -67,7 +68,7 @@ export async function httpPage(): Promise<string> {
     ...topics.flatMap((topic) => {
       const own = routes.filter((route) => route.tags.includes(topic));
       const index = own.map(({ title }) => `- ${link(title)}`);
-      return [`## ${capitalize(topic)}`, '', ...index, '', ...own.flatMap((route) => section(route, common, shared))];
+      return [`## ${capitalized(topic)}`, '', ...index, '', ...own.flatMap((route) => section(route, common, shared))];
     }),
     '## Common errors',
     '',
@@ -134,8 +135,6 @@ export async function fetchInlined(url: string) {
     });
   return inline(text);
 }
-
-const capitalize = (word: string): string => word.replace(/^./, (letter) => letter.toUpperCase());
 
 const failuresOf = ({ responses }: Operation): Failure[] =>
   Object.entries(responses).flatMap(([status, { 'x-error-codes': codes = [] }]) =>
