@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Measure, ProverName } from '../../bench/circuits/report.ts';
-import { duration, machineText, type Report } from '../../bench/harness/report.ts';
+import { duration, estimateIn, machineText, type Report } from '../../bench/harness/report.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
 /** A column shows one measure, so it never compares a whole process with a warm one. */
@@ -37,8 +37,8 @@ const WIDTH = LABEL_WIDTH + COLUMNS.length * COLUMN_WIDTH;
 const STYLE = `<style>
 text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
 .bold { font-weight: 700 } .note { fill: #59636e } .background { fill: #fff } .rule { fill: #8884 }
-.avx2 { fill: #0d9488 } .wasm { fill: #6366f1 } .baseline { fill: #8b949e }
-@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
+.avx2 { fill: #0d9488 } .wasm { fill: #6366f1 } .baseline { fill: #8b949e } .interval { fill: #1f2328 }
+@media (prefers-color-scheme: dark) { text, .interval { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
 </style>`;
 
 const text = (x: number, y: number, content: string, style: string): string =>
@@ -51,28 +51,36 @@ const rect = (x: number, y: number, width: number, height: number, style: string
 export function circuitsChart(report: Report, circuits: readonly string[]): string {
   const resultsOf = (circuit: string) => report.results.filter(({ params }) => params.circuit === circuit);
 
-  /** Draws zkraft's bars and the baseline's bar, scaled to the longest. */
+  /** Draws zkraft's bars and the baseline's bar, each with a line for its confidence interval. */
   function group(circuit: string, { measure, baseline }: (typeof COLUMNS)[number], x: number, top: number): string[] {
     const rows = resultsOf(circuit).find(({ params }) => params.measure === measure)?.rows;
     const bars = [...TIERS, { style: 'baseline', label: baseline, row: new RegExp(`^${baseline}`) }].map((bar) => {
-      const ms = rows?.find(({ name }) => bar.row.test(name))?.figures.wall_ms;
-      if (ms === undefined) throw new Error(`The report lacks the time of ${bar.label} for ${measure} on ${circuit}`);
-      return { ...bar, ms };
+      const figures = rows?.find(({ name }) => bar.row.test(name))?.figures ?? {};
+      const { value: ms, low, high } = estimateIn(figures, 'wall_ms') ?? {};
+      if (ms === undefined || low === undefined || high === undefined)
+        throw new Error(`The report lacks the time or the interval of ${bar.label} for ${measure} on ${circuit}`);
+      return { ...bar, ms, low, high };
     });
-    const times = bars.map(({ ms }) => ms);
-    return bars.flatMap(({ style, label, ms }, i) => {
+    const shortestMs = Math.min(...bars.map(({ ms }) => ms));
+    const scaleMs = Math.max(...bars.map(({ high }) => high));
+    const pixels = (ms: number): number => Math.max(1, Math.round((BAR_WIDTH_MAX * ms) / scaleMs));
+    return bars.flatMap(({ style, label, ms, low, high }, i) => {
       const y = top + i * LINE_HEIGHT;
-      const width = Math.max(1, Math.round((BAR_WIDTH_MAX * ms) / Math.max(...times)));
-      const weight = ms === Math.min(...times) ? 'bold' : 'plain';
-      return [rect(x, y - 10, width, 12, style), text(x + width + 5, y, `${label} ${duration(ms)}`, weight)];
+      return [
+        rect(x, y - 10, pixels(ms), 12, style),
+        rect(x + pixels(low), y - 5, pixels(high - low), 2, 'interval'),
+        text(x + pixels(high) + 5, y, `${label} ${duration(ms)}`, ms === shortestMs ? 'bold' : 'plain'),
+      ];
     });
   }
 
   if (report.simulated !== undefined) throw new Error('the README must not show simulated figures');
   const first = report.results.find(({ params }) => params.measure === 'task');
+  const rounds = new Set(circuits.map((circuit) => resultsOf(circuit)[0]?.rows[0]?.figures.runs));
   const notes = [
-    `Medians of ${first?.rows[0]?.figures.runs} interleaved runs; shorter is better. Each group has its own scale. Wasm (WebAssembly) is the default; AVX2 is optional.`,
-    `${machineText(report)}, ${first?.params.threads} threads. Only zkraft's times include verification.`,
+    `Geometric means of ${[...rounds].join(' or ')} interleaved rounds, with 95% confidence intervals. Shorter is better, and each group has its own scale.`,
+    "Wasm (WebAssembly) is the default, and AVX2 is optional. Only zkraft's times include verification.",
+    `${machineText(report)}, ${first?.params.threads} threads.`,
   ];
   const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;
   const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + LINE_HEIGHT;

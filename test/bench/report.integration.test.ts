@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { asSimulated, columnsOf, duration } from '../../bench/harness/report.ts';
+import { asSimulated, columnsOf, duration, estimateIn, formatEstimate } from '../../bench/harness/report.ts';
+import { geometricMean } from '../../bench/harness/statistics.ts';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
@@ -95,19 +96,29 @@ it('no saved report is simulated, because the README and the guides quote them',
 
 it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
-  /** Returns a figure of the baseline divided by that of a kernel tier, for each circuit from the smallest to the largest. */
+  /** Returns a figure of the baseline divided by that of a kernel tier, for each circuit but `authv2`. */
   const ratios = (file: string, measure: string, tier = 'fma2', figure = 'wall_ms') =>
     readSaved(file)
-      .results.filter(({ params }) => params.measure === measure)
+      .results.filter(({ params }) => params.measure === measure && params.circuit !== 'authv2')
       .map(({ rows }) => {
         const [theirs, ours] = [rows.find((row) => row.baseline), rows.find((row) => row.name.endsWith(`(${tier})`))];
         return Number(theirs?.figures[figure]) / Number(ours?.figures[figure]);
       });
   const range = (values: number[]) =>
     [...new Set([Math.min(...values), Math.max(...values)].map(Math.round))].join(' to ');
+  const warmMean = (tier: string) =>
+    Math.floor(geometricMean(['circuits.json', 'circuits-repeat.json'].flatMap((file) => ratios(file, 'task', tier))));
+  /** Formats the figure `key`, with its interval, of the first row that has it and is not for AVX2. */
+  const firstEstimate = (file: string, key: string) => {
+    const rows = readSaved(file).results.flatMap((result) => result.rows.filter(({ name }) => !name.includes('avx2')));
+    return formatEstimate(key, rows.map(({ figures }) => estimateIn(figures, key)).find(Boolean) ?? assert.fail(file));
+  };
   for (const claim of [
-    `**${range(ratios('circuits.json', 'task'))} times as fast as snarkjs**`,
-    `or ${range(ratios('circuits.json', 'task', 'avx2'))} times with the optional AVX2`,
+    `**about ${warmMean('fma2')} times as fast as snarkjs**`,
+    `or about ${warmMean('avx2')} times with the optional AVX2`,
+    `\`authv2\`** was ${firstEstimate('authv2.json', 'ratio_wall')} times as fast`,
+    `${firstEstimate('worker.json', 'core_hours_per_million')} core-hours`,
+    `${firstEstimate('worker-repeat.json', 'core_hours_per_million')} when the machine was slower`,
     `A first call is ${range(ratios('circuits.json', 'first'))} times as fast`,
     `a first proof was ${range(ratios('browser-chromium.json', 'first'))} times as fast`,
     `later proofs ${range(ratios('browser-chromium.json', 'later'))} times`,
@@ -116,7 +127,7 @@ it("the README's comparisons with snarkjs and rapidsnark agree with the saved re
   }
   const wins = (figure: string) => ratios('circuits.json', 'wtns', 'fma2', figure).map((ratio) => ratio < 1);
   assert.deepEqual(wins('wall_ms'), [true, true, false], 'the README says where rapidsnark was faster');
-  assert.deepEqual(wins('peak_rss_mb'), [true, true, true], 'the README says that rapidsnark needed less memory');
+  assert.deepEqual(wins('peak_rss_mb'), [true, true, false], 'the README says where rapidsnark needed less memory');
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {
