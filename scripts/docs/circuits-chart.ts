@@ -75,12 +75,12 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
   }
 
   if (report.simulated !== undefined) throw new Error('the README must not show simulated figures');
-  const first = report.results.find(({ params }) => params.measure === 'task');
-  const rounds = new Set(circuits.map((circuit) => resultsOf(circuit)[0]?.rows[0]?.figures.runs));
+  const tasks = circuits.map((circuit) => resultsOf(circuit).find(({ params }) => params.measure === 'task'));
+  const rounds = new Set(tasks.map((task) => task?.rows[0]?.figures.runs));
   const notes = [
     `Geometric means of ${[...rounds].join(' or ')} interleaved rounds, with 95% confidence intervals. Shorter is better, and each group has its own scale.`,
     "Wasm (WebAssembly) is the default, and AVX2 is optional. Only zkraft's times include verification.",
-    `${machineText(report)}, ${first?.params.threads} threads.`,
+    `${machineText(report)}, ${tasks[0]?.params.threads} threads.`,
   ];
   const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;
   const notesTop = HEADER_HEIGHT + circuits.length * ROW_HEIGHT + LINE_HEIGHT;
