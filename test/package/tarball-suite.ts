@@ -142,12 +142,10 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
       (path) => path.endsWith('.md') && !path.includes('node_modules'),
     );
     assert.ok(pages.includes('README.md'));
-    // The pages for contributors link to source files, and the index says that those links need a clone.
-    const needsClone = (page: string, link: string): boolean =>
-      /^(ARCHITECTURE\.md$|docs\/design\/)/.test(page) && !/\.(md|svg)$/.test(link);
     const broken = pages.flatMap((page) =>
       [...readFileSync(join(root, page), 'utf8').matchAll(/\]\((?!https?:)([^)#\s]+)/g)]
-        .filter(([, link = '']) => !needsClone(page, link))
+        // The map of a task is for contributors, and says that its links need a clone.
+        .filter(([, link = '']) => page !== 'ARCHITECTURE.md' || !link.endsWith('.ts'))
         .filter(([, link = '']) => !existsSync(join(root, dirname(page), link)))
         .map(([, link]) => `${page}: ${link}`),
     );
