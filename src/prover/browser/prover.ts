@@ -200,6 +200,11 @@ export class PageProver implements BrowserProver {
     }
   }
 
+  /** Returns the keys of running workers. Stopped workers can hold the damaged key that made them fail. */
+  #loadedKeys(): readonly LoadedKey[] {
+    return this.#workers.isStopped ? [] : this.#keys;
+  }
+
   #replaceWorkers(): void {
     this.#workers.stop(abortedError());
     this.#workers = this.#workers.successor();
@@ -210,7 +215,7 @@ export class PageProver implements BrowserProver {
   /** Obtains the files, starts to load them if necessary, and calls `use` while the shards are still loading. */
   async #withKey<T>(files: ReturnType<typeof filesOf>, job: Job, use: (key: LoadedKey) => Promise<T>): Promise<T> {
     const [zkey, wasm] = await this.#store(files, job);
-    const find = () => (this.#workers.isStopped ? undefined : this.#keys.find((key) => key.zkey.id === zkey.id));
+    const find = () => this.#loadedKeys().find((key) => key.zkey.id === zkey.id);
     // Many hosts answer a wrong URL with a page, which must not unload the other keys.
     const opened = find()?.opened ?? (await ask(job, () => this.#readHeader(zkey, job)));
     return await job.compute(async () => {
@@ -230,7 +235,8 @@ export class PageProver implements BrowserProver {
   }
 
   async #store({ zkey, wasm }: ReturnType<typeof filesOf>, job: Job): Promise<[StoredFile, StoredFile | undefined]> {
-    const known = [...this.#lastFiles, ...this.#keys.flatMap((key) => (key.wasm ? [key.zkey, key.wasm] : [key.zkey]))];
+    const loaded = this.#loadedKeys().flatMap((key) => (key.wasm ? [key.zkey, key.wasm] : [key.zkey]));
+    const known = [...this.#lastFiles, ...loaded];
     // The key is several times larger than the calculator, so its download stands for both.
     let isDownloading = false;
     const onBytes = (received: number, length: number): void => {

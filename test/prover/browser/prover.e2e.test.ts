@@ -371,6 +371,10 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     }
     site.files['/circuit.zkey'] = tagged(files.zkey.slice().fill(0, 0, 4));
     assert.equal((await fail(page, {})).code, 'zkey_invalid');
+    // A key with an intact header is loaded before its damage shows.
+    const wrongPoint = changed(({ sections }) => void sections.c.set(g1ToMontgomery([G1.generator]), 64 * 5));
+    site.files['/circuit.zkey'] = tagged(wrongPoint);
+    assert.equal((await fail(page, {})).code, 'self_check_failed');
     site.files['/circuit.zkey'] = tagged(files.zkey);
     await assertValid(await prove(page));
   });
