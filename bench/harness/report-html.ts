@@ -1,6 +1,6 @@
 /**
  * Renders a report as one HTML file that needs neither scripts nor other files. The first screen has the cautions, the
- * answers and a chart of the summary. The tables and the explanations follow.
+ * main answers and a chart of the summary. The tables and the explanations follow.
  */
 import {
   type Answer,
@@ -49,7 +49,7 @@ section, figure { padding: 1rem 1.25rem; border: 1px solid var(--line); border-r
 dl div + div { margin-top: 0.4375rem; padding-top: 0.4375rem; border-top: 1px solid var(--line); }
 dt { font-size: 0.8125rem; }
 dd { font-size: 0.9375rem; font-weight: 600; line-height: 1.35; }
-dl div:first-child dd { color: var(--link); font-size: 1.375rem; letter-spacing: -0.02em; line-height: 1.25; }
+section:first-child dl div:first-child dd { color: var(--link); font-size: 1.375rem; letter-spacing: -0.02em; line-height: 1.25; }
 code, pre { font: 0.8125rem / 1.5 ui-monospace, Menlo, Consolas, monospace; white-space: pre-wrap; }
 code { display: block; margin-top: 0.25rem; padding: 0.375rem 0.625rem; border-radius: 0.375rem; background: var(--page); user-select: all; }
 figure { display: flex; flex-direction: column; gap: 0.75rem; }
@@ -80,22 +80,30 @@ footer { display: grid; gap: 0.25rem; }
   td::before { content: attr(data-title); display: block; color: var(--muted); font-size: 0.75rem; }
   td:empty { display: none; }
 }
+@media not all and (max-width: 44rem) {
+  .overview:has(.further) { grid-template-rows: auto 1fr; align-items: start; }
+  .overview:has(.further) figure { grid-area: 1 / 2 / 3; }
+}
 @media (max-width: 44rem) {
   body { margin: 0.625rem auto; padding: 0 0.625rem; font-size: 0.8125rem; line-height: 1.35; }
   body, .overview { grid-auto-flow: row; gap: 0.5rem; }
-  h1, dl div:first-child dd { font-size: 1.0625rem; }
+  h1, section:first-child dl div:first-child dd { font-size: 1.0625rem; }
   h2 { font-size: 0.875rem; }
   header p, figure p { font-size: 0.75rem; }
   section, figure, .caution { padding: 0.625rem 0.75rem; }
   dl div + div { margin-top: 0.25rem; padding-top: 0.25rem; }
-  dl div + div :is(dt, dd) { display: inline; font-size: 0.8125rem; }
-  dl div + div dt::after { content: ": "; }
+  :is(dl div + div, .further div) :is(dt, dd) { display: inline; font-size: 0.8125rem; }
+  :is(dl div + div, .further div) dt::after { content: ": "; }
   figure { gap: 0.3125rem; }
   .track { height: 0.75rem; }
 }`;
 
 /** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
 const SCALE_MAX = 3;
+/** The first screen of a phone has room for this many answers together with this many bars. */
+const SCREEN_ROWS_MAX = 8;
+/** A longer report has only this many answers before its chart, so that they do not push the chart off that screen. */
+const MAIN_ANSWERS = 4;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
 
@@ -164,6 +172,9 @@ ${rows.join('\n')}
 export function reportHtml(report: Report): string {
   const { bench, answers, results, command } = report;
   const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
+  const isLong = Math.max(answers.length, results[0]?.rows.length ?? 0) > SCREEN_ROWS_MAX;
+  const main = isLong ? answers.slice(0, MAIN_ANSWERS) : answers;
+  const further = answers.slice(main.length);
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -178,10 +189,11 @@ export function reportHtml(report: Report): string {
 ${cautionsOf(report).map(cautionHtml).join('\n')}
 <div class="overview">
 <section><dl>
-${answers.map(answerHtml).join('\n')}
+${main.map(answerHtml).join('\n')}
 ${command === undefined ? '' : `<div><dt>Recommended command</dt><dd><code>${html(command)}</code></dd></div>`}
 </dl></section>
 ${results[0] === undefined ? '' : chartHtml(results[0])}
+${further.length === 0 ? '' : `<section class="further"><dl>${further.map(answerHtml).join('\n')}</dl></section>`}
 </div>
 ${results.map(tableHtml).join('\n')}
 <footer>${notes.map((note) => `<p>${html(note)}</p>`).join('\n')}</footer>

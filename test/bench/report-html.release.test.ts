@@ -80,7 +80,7 @@ const FULL_REPORTS = [
   }),
 ];
 
-it('the answers and the chart are on the first screen, and nothing scrolls sideways', {
+it('the main answers and the chart are on the first screen, and nothing scrolls sideways', {
   skip: skipWithoutBrowser,
 }, async () => {
   const saved = readdirSync(RESULTS)
@@ -95,9 +95,11 @@ it('the answers and the chart are on the first screen, and nothing scrolls sidew
       const screenshots = process.env.ZKRAFT_SCREENSHOTS;
       if (screenshots) await page.screenshot({ path: join(screenshots, `${name}.png`) });
       for (const selector of ['dl', 'figure']) {
-        const box = await page.locator(selector).boundingBox();
+        const box = await page.locator(selector).first().boundingBox();
         assert.ok(box && box.y + box.height <= viewport.height, `${name}: ${selector} is at ${JSON.stringify(box)}`);
       }
+      assert.equal(await page.locator('dd:not(:has(code))').count(), report.answers.length, name);
+      if (FULL_REPORTS.includes(report)) assert.equal(await page.locator('dl').count(), 1, `${name} is divided`);
       const scrolling = await page
         .locator('html, section, figure')
         .evaluateAll((elements) => elements.filter((each) => each.scrollWidth > each.clientWidth).length);
