@@ -12,6 +12,7 @@ const TREE_DEPTH = 14;
 /** FFLONK needs the most powers of tau. */
 const PTAU_POWER = 6;
 
+/** The caller must call `closeSnarkjs`. */
 export async function writeCheckFiles(app: Application): Promise<void> {
   const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
   const { zkey, verificationKey } = await cachedSetup(r1cs);

@@ -32,7 +32,7 @@ import { serveFiles } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { deploySemaphore } from '../support/semaphore-contract.ts';
-import { snarkjsWtns } from '../support/snarkjs-oracle.ts';
+import { closeSnarkjs, snarkjsWtns } from '../support/snarkjs-oracle.ts';
 import { type StaticHost, startHost } from '../support/static-host.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { Application, NODES, NPM_FLAGS } from './application.ts';
@@ -257,6 +257,7 @@ before(async () => {
   cpSync(new URL('./runtime-checks.cjs', import.meta.url), app.path('runtime-checks.cjs'));
 });
 after(async () => {
+  await closeSnarkjs();
   await blockHost?.close();
   await chain?.stop();
   await dev?.stop('SIGINT');

@@ -24,7 +24,9 @@ import {
 import { watchTests } from './watch.ts';
 
 const FILE_TIMEOUT_MS = 15 * 60_000;
-const SLOW_FILE_TIMEOUT_MS = 120 * 60_000;
+/** The slowest release file takes up to 9 minutes. The files that run alone would wait for one that hangs. */
+const RELEASE_FILE_TIMEOUT_MS = 30 * 60_000;
+const NIGHTLY_FILE_TIMEOUT_MS = 120 * 60_000;
 /** Leaves room below 2^31 for searches that use consecutive seeds. */
 const SEED_MAX = 1_000_000_000;
 const SLOWEST_FILES_SHOWN = 10;
@@ -191,6 +193,11 @@ function isRepresentative(result: FileResult): boolean {
   return (isSlow ? failSkipped(result) : result).tests.every(({ status }) => status !== 'failed');
 }
 
+function fileTimeoutMs(): number {
+  if (isNightly || size === 'full') return NIGHTLY_FILE_TIMEOUT_MS;
+  return isSlow ? RELEASE_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS;
+}
+
 function printSeed(): void {
   if (seed !== 1) console.log(`Seed ${seed}. To repeat the same random cases, add --seed ${seed} --size ${size}.`);
 }
@@ -234,7 +241,7 @@ async function runAll(): Promise<FileResult[]> {
   printSeed();
   const run = {
     root: process.cwd(),
-    timeoutMs: isSlow ? SLOW_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS,
+    timeoutMs: fileTimeoutMs(),
     inspect: options.inspect ? options.inspectPort : undefined,
     titlePattern: options.grep,
     env: {

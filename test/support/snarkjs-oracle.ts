@@ -88,7 +88,10 @@ export async function snarkjsVerify(key: VerificationKey, signals: readonly stri
   return groth16.verify(key, signals, proof);
 }
 
-/** Returns a cached, insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. */
+/**
+ * Returns a cached, insecure, prepared powers-of-tau file with one contribution, for domains up to 2^power. If the file is
+ * not cached yet, this starts snarkjs's threads, so the caller must call `closeSnarkjs`.
+ */
 export async function smallPtau(power: number, curve = 'bn128'): Promise<Uint8Array> {
   const ptau = await cachedFixture([power, curve], async () => {
     const { powersOfTau, curves } = await loadSnarkjs();
