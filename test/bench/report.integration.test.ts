@@ -94,6 +94,27 @@ it('no saved report is simulated, because the README and the guides quote them',
   );
 });
 
+/** Returns the time of snarkjs for a warm task divided by that of a kernel tier, if the report has the circuit. */
+function warmSpeedup(file: string, circuit: string, tier: string): number | undefined {
+  const result = readSaved(file).results.find(({ params }) => params.measure === 'task' && params.circuit === circuit);
+  if (result === undefined) return undefined;
+  const theirs = result.rows.find((row) => row.baseline);
+  const ours = result.rows.find((row) => row.name.endsWith(`(${tier})`));
+  return Number(theirs?.figures.wall_ms) / Number(ours?.figures.wall_ms);
+}
+
+it('the table of warm tasks in bench/results/README.md agrees with the saved reports', () => {
+  const withoutIntervals = readFileSync(join(RESULTS, 'README.md'), 'utf8').replaceAll(/ \([\d.]+ to [\d.]+\)/g, '');
+  for (const circuit of ['semaphore-20', 'rsa', 'email', 'authv2']) {
+    const runs = [circuit === 'authv2' ? 'authv2.json' : 'circuits.json', 'circuits-repeat.json'];
+    const cells = ['fma2', 'avx2'].flatMap((tier) =>
+      runs.map((file) => warmSpeedup(file, circuit, tier)?.toFixed(1) ?? 'Not run'),
+    );
+    const row = `| \`${circuit}\` | ${cells.join(' | ')} |`;
+    assert.ok(withoutIntervals.includes(row), `without its intervals, the table must have this row: ${row}`);
+  }
+});
+
 it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
   /** Returns a figure of the baseline divided by that of a kernel tier, for each circuit but `authv2`. */
@@ -108,17 +129,18 @@ it("the README's comparisons with snarkjs and rapidsnark agree with the saved re
     [...new Set([Math.min(...values), Math.max(...values)].map(Math.round))].join(' to ');
   const warmMean = (tier: string) =>
     Math.floor(geometricMean(['circuits.json', 'circuits-repeat.json'].flatMap((file) => ratios(file, 'task', tier))));
-  /** Formats the figure `key`, with its interval, of the first row that has it and is not for AVX2. */
-  const firstEstimate = (file: string, key: string) => {
+  /** Formats a figure of the default kernels with its interval. The report's first row that has `key` supplies it. */
+  const defaultKernelEstimate = (file: string, key: string) => {
     const rows = readSaved(file).results.flatMap((result) => result.rows.filter(({ name }) => !name.includes('avx2')));
     return formatEstimate(key, rows.map(({ figures }) => estimateIn(figures, key)).find(Boolean) ?? assert.fail(file));
   };
   for (const claim of [
     `**about ${warmMean('fma2')} times as fast as snarkjs**`,
     `or about ${warmMean('avx2')} times with the optional AVX2`,
-    `\`authv2\`** was ${firstEstimate('authv2.json', 'ratio_wall')} times as fast`,
-    `${firstEstimate('worker.json', 'core_hours_per_million')} core-hours`,
-    `${firstEstimate('worker-repeat.json', 'core_hours_per_million')} when the machine was slower`,
+    `\`authv2\`** was ${defaultKernelEstimate('authv2.json', 'ratio_wall')} times as fast`,
+    `and ${Math.round(warmSpeedup('circuits-repeat.json', 'authv2', 'fma2') ?? 0)} times in a second run`,
+    `${defaultKernelEstimate('worker.json', 'core_hours_per_million')} core-hours`,
+    `${defaultKernelEstimate('worker-repeat.json', 'core_hours_per_million')} when the machine was slower`,
     `A first call is ${range(ratios('circuits.json', 'first'))} times as fast`,
     `a first proof was ${range(ratios('browser-chromium.json', 'first'))} times as fast`,
     `later proofs ${range(ratios('browser-chromium.json', 'later'))} times`,
