@@ -61,7 +61,7 @@ export class SharedEntries<T extends Entry> {
     return sorted.flatMap(([title, entries]) => [`### ${title}`, '', ...render(entries)]);
   }
 
-  /** Numbers a heading if another group already has it. */
+  /** Returns `title`, with a suffix such as " (2)" if another group already has that title. */
   #unused(title: string): string {
     let candidate = title;
     for (let number = 2; this.#groups.has(candidate); number++) candidate = `${title} (${number})`;

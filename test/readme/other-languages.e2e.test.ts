@@ -19,7 +19,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { blocksOf } from './blocks.ts';
 
 const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/merkle-tasks.md'), 'utf8');
-/** The root of the guide's list, which is also the list of the Python example. */
+/** The Merkle root that the guide prints for its sample leaves. The Python example uses the same leaves. */
 const root = blocksOf(guide, 'text')[0]?.trim();
 const address = (digit: number): string => `0x${`${digit}`.repeat(40)}`;
 

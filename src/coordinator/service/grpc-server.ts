@@ -24,8 +24,8 @@ export interface GrpcServerOptions {
   readonly service: CoordinatorServiceServer;
   readonly tls: GrpcTls | undefined;
   /**
-   * The join service and the interceptor that authorizes every call. If this is set, the TLS handshake also succeeds
-   * for a client without a trusted certificate, and the interceptor is responsible for rejecting its calls.
+   * The join service and the interceptor that sees every call. If this is set, the TLS handshake also succeeds for a
+   * client without a trusted certificate, and the interceptor rejects its calls if a certificate is required.
    */
   readonly joining:
     | {

@@ -2,7 +2,7 @@
  * Implements join.proto, and the interceptor that guards a gRPC port with a worker CA.
  *
  * A joining worker has no certificate yet, so such a port completes the TLS handshake with any client. The interceptor
- * therefore authorizes every call from its headers, before the server reads a message. See docs/design/worker.md.
+ * therefore checks a call's certificate or join token before the server reads a message. See docs/design/worker.md.
  */
 import { createPublicKey, type KeyObject, verify } from 'node:crypto';
 import {
