@@ -100,9 +100,7 @@ footer { display: grid; gap: 0.25rem; }
 
 /** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
 const SCALE_MAX = 3;
-/** The first screen of a phone has room for this many answers together with this many bars. */
-const SCREEN_ROWS_MAX = 8;
-/** A longer report has only this many answers before its chart, so that they do not push the chart off that screen. */
+/** On a phone, more answers than this could push the chart off the first screen, so the further ones follow the chart. */
 const MAIN_ANSWERS = 4;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
@@ -172,9 +170,8 @@ ${rows.join('\n')}
 export function reportHtml(report: Report): string {
   const { bench, answers, results, command } = report;
   const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
-  const isLong = Math.max(answers.length, results[0]?.rows.length ?? 0) > SCREEN_ROWS_MAX;
-  const main = isLong ? answers.slice(0, MAIN_ANSWERS) : answers;
-  const further = answers.slice(main.length);
+  const main = answers.slice(0, MAIN_ANSWERS);
+  const further = answers.slice(MAIN_ANSWERS);
   return `<!doctype html>
 <html lang="en">
 <head>

@@ -94,12 +94,13 @@ it('the main answers and the chart are on the first screen, and nothing scrolls 
       await page.setContent(reportHtml(report));
       const screenshots = process.env.ZKRAFT_SCREENSHOTS;
       if (screenshots) await page.screenshot({ path: join(screenshots, `${name}.png`) });
-      for (const selector of ['dl', 'figure']) {
-        const box = await page.locator(selector).first().boundingBox();
+      // A wide screen also has room for the further answers of a report of the usual size.
+      const lastAnswers = viewport.width > viewport.height && FULL_REPORTS.includes(report) ? ['dl >> nth=-1'] : [];
+      for (const selector of ['dl >> nth=0', 'figure', ...lastAnswers]) {
+        const box = await page.locator(selector).boundingBox();
         assert.ok(box && box.y + box.height <= viewport.height, `${name}: ${selector} is at ${JSON.stringify(box)}`);
       }
       assert.equal(await page.locator('dd:not(:has(code))').count(), report.answers.length, name);
-      if (FULL_REPORTS.includes(report)) assert.equal(await page.locator('dl').count(), 1, `${name} is divided`);
       const scrolling = await page
         .locator('html, section, figure')
         .evaluateAll((elements) => elements.filter((each) => each.scrollWidth > each.clientWidth).length);
