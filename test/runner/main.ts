@@ -24,8 +24,8 @@ import {
 import { watchTests } from './watch.ts';
 
 const FILE_TIMEOUT_MS = 15 * 60_000;
-/** The slowest release file takes up to 9 minutes. The files that run alone would wait for one that hangs. */
-const RELEASE_FILE_TIMEOUT_MS = 30 * 60_000;
+/** Longer than the deadlines within the release files, so that a missed deadline is reported with its own error. */
+const RELEASE_FILE_TIMEOUT_MS = 40 * 60_000;
 const NIGHTLY_FILE_TIMEOUT_MS = 120 * 60_000;
 /** Leaves room below 2^31 for searches that use consecutive seeds. */
 const SEED_MAX = 1_000_000_000;
