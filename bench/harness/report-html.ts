@@ -1,6 +1,6 @@
 /**
  * Renders a report as one HTML file that needs neither scripts nor other files. The first screen has the cautions, the
- * main answers and a chart of the summary. The tables and the explanations follow.
+ * first answers and a chart of the summary. The tables and the explanations follow.
  */
 import {
   type Answer,
@@ -101,7 +101,7 @@ footer { display: grid; gap: 0.25rem; }
 /** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
 const SCALE_MAX = 3;
 /** On a phone, more answers than this could push the chart off the first screen, so the further ones follow the chart. */
-const MAIN_ANSWERS = 4;
+const FIRST_ANSWERS = 4;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
 
@@ -170,8 +170,8 @@ ${rows.join('\n')}
 export function reportHtml(report: Report): string {
   const { bench, answers, results, command } = report;
   const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
-  const main = answers.slice(0, MAIN_ANSWERS);
-  const further = answers.slice(MAIN_ANSWERS);
+  const first = answers.slice(0, FIRST_ANSWERS);
+  const further = answers.slice(FIRST_ANSWERS);
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -186,7 +186,7 @@ export function reportHtml(report: Report): string {
 ${cautionsOf(report).map(cautionHtml).join('\n')}
 <div class="overview">
 <section><dl>
-${main.map(answerHtml).join('\n')}
+${first.map(answerHtml).join('\n')}
 ${command === undefined ? '' : `<div><dt>Recommended command</dt><dd><code>${html(command)}</code></dd></div>`}
 </dl></section>
 ${results[0] === undefined ? '' : chartHtml(results[0])}

@@ -539,8 +539,8 @@ export class Leader {
   #accountForFailure(event: LeaseEnded): void {
     const { lease, fault } = event;
     const elapsedMs = this.speeds.meter(lease, this.#options.now());
-    // A lost worker or a failed download adds nothing to the owner's usage, unless its own circuit may be the cause.
-    // In the fair queue, the owner then pays only the estimate.
+    // Unless the owner's circuit may be the cause, a lost worker or a failed download adds nothing to the owner's usage,
+    // and costs only the estimate in the fair queue.
     const isExcused =
       (fault === 'worker' || fault === 'infrastructure') && !mayBeCircuitCrash(event, this.#circuitOf(lease.taskId));
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);

@@ -80,7 +80,7 @@ const FULL_REPORTS = [
   }),
 ];
 
-it('the main answers and the chart are on the first screen, and nothing scrolls sideways', {
+it('the first answers and the chart are on the first screen, and nothing scrolls sideways', {
   skip: skipWithoutBrowser,
 }, async () => {
   const saved = readdirSync(RESULTS)
