@@ -1,6 +1,7 @@
 /**
  * Renders a report as one HTML file that needs neither scripts nor other files. The first screen has the cautions, the
- * first answers and a chart of the summary. The tables and the explanations follow.
+ * answers and a chart of the summary. If they do not fit, most answers follow the chart. The tables and the explanations
+ * come last.
  */
 import {
   type Answer,
@@ -100,7 +101,9 @@ footer { display: grid; gap: 0.25rem; }
 
 /** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
 const SCALE_MAX = 3;
-/** On a phone, more answers than this could push the chart off the first screen, so the further ones follow the chart. */
+/** About how much fits on the first screen of a phone: the rows of the chart, and the text of all answers and rows. */
+const PHONE_SCREEN = { rows: 8, characters: 1_000 };
+/** The number of answers that precede the chart in a report that does not fit on that screen. */
 const FIRST_ANSWERS = 4;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
@@ -167,11 +170,17 @@ ${rows.join('\n')}
 </section>`;
 }
 
+function fitsPhoneScreen({ answers, results }: Report): boolean {
+  const rowNames = results[0]?.rows.map(({ name }) => name) ?? [];
+  const text = [...answers.map(({ subject, figure }) => subject + figure), ...rowNames].join('');
+  return rowNames.length <= PHONE_SCREEN.rows && text.length <= PHONE_SCREEN.characters;
+}
+
 export function reportHtml(report: Report): string {
   const { bench, answers, results, command } = report;
   const notes = [machineText(report), ...gpuTexts(report), ...explanationsOf(report)];
-  const first = answers.slice(0, FIRST_ANSWERS);
-  const further = answers.slice(FIRST_ANSWERS);
+  const first = fitsPhoneScreen(report) ? answers : answers.slice(0, FIRST_ANSWERS);
+  const further = answers.slice(first.length);
   return `<!doctype html>
 <html lang="en">
 <head>

@@ -80,12 +80,15 @@ const FULL_REPORTS = [
   }),
 ];
 
-it('the first answers and the chart are on the first screen, and nothing scrolls sideways', {
+/** The answers of these saved reports cannot all fit on one screen with the chart, so only the first ones must. */
+const LONG_REPORTS = ['browser-others.json', 'circuits.json', 'circuits-repeat.json'];
+
+it('the answers and the chart are on the first screen, and nothing scrolls sideways', {
   skip: skipWithoutBrowser,
 }, async () => {
-  const saved = readdirSync(RESULTS)
-    .filter((name) => name.endsWith('.json'))
-    .map((file): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8')));
+  const files = readdirSync(RESULTS).filter((name) => name.endsWith('.json'));
+  const saved = files.map((file): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8')));
+  const long = LONG_REPORTS.map((file) => saved[files.indexOf(file)]);
   await using browser = await launchBrowser();
   for (const viewport of SCREENS) {
     const page = await browser.newPage({ viewport });
@@ -94,9 +97,7 @@ it('the first answers and the chart are on the first screen, and nothing scrolls
       await page.setContent(reportHtml(report));
       const screenshots = process.env.ZKRAFT_SCREENSHOTS;
       if (screenshots) await page.screenshot({ path: join(screenshots, `${name}.png`) });
-      // A wide screen also has room for the further answers of a report of the usual size.
-      const lastAnswers = viewport.width > viewport.height && FULL_REPORTS.includes(report) ? ['dl >> nth=-1'] : [];
-      for (const selector of ['dl >> nth=0', 'figure', ...lastAnswers]) {
+      for (const selector of [long.includes(report) ? 'section:first-child dl' : 'dl', 'figure']) {
         const box = await page.locator(selector).boundingBox();
         assert.ok(box && box.y + box.height <= viewport.height, `${name}: ${selector} is at ${JSON.stringify(box)}`);
       }
