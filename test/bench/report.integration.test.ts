@@ -2,7 +2,14 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { asSimulated, columnsOf, duration, estimateIn, formatEstimate } from '../../bench/harness/report.ts';
+import {
+  asSimulated,
+  columnsOf,
+  duration,
+  estimateIn,
+  formatEstimate,
+  type Result,
+} from '../../bench/harness/report.ts';
 import { geometricMean } from '../../bench/harness/statistics.ts';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -94,13 +101,17 @@ it('no saved report is simulated, because the README and the guides quote them',
   );
 });
 
+/** Returns a figure of the baseline, such as snarkjs, divided by the same figure of a kernel tier. */
+function baselineRatio({ rows }: Result, tier: string, figure: string): number {
+  const theirs = rows.find((row) => row.baseline);
+  const ours = rows.find((row) => row.name.endsWith(`(${tier})`));
+  return Number(theirs?.figures[figure]) / Number(ours?.figures[figure]);
+}
+
 /** Returns the time of snarkjs for a warm task divided by that of a kernel tier, if the report has the circuit. */
 function warmSpeedup(file: string, circuit: string, tier: string): number | undefined {
   const result = readSaved(file).results.find(({ params }) => params.measure === 'task' && params.circuit === circuit);
-  if (result === undefined) return undefined;
-  const theirs = result.rows.find((row) => row.baseline);
-  const ours = result.rows.find((row) => row.name.endsWith(`(${tier})`));
-  return Number(theirs?.figures.wall_ms) / Number(ours?.figures.wall_ms);
+  return result && baselineRatio(result, tier, 'wall_ms');
 }
 
 it('the table of warm tasks in bench/results/README.md agrees with the saved reports', () => {
@@ -117,19 +128,16 @@ it('the table of warm tasks in bench/results/README.md agrees with the saved rep
 
 it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
-  /** Returns a figure of the baseline divided by that of a kernel tier, for each circuit but `authv2`. */
+  /** Returns the `baselineRatio` of each circuit. It omits `authv2`, which the README reports separately. */
   const ratios = (file: string, measure: string, tier = 'fma2', figure = 'wall_ms') =>
     readSaved(file)
       .results.filter(({ params }) => params.measure === measure && params.circuit !== 'authv2')
-      .map(({ rows }) => {
-        const [theirs, ours] = [rows.find((row) => row.baseline), rows.find((row) => row.name.endsWith(`(${tier})`))];
-        return Number(theirs?.figures[figure]) / Number(ours?.figures[figure]);
-      });
+      .map((result) => baselineRatio(result, tier, figure));
   const range = (values: number[]) =>
     [...new Set([Math.min(...values), Math.max(...values)].map(Math.round))].join(' to ');
   const warmMean = (tier: string) =>
     Math.floor(geometricMean(['circuits.json', 'circuits-repeat.json'].flatMap((file) => ratios(file, 'task', tier))));
-  /** Formats a figure of the default kernels with its interval. The report's first row that has `key` supplies it. */
+  /** Formats the figure `key` with its interval, as in "14 (11 to 19)". It ignores the rows that were measured with AVX2. */
   const defaultKernelEstimate = (file: string, key: string) => {
     const rows = readSaved(file).results.flatMap((result) => result.rows.filter(({ name }) => !name.includes('avx2')));
     return formatEstimate(key, rows.map(({ figures }) => estimateIn(figures, key)).find(Boolean) ?? assert.fail(file));
