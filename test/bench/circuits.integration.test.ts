@@ -144,7 +144,8 @@ describe('circuits reports', () => {
           ]
         : [each],
     );
-    // With these three rounds, an interval reaches from 0.79 to 1.27 times its time. zkraft's first calls vary more.
+    // These factors give a confidence interval from 0.79 to 1.27 times the mean. The intervals of zkraft's first calls are
+    // wider, because their samples already differ.
     const rounds = [1 / 1.1, 1, 1.1].flatMap((factor) =>
       tiers.map((each) => ({ ...each, wallMs: each.wallMs * factor })),
     );

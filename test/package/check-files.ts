@@ -12,7 +12,7 @@ const TREE_DEPTH = 14;
 /** FFLONK needs the most powers of tau. */
 const PTAU_POWER = 6;
 
-/** The caller must call `closeSnarkjs`. */
+/** Can start snarkjs's threads, so the caller must call `closeSnarkjs` afterwards. */
 export async function writeCheckFiles(app: Application): Promise<void> {
   const { r1cs, wasm } = await cachedCompile(SQUARE_CIRCUIT);
   const { zkey, verificationKey } = await cachedSetup(r1cs);

@@ -371,7 +371,7 @@ describe('zkraft/prover/browser', { skip: skipWithoutBrowser }, () => {
     }
     site.files['/circuit.zkey'] = tagged(files.zkey.slice().fill(0, 0, 4));
     assert.equal((await fail(page, {})).code, 'zkey_invalid');
-    // A key with an intact header is loaded before its damage shows.
+    // This key has a valid header, so the prover loads it, and notices the damage only when the proof fails.
     const wrongPoint = changed(({ sections }) => void sections.c.set(g1ToMontgomery([G1.generator]), 64 * 5));
     site.files['/circuit.zkey'] = tagged(wrongPoint);
     assert.equal((await fail(page, {})).code, 'self_check_failed');
