@@ -4,7 +4,7 @@ import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, ELEMENT, metadata, VERSION_PREFIX } from './common.ts';
-import { key, leaf, params as treeParams } from './trees.ts';
+import { key, leaf, row, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
 
 /** Body fields that a submission of any task kind accepts. */
@@ -116,6 +116,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
       ),
       leaf_index: Type.Optional(leafIndexSchema),
       leaf: Type.Optional(leafValueSchema),
+      row: Type.Optional(row),
       key: Type.Optional(key),
       leaf_indices: Type.Optional(
         Type.Array(leafIndexSchema, {
@@ -134,6 +135,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
             {
               leaf_index: Type.Optional(leafIndexSchema),
               leaf: Type.Optional(leafValueSchema),
+              row: Type.Optional(row),
               key: Type.Optional(key),
               external_hash: externalHashSchema,
             },
@@ -142,7 +144,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           {
             minItems: 1,
             maxItems: BATCH_SIZE_MAX,
-            description: `1 to ${BATCH_SIZE_MAX} items to prove as a batch, instead of leaf_indices; each has its own external hash, and a leaf_index, a leaf or, for a sparse tree, a key`,
+            description: `1 to ${BATCH_SIZE_MAX} items to prove as a batch, instead of leaf_indices; each has its own external hash, and a leaf_index, a leaf, a row or, for a sparse tree, a key`,
           },
         ),
       ),
@@ -192,6 +194,7 @@ const pathSelector = Type.Object(
     root: Type.Optional(rootSchema),
     leaf_index: Type.Optional(leafIndexSchema),
     leaf: Type.Optional(leafValueSchema),
+    row: Type.Optional(row),
     key: Type.Optional(key),
     pad_to: Type.Optional(
       Type.Integer({
@@ -205,7 +208,7 @@ const pathSelector = Type.Object(
     title: 'PathSelector',
     ...closed,
     description:
-      'a Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value) and, in a sparse tree, key',
+      'a Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value), row and, in a sparse tree, key',
   },
 );
 

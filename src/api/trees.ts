@@ -31,8 +31,8 @@ export const APPEND_LIMIT = {
   remedy: `split the list into several requests, or send up to ${APPEND_LEAVES_MAX} leaves (not rows) as text/plain, one per line`,
 };
 export const UPDATE_LIMIT = {
-  rule: `a request may have at most ${UPDATES_MAX} updates`,
-  remedy: 'split the updates into several requests',
+  rule: `a request may have at most ${UPDATES_MAX} updates, or remove as many members`,
+  remedy: 'split the list into several requests',
 };
 export const ENTRIES_LIMIT = {
   rule: `set and delete together may have at most ${UPDATES_MAX} keys`,
@@ -43,6 +43,7 @@ const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
 const SYNCING =
   'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or a change with this field';
+const ROW_LENGTH = `declares that the leaves are hashes of rows of this many values, 1 to ${POSEIDON_INPUTS_MAX}; unless syncing is set, the change is rejected if the tree has another row_length`;
 const LEAF_INDEX = {
   'x-error-code': 'invalid_leaf_index',
   description: 'a zero-based leaf index, less than the size of the tree',
@@ -65,6 +66,18 @@ const element = (noun: string, code: string) =>
   });
 export const leaf = element('a leaf', 'invalid_leaf');
 export const key = element('a key of a sparse tree', 'invalid_entry');
+const rowValues = (description: string) =>
+  Type.Array(element('a value of a row', 'invalid_leaf'), {
+    minItems: 1,
+    maxItems: POSEIDON_INPUTS_MAX,
+    'x-error-code': 'invalid_leaf',
+    description,
+  });
+export const row = rowValues(
+  `instead of leaf, the array of 1 to ${POSEIDON_INPUTS_MAX} values whose Poseidon hash is the leaf, such as an address and an amount`,
+);
+const rowLength = (description: string) =>
+  Type.Optional(Type.Integer({ minimum: 1, maximum: POSEIDON_INPUTS_MAX, description }));
 const versionNumber = (description: string) =>
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 const optionalRoot = (effect: string) =>
@@ -81,6 +94,7 @@ const changeOptions = {
     }),
   ),
   syncing: Type.Optional(Type.Boolean({ description: SYNCING })),
+  row_length: rowLength(ROW_LENGTH),
 };
 const SELECTED_VERSION = 'a retained version number (default: the current version)';
 const selectedVersion = optionalDigits(SELECTED_VERSION);
@@ -111,6 +125,7 @@ export const appendQuery = Type.Object(
     ...changeOptions,
     expected_version: optionalDigits(EXPECTED_VERSION),
     syncing: Type.Optional(Type.Enum(['true', 'false'], { description: SYNCING })),
+    row_length: Type.Optional(Type.String({ pattern: '^([1-9]|1[0-6])$', description: ROW_LENGTH })),
   },
   closed,
 );
@@ -170,6 +185,9 @@ export const createBody = Type.Object(
           'the field element at empty and removed positions of a fixed tree, as a string (default "0", which the built-in circuits require)',
       }),
     ),
+    row_length: rowLength(
+      `if the leaves are hashes of rows, the number of values in each row, 1 to ${POSEIDON_INPUTS_MAX}; by default, the first append of rows sets it`,
+    ),
     public_leaves: Type.Optional(
       Type.Boolean({
         description:
@@ -197,12 +215,7 @@ export const appendJson = Type.Object(
     ),
     rows: Type.Optional(
       Type.Array(
-        Type.Array(element('a value of a row', 'invalid_leaf'), {
-          minItems: 1,
-          maxItems: POSEIDON_INPUTS_MAX,
-          'x-error-code': 'invalid_leaf',
-          description: `a row is an array of 1 to ${POSEIDON_INPUTS_MAX} values, such as an address and an amount`,
-        }),
+        rowValues(`a row is an array of 1 to ${POSEIDON_INPUTS_MAX} values, such as an address and an amount`),
         {
           minItems: 1,
           'x-error-code': 'invalid_leaves',
@@ -223,15 +236,23 @@ export const appendBody = {
 
 export const updateBody = Type.Object(
   {
-    updates: Type.Array(
-      Type.Object(
-        { leaf_index: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1, ...LEAF_INDEX }), leaf },
-        { title: 'LeafUpdate', ...closed },
+    updates: Type.Optional(
+      Type.Array(
+        Type.Object(
+          { leaf_index: Type.Integer({ minimum: 0, maximum: 2 ** 32 - 1, ...LEAF_INDEX }), leaf },
+          { title: 'LeafUpdate', ...closed },
+        ),
+        {
+          maxItems: UPDATES_MAX,
+          description: `1 to ${UPDATES_MAX} objects of the form {leaf_index, leaf}, applied in order, or none to change only the cursor`,
+        },
       ),
-      {
+    ),
+    remove: Type.Optional(
+      Type.Array(Type.Object({ leaf: Type.Optional(leaf), row: Type.Optional(row) }, { title: 'Member', ...closed }), {
         maxItems: UPDATES_MAX,
-        description: `1 to ${UPDATES_MAX} objects of the form {leaf_index, leaf}, applied in order, or none to change only the cursor`,
-      },
+        description: `instead of updates, objects of the form {leaf} or {row}; each member is removed from all its positions, of which a request may have ${UPDATES_MAX}`,
+      }),
     ),
     ...changeOptions,
   },
@@ -280,6 +301,7 @@ export const rollbackBody = Type.Object(
 export const lookupBody = Type.Object(
   {
     leaf: Type.Optional(leaf),
+    row: Type.Optional(row),
     key: Type.Optional(key),
     version: Type.Optional(versionNumber(SELECTED_VERSION)),
     root: selectedRoot,
@@ -291,6 +313,13 @@ const treeId = Type.String({ format: 'uuid' });
 const zeroValue = Type.String({ description: 'value of a removed leaf, in decimal; 0 for a lean or sparse tree' });
 const state = {
   size: Type.Integer({ description: 'number of leaves, including removed leaves, or of entries in a sparse tree' }),
+  member_count: Type.Optional(
+    Type.Integer({ description: 'number of leaves that are not the zero value (fixed and lean trees only)' }),
+  ),
+  row_length: Type.Unsafe<number | null>({
+    type: ['integer', 'null'],
+    description: 'number of values in each of the rows whose hashes are the leaves, or null if no request has set it',
+  }),
   version: Type.Integer(),
   root: nullable(
     'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope; also null in a list if the stored root is damaged',
@@ -343,6 +372,11 @@ const version = {
             'number of appended or truncated leaves, of updates, or of keys in set and delete; 0 if only the cursor changed',
         }),
       ),
+      removed: Type.Optional(
+        Type.Integer({
+          description: 'only if an update writes nothing but the zero value: the number of members that it removed',
+        }),
+      ),
       to_version: Type.Optional(Type.Integer({ description: 'the version that a rollback restored' })),
     },
     {
@@ -351,7 +385,12 @@ const version = {
       ...variants({
         CreateChange: { description: 'the creation of the empty tree', when: { type: ['create'] } },
         AppendChange: { description: 'an append', when: { type: ['append'] }, has: ['start', 'count'] },
-        UpdateChange: { description: 'a list of updates', when: { type: ['update'] }, has: ['count'] },
+        UpdateChange: {
+          description: 'a list of updates',
+          when: { type: ['update'] },
+          has: ['count'],
+          mayHave: ['removed'],
+        },
         TruncateChange: { description: 'a truncation', when: { type: ['truncate'] }, has: ['count'] },
         EntriesChange: { description: 'a change of a sparse tree', when: { type: ['entries'] }, has: ['count'] },
         RollbackChange: { description: 'a rollback', when: { type: ['rollback'] }, has: ['to_version'] },
@@ -366,6 +405,12 @@ export const appendResponse = successResponse('The tree at the version that the 
   leaves: Type.Optional(
     Type.Array(decimal, { description: 'only for a request with rows: the leaf of each row, in request order' }),
   ),
+});
+const positions = (description: string) =>
+  Type.Optional(Type.Unsafe<readonly number[]>(Type.Array(Type.Integer(), { description })));
+export const updateResponse = successResponse('The tree at the version that the request created.', {
+  ...tree,
+  removed_indices: positions('only for a request with remove: the positions that it emptied, in ascending order'),
 });
 export const treesResponse = successResponse(
   'A page of trees.',
@@ -443,7 +488,14 @@ const keyPath = {
 export const pathResponse = successResponse('The Merkle path.', { ...path, ...leafPath, index });
 export const lookupResponse = successResponse(
   'The Merkle path of the leaf or the key.',
-  { ...path, ...Type.Partial(Type.Object({ ...leafPath, ...keyPath })).properties, index },
+  {
+    ...path,
+    ...Type.Partial(Type.Object({ ...leafPath, ...keyPath })).properties,
+    index,
+    leaf_indices: positions(
+      `in a lookup of a leaf or a row, all its positions in ascending order, up to ${UPDATES_MAX}`,
+    ),
+  },
   {
     title: 'LookupResult',
     ...variants({
@@ -451,7 +503,7 @@ export const lookupResponse = successResponse(
         description: 'the Merkle path of a leaf',
         when: { kind: ['fixed', 'lean'] },
         has: Object.keys(leafPath),
-        mayHave: ['index'],
+        mayHave: ['index', 'leaf_indices'],
       },
       SparsePath: {
         description: "the path that shows the presence or absence of a key, as the inputs of circomlib's SMTVerifier",

@@ -1180,8 +1180,8 @@ export interface ProveBody {
 }
 
 /**
- * A Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value)
- * and, in a sparse tree, key.
+ * A Merkle path in a stored tree, selected by one of leaf_index, leaf (the first leaf with that value),
+ * row and, in a sparse tree, key.
  */
 export interface PathSelector {
   /** The tree_id or the name of a tree. */
@@ -1197,6 +1197,11 @@ export interface PathSelector {
    * instead of leaf_index.
    */
   leaf?: FieldElement;
+  /**
+   * Instead of leaf, the array of 1 to 16 values whose Poseidon hash is the leaf, such as an address and an
+   * amount.
+   */
+  row?: readonly FieldElement[];
   /**
    * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
    * such as "7" or "0x1f".
@@ -1663,6 +1668,11 @@ export interface NewTree {
    */
   zero_value?: FieldElement;
   /**
+   * If the leaves are hashes of rows, the number of values in each row, 1 to 16; by default, the first
+   * append of rows sets it.
+   */
+  row_length?: number;
+  /**
    * Whether the owner declares the leaves to be public (default false), which transition proofs require; any
    * key with the read scope can read the leaves in those proofs.
    */
@@ -1706,6 +1716,11 @@ export interface ChangeEntriesBody {
    * paths, and accept only a rollback or a change with this field.
    */
   syncing?: boolean;
+  /**
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
+   * change is rejected if the tree has another row_length.
+   */
+  row_length?: number;
 }
 
 export interface SparseEntry {
@@ -1749,6 +1764,8 @@ export type TreePath = LookupResultFields & {
   path_indices: readonly number[];
   /** path_indices as an integer, as in a LeanIMT proof (lean trees only). */
   index?: number;
+  /** In a lookup of a leaf or a row, all its positions in ascending order, up to 4096. */
+  leaf_indices?: readonly number[];
   key?: undefined;
   exists?: undefined;
   value?: undefined;
@@ -1766,6 +1783,7 @@ export type SparsePath = LookupResultFields & {
   leaf_index?: undefined;
   path_indices?: undefined;
   index?: undefined;
+  leaf_indices?: undefined;
   key: string;
   /** Whether the tree has the key. */
   exists: boolean;
@@ -1806,6 +1824,11 @@ export interface RollbackBody {
    * paths, and accept only a rollback or a change with this field.
    */
   syncing?: boolean;
+  /**
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
+   * change is rejected if the tree has another row_length.
+   */
+  row_length?: number;
 }
 
 export interface PageQuery {
@@ -1850,6 +1873,10 @@ export interface Tree {
   circuit_versions: readonly string[] | null;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
+  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  member_count?: number;
+  /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
+  row_length: number | null;
   version: number;
   /**
    * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
@@ -1882,7 +1909,12 @@ export interface Tree {
 
 export interface UpdateLeavesBody {
   /** 1 to 4096 objects of the form {leaf_index, leaf}, applied in order, or none to change only the cursor. */
-  updates: readonly LeafUpdate[];
+  updates?: readonly LeafUpdate[];
+  /**
+   * Instead of updates, objects of the form {leaf} or {row}; each member is removed from all its positions,
+   * of which a request may have 4096.
+   */
+  remove?: readonly Member[];
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
   /**
@@ -1905,6 +1937,11 @@ export interface UpdateLeavesBody {
    * paths, and accept only a rollback or a change with this field.
    */
   syncing?: boolean;
+  /**
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
+   * change is rejected if the tree has another row_length.
+   */
+  row_length?: number;
 }
 
 export interface LeafUpdate {
@@ -1917,11 +1954,28 @@ export interface LeafUpdate {
   leaf: FieldElement;
 }
 
+export interface Member {
+  /**
+   * A leaf must be a field element written as a decimal or 0x-prefixed hexadecimal string, such as "7" or
+   * "0x1f".
+   */
+  leaf?: FieldElement;
+  /**
+   * Instead of leaf, the array of 1 to 16 values whose Poseidon hash is the leaf, such as an address and an
+   * amount.
+   */
+  row?: readonly FieldElement[];
+}
+
 /** The version. */
 export interface TreeVersionDetails {
   success: true;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
+  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  member_count?: number;
+  /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
+  row_length: number | null;
   version: number;
   /**
    * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
@@ -1972,6 +2026,7 @@ export interface CreateChange {
   type: 'create';
   start?: undefined;
   count?: undefined;
+  removed?: undefined;
   to_version?: undefined;
 }
 
@@ -1985,6 +2040,7 @@ export interface AppendChange {
    * changed.
    */
   count: number;
+  removed?: undefined;
   to_version?: undefined;
 }
 
@@ -1997,6 +2053,8 @@ export interface UpdateChange {
    * changed.
    */
   count: number;
+  /** Only if an update writes nothing but the zero value: the number of members that it removed. */
+  removed?: number;
   to_version?: undefined;
 }
 
@@ -2009,6 +2067,7 @@ export interface TruncateChange {
    * changed.
    */
   count: number;
+  removed?: undefined;
   to_version?: undefined;
 }
 
@@ -2021,6 +2080,7 @@ export interface EntriesChange {
    * changed.
    */
   count: number;
+  removed?: undefined;
   to_version?: undefined;
 }
 
@@ -2029,6 +2089,7 @@ export interface RollbackChange {
   type: 'rollback';
   start?: undefined;
   count?: undefined;
+  removed?: undefined;
   /** The version that a rollback restored. */
   to_version: number;
 }
@@ -2046,6 +2107,10 @@ export interface TreeVersionPage {
 export interface TreeVersion {
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
+  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  member_count?: number;
+  /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
+  row_length: number | null;
   version: number;
   /**
    * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
@@ -2463,6 +2528,11 @@ export interface MerkleBody {
    */
   leaf?: FieldElement;
   /**
+   * Instead of leaf, the array of 1 to 16 values whose Poseidon hash is the leaf, such as an address and an
+   * amount.
+   */
+  row?: readonly FieldElement[];
+  /**
    * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
    * such as "7" or "0x1f".
    */
@@ -2474,7 +2544,7 @@ export interface MerkleBody {
   leaf_indices?: readonly number[];
   /**
    * 1 to 1000 items to prove as a batch, instead of leaf_indices; each has its own external hash, and a
-   * leaf_index, a leaf or, for a sparse tree, a key.
+   * leaf_index, a leaf, a row or, for a sparse tree, a key.
    */
   items?: readonly BatchItem[];
   /**
@@ -2531,6 +2601,11 @@ export interface BatchItem {
    * instead of leaf_index.
    */
   leaf?: FieldElement;
+  /**
+   * Instead of leaf, the array of 1 to 16 values whose Poseidon hash is the leaf, such as an address and an
+   * amount.
+   */
+  row?: readonly FieldElement[];
   /**
    * A key of a sparse tree must be a field element written as a decimal or 0x-prefixed hexadecimal string,
    * such as "7" or "0x1f".

@@ -30,19 +30,20 @@ const JSON_LEAVES_MAX = 1_024;
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
 const PATH: Shape<Pick<LookupResult, 'root' | 'siblings'>> = { root: 'string', siblings: 'array' };
 
-const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor, syncing }: ChangeOptions) => ({
+const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor, syncing, row_length }: ChangeOptions) => ({
   expected_version,
   expected_root,
   resulting_root,
   cursor,
   syncing,
+  row_length,
 });
 const selectorOf = ({ version, root }: PathOptions = {}) => ({ version, root });
 
 export function createTreeClient(transport: Transport): TreeClient {
   const pathOf = (tree: string, suffix = ''): string => `api/v1/trees/${pathSegment(tree, 'tree')}${suffix}`;
-  const change = (request: Request, options: WriteOptions | undefined) =>
-    transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE);
+  const change = async <Result extends Tree = Tree>(request: Request, options: WriteOptions | undefined) =>
+    (await transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE)) as Result;
   const appendLines = (tree: string, lines: readonly string[], options: ChangeOptions) => {
     const path = withQuery(pathOf(tree, '/leaves'), fieldsOf(options));
     const timeoutMs = transport.timeoutMs + lines.length * APPEND_MS_PER_LEAF;
@@ -83,7 +84,7 @@ export function createTreeClient(transport: Transport): TreeClient {
     trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
     deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),
     appendLeaves: async (tree, leaves, options = {}) => {
-      if (leaves.length === 0 && options.cursor === undefined) {
+      if (leaves.length === 0 && (options.cursor ?? options.row_length) === undefined) {
         const message = 'leaves is empty';
         const remedy = 'pass at least one leaf, or a cursor';
         throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy });
@@ -95,6 +96,10 @@ export function createTreeClient(transport: Transport): TreeClient {
     },
     updateLeaves: async (tree, updates, options = {}) => {
       const body = { updates, ...fieldsOf(options) };
+      return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
+    },
+    removeMembers: async (tree, members, options = {}) => {
+      const body = { remove: members, ...fieldsOf(options) };
       return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
     },
     removeLeaves: async (tree, leafIndices, options) => {
@@ -130,7 +135,8 @@ export function createTreeClient(transport: Transport): TreeClient {
         options,
         PATH,
       ),
-    lookupLeaf: (tree, leaf, options) => lookup(tree, { leaf }, options),
+    lookupLeaf: (tree, member, options) =>
+      lookup(tree, typeof member === 'object' ? member : { leaf: member }, options),
     lookupKey: (tree, key, options) => lookup(tree, { key }, options),
   };
   return client;

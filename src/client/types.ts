@@ -30,6 +30,7 @@ import type {
   KeyPage,
   KeysQuery,
   LeafUpdate,
+  Member,
   MerkleBody,
   NewApiKey,
   NewInvitation,
@@ -88,7 +89,7 @@ type Choice<
   Pick<Body, Allowed> & { [Field in Exclude<Alternatives, Needed | Allowed>]?: undefined };
 
 type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'root' | 'path';
-type SelectionField = 'leaf_index' | 'leaf' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
+type SelectionField = 'leaf_index' | 'leaf' | 'row' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
 type MerkleOptions = Omit<MerkleBody, SourceField | SelectionField>;
 
 /** A tree that is sent with the request, or a stored tree. `root` selects the newest retained version with that root. */
@@ -98,8 +99,8 @@ export type TreeSource =
   | Choice<MerkleBody, SourceField, 'tree_id', 'root'>;
 
 /**
- * One proof of membership. `leaf` selects the first leaf with that value, or the call rejects with `leaf_not_found`; in a
- * stored tree, it needs the `leaves` scope. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's
+ * One proof of membership. `leaf` selects the first leaf with that value, and `row` the first that is the hash of that
+ * row, or the call rejects with `leaf_not_found`. In a stored tree, both need the `leaves` scope. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's
  * `pathToJson` unchanged. With `key`, the proof shows that the key is present in a sparse tree or absent from it. That
  * proof publishes the key and its value, and needs the `leaves` scope.
  */
@@ -107,6 +108,7 @@ export type MerkleTaskRequest = MerkleOptions &
   (
     | (TreeSource & Choice<MerkleBody, SelectionField, 'leaf_index', 'external_hash'>)
     | (TreeSource & Choice<MerkleBody, SelectionField, 'leaf', 'external_hash'>)
+    | (TreeSource & Choice<MerkleBody, SelectionField, 'row', 'external_hash'>)
     | Choice<MerkleBody, SourceField | SelectionField, 'path', 'external_hash'>
     | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'version' | 'external_hash'>
     | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'root' | 'external_hash'>
@@ -115,7 +117,7 @@ export type MerkleTaskRequest = MerkleOptions &
 /**
  * A batch of proofs, whose results are returned in request order. With `leaf_indices`, all proofs have the same public
  * signals and are interchangeable. With `items`, each proof is bound to its own external hash. An item has a
- * `leaf_index`, a `leaf` or, in a sparse tree, a `key`. The order does not affect the proving time.
+ * `leaf_index`, a `leaf`, a `row` or, in a sparse tree, a `key`. The order does not affect the proving time.
  */
 export type MerkleBatchRequest = MerkleOptions &
   TreeSource &
@@ -495,7 +497,7 @@ export interface ClientOptions {
  * The options of every change. It rejects with `tree_version_conflict` unless `expected_version` and `expected_root` hold
  * before it, and with `tree_root_mismatch` unless `resulting_root` holds after it.
  */
-export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates'>;
+export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates' | 'remove'>;
 
 export interface VersionOptions extends CallOptions {
   /** The tree version to read, which must still be retained. Defaults to the current version. */
@@ -642,7 +644,22 @@ export interface TreeClient {
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
   /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. */
   updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
-  /** Sets 1 to 4096 leaves to the tree's zero value. All other leaves keep their indices. */
+  /**
+   * Removes members, each named by its `leaf` or its `row`, from all their positions, which may be 4096 together. Requires
+   * the `leaves` scope. Rejects with `leaf_not_found`, and changes nothing, if one of them is not a member.
+   *
+   * @example
+   * const { removed_indices } = await client.removeMembers('allowlist', [{ row: [wallet, '2'] }]);
+   */
+  removeMembers(
+    tree: string,
+    members: readonly Member[],
+    options?: ChangeOptions,
+  ): Promise<Tree & { removed_indices: readonly number[] }>;
+  /**
+   * Sets 1 to 4096 positions to the tree's zero value. All other leaves keep their indices. A member that is also at
+   * another position stays in the tree, so revoke one with `removeMembers`.
+   */
   removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
   /**
    * Drops the last `count` leaves, which reduces the size. Rejects with `invalid_request` if the tree has fewer leaves or
@@ -702,8 +719,15 @@ export interface TreeClient {
    * Returns the Merkle path of the leaf at an index from 0. Rejects with `invalid_leaf_index` if there is no such leaf.
    */
   treePath(tree: string, leafIndex: number, options?: PathOptions): Promise<TreePath>;
-  /** Returns the path of the first matching leaf in the selected version, or rejects with `leaf_not_found`. */
-  lookupLeaf(tree: string, leaf: FieldElement, options?: PathOptions): Promise<TreePath>;
+  /**
+   * Finds a member by its leaf or its row in the selected version. Returns its positions, up to 4096, and the path of the
+   * first. Rejects with `leaf_not_found`, or with `invalid_leaf` for a row whose length is not the tree's `row_length`.
+   */
+  lookupLeaf(
+    tree: string,
+    member: FieldElement | Member,
+    options?: PathOptions,
+  ): Promise<TreePath & { leaf_indices: readonly number[] }>;
   /** Returns the path of a key, whether it is present or absent. The path of an absent key can reveal another entry. */
   lookupKey(tree: string, key: FieldElement, options?: PathOptions): Promise<SparsePath>;
 }

@@ -124,6 +124,7 @@ export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
 export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
+export { memberLeaves } from './trees/members.ts';
 export {
   APPEND_LEAVES_MAX,
   type ChainPlanner,
@@ -131,9 +132,11 @@ export {
   type ChangeRequest,
   CURSOR_BYTES_MAX,
   changeCount,
+  isMemberRequest,
   type KeyRequest,
   type LeafChange,
   type ListedTree,
+  type MemberRequest,
   type NewTree,
   type PathRequest,
   type StoredTree,

@@ -1,16 +1,12 @@
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { createClient } from '../../src/client/index.ts';
-import { R, toHex, WITNESS_WIRES_MAX, witnessLimitText } from '../../src/common/index.ts';
-import { ItemChecks } from '../../src/gateway/tasks/item-checks.ts';
-import { inputValuesMax, parseProveRequest } from '../../src/gateway/tasks/prove-request.ts';
-import type { Submitter } from '../../src/gateway/tasks/submission.ts';
+import { R, WITNESS_WIRES_MAX, witnessLimitText } from '../../src/common/index.ts';
+import { inputValuesMax } from '../../src/gateway/tasks/prove-request.ts';
 import type { CircuitVersion } from '../../src/store/index.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { writeWtns } from '../support/wtns.ts';
-import { get, hasher, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
-
-const submitter = { owner: 'owner', admission: { reserve: (_bytes: number) => {} } } as Submitter;
+import { get, type JsonResponse, memoryArtifacts, testGateway } from './support.ts';
 
 const artifacts = memoryArtifacts();
 const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-8')) as CircuitVersion;
@@ -24,13 +20,13 @@ const bare = {
 };
 artifacts.circuits.findVersion = async (_owner, id, version) =>
   [merkle, product, bare].find(({ circuitId, digest }) => circuitId === id && digest === (version ?? digest));
-const { gateway, store } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
+const { gateway } = await testGateway({ artifacts, 'server.body_limit_bytes': 1024 });
 after(() => gateway.close());
 
-async function prove(body: object): Promise<JsonResponse> {
+async function prove(body: object, headers: object = {}): Promise<JsonResponse> {
   const response = await fetch(`${gateway.url}/api/v1/tasks/prove`, {
     method: 'POST',
-    headers: { 'content-type': 'application/json' },
+    headers: { 'content-type': 'application/json', ...headers },
     body: JSON.stringify({ circuit_id: 'product', ...body }),
   });
   return { status: response.status, headers: response.headers, json: await response.json() };
@@ -58,18 +54,6 @@ describe('POST /tasks/prove', () => {
   });
 
   it('the idempotency hash depends on the circuit, inputs and expected signals, but not on the notation of the inputs', async () => {
-    const deps = {
-      circuits: { forTask: async () => product },
-      trees: store.trees,
-      hasher,
-      'server.body_limit_bytes': 1024,
-    };
-    const hashOf = async (body: object) => {
-      const itemChecks = new ItemChecks('inputs' in body, submitter.admission);
-      return toHex(
-        (await parseProveRequest({ circuit_id: 'product', ...body }, { ...submitter, itemChecks }, deps)).hash,
-      );
-    };
     const bodies = [
       { input },
       { inputs: [input] },
@@ -81,8 +65,16 @@ describe('POST /tasks/prove', () => {
       { witness: ones(4) },
       { witness, expected_public_signals: ['42', null] },
     ];
-    assert.equal(new Set(await Promise.all(bodies.map(hashOf))).size, bodies.length);
-    assert.equal(await hashOf({ input: { b: SECRET, a: '6' } }), await hashOf({ input }));
+    const conflict = 'idempotency_conflict';
+    for (const original of [0, 5, 6]) {
+      const headers = { 'idempotency-key': `original ${original}` };
+      assert.equal((await prove({ ...bodies[original], fresh: true }, headers)).status, 202);
+      for (const [i, body] of bodies.entries()) {
+        assert.equal((await prove(body, headers)).json.code, i === original ? undefined : conflict, `body ${i}`);
+      }
+    }
+    const rewritten = { expected_public_signals: [1, null], input: { b: SECRET, a: '0x6' }, priority: 3 };
+    assert.equal((await prove(rewritten, { 'idempotency-key': 'original 5' })).status, 200);
   });
 
   it('the gateway accepts inputs near the size limit, although the request exceeds the body limits of other routes', async () => {

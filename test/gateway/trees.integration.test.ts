@@ -671,7 +671,7 @@ describe('stored trees', () => {
     assert.deepEqual(
       [...newer.versions, ...older.versions].map((entry) => entry.change),
       [
-        { type: 'update', count: 1 },
+        { type: 'update', count: 1, removed: 1 },
         { type: 'append', start: 3, count: 1 },
         { type: 'append', start: 0, count: 3 },
         { type: 'create' },

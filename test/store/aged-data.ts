@@ -141,8 +141,8 @@ CREATE TEMP TABLE history AS
 SELECT ${uuid('n')} AS tree_id, version, now() - (n < 3)::int * interval '30 days' AS at
 FROM generate_series(0, 199) AS version, ${series(TREES)}
 UNION ALL SELECT '${treeId}', -1 - n, now() FROM ${series(FINISHED / 10)} ORDER BY 2;
-INSERT INTO tree_versions (tree_id, version, size, root, root_tag, change_type, change_count, sequence, needs_proof, pages, created_at)
-SELECT tree_id, version, 1, ${filler(80)}, uuid_send(gen_random_uuid()), 'append', 1, version, false, '{0}', at FROM history;
+INSERT INTO tree_versions (tree_id, version, size, member_count, root, root_tag, change_type, change_count, sequence, needs_proof, pages, created_at)
+SELECT tree_id, version, 1, 1, ${filler(80)}, uuid_send(gen_random_uuid()), 'append', 1, version, false, '{0}', at FROM history;
 INSERT INTO tree_pages SELECT tree_id, version, 0, NULL, ${filler(100)} FROM history`;
 
 /** Adds the history. Some rows of each kind are older than their retention time. */

@@ -52,8 +52,8 @@ async function addRows(name: string): Promise<void> {
     VALUES (sha256('${name}'), '', 'c', '{"circuitId": "c"}', now());
     INSERT INTO trees (id, owner, public_leaves, prove_transitions, version, storage_bytes)
     VALUES ('${task.id}', '${name}', false, false, 1, 9999);
-    INSERT INTO tree_versions (tree_id, version, size, root, change_type, change_count, sequence, needs_proof, pages)
-    SELECT '${task.id}', generate_series(0, 1), 0, '', 'append', 0, 0, false, '{}'`);
+    INSERT INTO tree_versions (tree_id, version, size, member_count, root, change_type, change_count, sequence, needs_proof, pages)
+    SELECT '${task.id}', generate_series(0, 1), 0, 0, '', 'append', 0, 0, false, '{}'`);
 }
 
 const TABLES = [

@@ -1,5 +1,6 @@
 /** Checks the leaves of a file against the root and the shape of the tree that they are meant for. */
 import { ZkraftError } from '../core/errors.ts';
+import { plural } from '../core/plural.ts';
 import type { HashRows } from '../core/poseidon.ts';
 
 export interface Shape {
@@ -66,6 +67,14 @@ export function checkTreeKind({ kind }: Shape, contents: 'entries' | 'leaves', f
       ? 'a sparse tree has entries, not leaves; use --entries or --key in a command, or key with /trees/{id}/entries or /trees/{id}/lookup'
       : `a ${kind} tree has leaves, not entries; use --leaves, --index or --leaf in a command, or leaf_index or leaf with /trees/{id}/leaves, /trees/{id}/path or /trees/{id}/lookup`;
   throw new ZkraftError('wrong_tree_kind', `${field}: ${text}`, { field });
+}
+
+/** Throws `invalid_leaf`, naming `field`, if a tree has a `rowLength` and a row has another `length`. */
+export function checkRowLength(rowLength: number | null, length: number, field: string): void {
+  if (rowLength === null || rowLength === length) return;
+  const message = `${field} gives ${plural(length, 'value')} for a row, but the rows of this tree have ${rowLength}`;
+  const remedy = 'give the columns with which the tree was imported, in the same order';
+  throw new ZkraftError('invalid_leaf', message, { field, remedy });
 }
 
 /** Throws `tree_syncing` for an intermediate version of a sync. */

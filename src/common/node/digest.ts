@@ -38,3 +38,19 @@ export async function slicedSha256Hex(bytes: Uint8Array): Promise<string> {
   }
   return hash.digest('hex');
 }
+
+/**
+ * Returns the SHA-256 digest of JSON data that may also contain bigints and byte arrays. The digest does not depend on the
+ * order of an object's fields, or on fields that are undefined.
+ */
+export const canonicalHash = (value: unknown): Uint8Array => sha256(canonicalText(value));
+
+function canonicalText(value: unknown): string {
+  if (typeof value === 'bigint') return `n${value.toString(16)}`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value ?? null);
+  if (value instanceof Uint8Array) return `b${sha256Hex(value)}`;
+  if (Array.isArray(value)) return `[${value.map(canonicalText)}]`;
+  const fields = Object.entries(value).filter(([, item]) => item !== undefined);
+  fields.sort(([a], [b]) => (a < b ? -1 : 1));
+  return `{${fields.map(([name, item]) => `${JSON.stringify(name)}:${canonicalText(item)}`)}}`;
+}

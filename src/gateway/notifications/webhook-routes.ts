@@ -83,10 +83,11 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         enabled: true,
         secret: `whsec_${randomBytes(SECRET_BYTES.generated).toString('base64')}`,
       };
+      const given = parseSettings(request.body);
       const webhook = await webhooks.create(
         callerOf(request),
-        { ...defaults, ...parseSettings(request.body) },
-        { webhooksMax: options.ownerWebhooksMax, idempotencyKey: request.headers['idempotency-key'] },
+        { ...defaults, ...given },
+        { webhooksMax: options.ownerWebhooksMax, idempotencyKey: request.headers['idempotency-key'], request: given },
       );
       options.onCreated();
       reply.code(201).header('location', `/api/v1/webhooks/${webhook.id}`);

@@ -54,6 +54,11 @@ export class ItemChecks {
     this.#admission = admission;
   }
 
+  /** The positions of the rejected items, in ascending order. */
+  get rejected(): number[] {
+    return [...this.#errors.keys()].sort((a, b) => a - b);
+  }
+
   isRejected(position: number): boolean {
     return this.#errors.has(position);
   }

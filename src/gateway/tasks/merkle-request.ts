@@ -1,9 +1,9 @@
 /**
  * The body of `POST /tasks/merkle`: its validation and its resolution to one Merkle path per task.
  *
- * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf`, `leaf_index`, `leaf_indices`, `key` or
- * `items`). A request with `path` has no selection field, because the path identifies the leaf. Leaves, leaf indices and
- * keys are private, so errors name the field but never its value.
+ * A request has one source (`leaves`, `tree_id` or `path`) and one selection (`leaf`, `row`, `leaf_index`, `leaf_indices`, `key`
+ * or `items`). A request with `path` has no selection field, because the path identifies the leaf. Leaves, rows, leaf indices
+ * and keys are private, so errors name the field but never its value.
  */
 
 import type { MerkleBody } from '../../api/submissions.ts';
@@ -13,7 +13,6 @@ import {
   packElements,
   parseElement,
   plural,
-  sha256,
   sha256Hex,
   ZkraftError,
 } from '../../common/index.ts';
@@ -30,14 +29,22 @@ import {
   type TreeShape,
 } from '../../prover/internal.ts';
 import type { MerklePath } from '../../prover/types.ts';
-import type { KeyRequest, NewBatchItem, PathRequest, TreeReference, TreeStore } from '../../store/index.ts';
+import {
+  isMemberRequest,
+  type KeyRequest,
+  memberLeaves,
+  type NewBatchItem,
+  type PathRequest,
+  type TreeReference,
+  type TreeStore,
+} from '../../store/index.ts';
 import { circuitTask, encodeSignals, merkleTask } from '../../tasks/index.ts';
 import type { Resources } from '../admission.ts';
 import type { Circuits } from '../circuits/cache.ts';
 import type { ItemChecks } from './item-checks.ts';
 import { provingOrder } from './item-order.ts';
 import { ENCODED_COPIES } from './prove-request.ts';
-import { fieldError, readTarget, readVersion, targetIdentity } from './references.ts';
+import { fieldError, readTarget, readVersion } from './references.ts';
 import { contentOf, type Submitter, type TaskRequest } from './submission.ts';
 
 /** Errors that are specific to Merkle requests. */
@@ -79,8 +86,8 @@ type Selection = readonly (Selected | undefined)[];
 
 /** Where the paths come from. `MerkleRequests.#source` in src/gateway/tasks/merkle-request.ts selects the implementation. */
 interface Source {
-  /** Canonical form of the source that the client specified. This value is part of the request hash. */
-  readonly identity: readonly unknown[];
+  /** The source's part of `TaskRequest.parsedFields`. */
+  readonly parsedFields?: object;
   /** Returns the path of each item, and the circuit for the depth of those paths. Throws if any item is rejected. */
   read(): Promise<{ circuit: PinnedCircuit; paths: readonly (MerklePath | SparsePath)[]; trees?: TreeReference[] }>;
 }
@@ -104,8 +111,8 @@ export class MerkleRequests {
     const { isBatch } = itemChecks;
     checkCombination(body);
     const hasKeys = (body.items ?? [body]).some((item) => item.key !== undefined);
-    const hasLeaves = (body.items ?? [body]).some((item) => item.leaf !== undefined);
-    // The proof of a key publishes its entry, and the response for a leaf shows whether the tree has it. The check
+    const hasLeaves = (body.items ?? [body]).some((item) => (item.leaf ?? item.row) !== undefined);
+    // The proof of a key publishes its entry, and the response for a member shows whether the tree has it. The check
     // precedes every read, and the replay of an idempotency key.
     const revealsContents = body.tree_id !== undefined && (hasKeys || hasLeaves);
     if (revealsContents) submitter.requireScope('leaves');
@@ -113,9 +120,8 @@ export class MerkleRequests {
     const leafItems = selection.filter((item) => item !== undefined && !('key' in item.target));
     admission.reserve(leafItems.length * ITEM_BYTES);
     const source = await this.#source(body, submitter, selection);
-    const selected = selection.map((item) => item && [targetIdentity(item.target), item.externalHash.toString(16)]);
     return {
-      hash: sha256(JSON.stringify(['merkle', source.identity, isBatch, selected, body.circuit_version])),
+      parsedFields: { external_hash: body.external_hash ?? '0', ...source.parsedFields },
       // Called by `submit` in src/gateway/tasks/submission.ts.
       resolve: async () => {
         const { paths, ...found } = await source.read();
@@ -126,7 +132,7 @@ export class MerkleRequests {
           // Every public signal is an input, so an ordinary circuit task binds the whole statement.
           return circuitTask(found.circuit.manifest, await encodeSignals(sparseInput(path, externalHash)));
         });
-        const order = provingOrder(paths.map((path) => [path]));
+        const order = isBatch ? await admission.parse(() => provingOrder(paths.map((path) => [path]))) : undefined;
         const content = contentOf(itemChecks.requireAll(items), isBatch, order);
         // Proofs of keys share the work for the levels below their paths, even if their roots differ.
         return { group: hasKeys ? '' : String(paths[0]?.root), content, ...found };
@@ -148,16 +154,18 @@ export class MerkleRequests {
   ): Promise<Source> {
     const { owner, itemChecks } = submitter;
     const leaves = texts.map((text, i) => parseElement(text, `leaves[${i}]`, 'invalid_leaf'));
-    const leafIndices = itemChecks.requireAll(await itemChecks.map(selection, leafFinder(leaves)));
+    const findLeaf = await leafFinder(leaves, selection, this.#deps.hasher);
+    const leafIndices = itemChecks.requireAll(await itemChecks.map(selection, findLeaf));
     const depth = depthFor(leaves.length, body.depth, this.#deps['zkp.merkle_tree_depth']);
-    const identity = ['leaves', depth, sha256Hex(packElements(leaves))];
+    const parsedFields = { depth, leaves: packElements(leaves) };
     return {
-      identity,
+      parsedFields,
       read: async () => {
         const circuit = await this.#circuit(depth, body);
         // The cache key includes the owner. Otherwise, a fast response would reveal that another owner had submitted
         // the same leaves.
-        const tree = await this.#inlineTree(owner, JSON.stringify([owner, identity]), leaves, depth);
+        const key = JSON.stringify([owner, depth, sha256Hex(parsedFields.leaves)]);
+        const tree = await this.#inlineTree(owner, key, leaves, depth);
         return { circuit, paths: leafIndices.map((leafIndex) => tree.path(leafIndex)) };
       },
     };
@@ -186,7 +194,6 @@ export class MerkleRequests {
     const { trees, hasher } = this.#deps;
     const at = readVersion(body, '');
     return {
-      identity: ['tree', idOrName, at.version, at.root?.toString(), body.depth],
       read: async () => {
         const { owner, admission, itemChecks } = submitter;
         // The root of a lean tree can be a leaf, so the error for such a tree must not depend on `root`.
@@ -211,7 +218,8 @@ export class MerkleRequests {
   #pathSource(body: MerkleBody): Source {
     const path = pathFromJson(body.path);
     return {
-      identity: ['path', body.depth, sha256Hex(packElements([path.root, path.leaf, ...path.siblings]))],
+      // A path can have fields that are ignored, such as the ID of the request that fetched it.
+      parsedFields: { path },
       read: async () => {
         const circuit = await this.#circuit(path.siblings.length, body);
         const root = await this.#deps.hasher.rootOf(path);
@@ -243,9 +251,9 @@ function checkCombination(body: MerkleBody): void {
   };
   requireOne(['leaves', 'tree_id', 'path'], 'send exactly one of leaves, tree_id (a stored tree) and path');
   requireOne(
-    ['leaf_index', 'leaf', 'leaf_indices', 'key', 'items', 'path'],
+    ['leaf_index', 'leaf', 'row', 'leaf_indices', 'key', 'items', 'path'],
     body.path === undefined
-      ? 'send leaf or leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
+      ? 'send leaf, row or leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
       : 'a path already selects its leaf, so send only the path',
   );
   for (const field of ['version', 'root'] as const) {
@@ -272,18 +280,26 @@ async function readSelection(body: MerkleBody, itemChecks: ItemChecks): Promise<
 }
 
 /** Returns a function that finds the index of an item among the `leaves` of the request, or throws the item's error. */
-function leafFinder(leaves: readonly bigint[]): (item: Selected) => number {
-  let indices: Map<string, number> | undefined;
+async function leafFinder(
+  leaves: readonly bigint[],
+  selection: Selection,
+  hasher: TreeHasher,
+): Promise<(item: Selected) => number> {
+  const members = selection.flatMap((item) => (item && isMemberRequest(item.target) ? [item.target] : []));
+  const named = await memberLeaves(members, hasher);
+  const indices = firstIndices(members.length === 0 ? [] : leaves);
+  const indexOf = new Map(named.map((leaf, i) => [members[i], indices.get(leaf.toString(16))]));
   return ({ target }) => {
     const { field } = target;
     if ('key' in target) {
       throw fieldError('invalid_request', field, 'applies only to a stored sparse tree: send its tree_id');
     }
-    if ('leaf' in target) {
-      indices ??= firstIndices(leaves);
-      const found = indices.get(target.leaf.toString(16));
+    if (isMemberRequest(target)) {
+      const found = indexOf.get(target);
       if (found !== undefined) return found;
-      throw fieldError('leaf_not_found', field, 'is not among the nonzero values of leaves', 'check the value');
+      const problem =
+        'row' in target ? 'has a hash that is not among leaves' : 'is not among the nonzero values of leaves';
+      throw fieldError('leaf_not_found', field, problem, 'check the value');
     }
     const leaf = leaves[target.leafIndex];
     if (leaf === undefined) {

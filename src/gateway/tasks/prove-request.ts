@@ -1,9 +1,9 @@
 /** The body of `POST /tasks/prove`: its validation and its conversion to tasks for a registered circuit. */
 
-import { createHash } from 'node:crypto';
 import type { NamedPaths, ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
 import {
+  canonicalHash,
   ELEMENT_BYTES,
   type ErrorCode,
   messageOf,
@@ -98,18 +98,16 @@ export async function parseProveRequest(
     admission.reserve(ENCODED_COPIES * itemBytes);
     return { signals, expected };
   };
-  // The hash omits rejected items, so without the number of items it could equal that of a valid request.
-  const identity = ['circuit', body.circuit_id, body.circuit_version, isBatch, items.length];
-  const hash = createHash('sha256').update(JSON.stringify(identity));
+  const itemHashes: Uint8Array[] = [];
   const parsed = await mapInputs(async (item, i) => {
     const { signals, expected } = await encode(paths.withPlaceholders(item, i));
-    const encoded = Buffer.concat(signals.map(({ record }) => record));
-    hash.update(JSON.stringify([encoded.length, expected?.map(String), paths.identity(i)])).update(encoded);
+    itemHashes.push(canonicalHash([Buffer.concat(signals.map(({ record }) => record)), expected]));
     // An item with references is encoded again, with their values.
     return body.paths ? undefined : { signals, expected };
   });
   return {
-    hash: hash.digest(),
+    // The hash of an input includes its expected signals.
+    parsedFields: { [isBatch ? 'inputs' : 'input']: itemHashes, expected_public_signals: undefined },
     resolve: async () => {
       const circuit = await findCircuit(owner, body, deps);
       const { manifest } = circuit;
@@ -138,8 +136,9 @@ export async function parseProveRequest(
         return { trees: paths.treesOf(i), ...task };
       });
       const tasks = itemChecks.requireAll(converted);
+      const order = isBatch && body.paths ? await admission.parse(() => paths.provingOrder()) : undefined;
       // The group is constant, because all tasks with the same owner and circuit can share proving work.
-      return { circuit, group: '', trees: paths.treesOf(), content: contentOf(tasks, isBatch, paths.provingOrder()) };
+      return { circuit, group: '', trees: paths.treesOf(), content: contentOf(tasks, isBatch, order) };
     },
     ...(body.paths && { describeTrees: (trees) => paths.describe(trees) }),
   };
@@ -157,9 +156,8 @@ function parseWitnessRequest(
   // The decoded file is one more copy.
   admission.reserve((ENCODED_COPIES + 1) * witness.values.length);
   const expected = readExpected(body.expected_public_signals);
-  const identity = JSON.stringify(['witness', body.circuit_id, body.circuit_version, expected?.map(String)]);
   return {
-    hash: createHash('sha256').update(identity).update(witness.values).digest(),
+    parsedFields: { witness: witness.values, expected_public_signals: expected },
     resolve: async () => {
       const circuit = await findCircuit(owner, body, deps);
       const task = witnessTask(circuit.manifest, witness, expected);

@@ -13,6 +13,7 @@ import type { CircuitInput } from '../../prover/types.ts';
 import {
   BATCH_SIZE_MAX,
   type KeyRequest,
+  type MemberRequest,
   type PathRequest,
   type StoredTree,
   type TreeReference,
@@ -169,13 +170,6 @@ export class RequestPaths {
       const problem = `names more than ${SOURCES_MAX} different trees, versions and roots; split the batch`;
       throw fieldError('invalid_request', 'paths', problem);
     }
-  }
-
-  /** Returns the canonical form of an input's paths, for the request hash. */
-  identity(position: number): string[] {
-    return (this.#items[position] ?? []).map(
-      ({ name, tree, at, target, padTo }) => `${name} ${sourceKey(tree, at)} ${targetIdentity(target)} ${padTo}`,
-    );
   }
 
   /**
@@ -337,9 +331,8 @@ export class RequestPaths {
     return this.#trees.size === 0 ? undefined : [...trees].map(({ tree_id: id, version }) => ({ id, version }));
   }
 
-  /** Returns the positions in the order in which to prove them, after `read`. Returns undefined without paths. */
-  provingOrder(): number[] | undefined {
-    if (this.#items.length === 0) return undefined;
+  /** Returns the positions in the order in which to prove them, after `read`. */
+  provingOrder(): number[] {
     const numbers = new Map([...this.#trees.values()].map((tree, number) => [tree, number]));
     const endOf = (selector: Selector) => {
       const { tree, leafIndex, key } = this.#found.get(selector) as FoundPath;
@@ -369,25 +362,29 @@ const childField = (parent: string, name: string): string => (parent === '' ? na
 
 /** Reads the leaf or key that a part of a request selects. `parent` names that part, and is empty for the body itself. */
 export function readTarget(
-  { leaf_index: leafIndex, leaf, key }: Pick<PathSelector, 'leaf_index' | 'leaf' | 'key'>,
+  part: Pick<PathSelector, 'leaf_index' | 'leaf' | 'row' | 'key'>,
   parent: string,
 ): PathRequest | KeyRequest {
-  if ([leafIndex, leaf, key].filter((value) => value !== undefined).length !== 1) {
-    throw fieldError(
-      'invalid_request',
-      parent,
-      'must have exactly one of leaf_index, leaf and, for a sparse tree, key',
-    );
+  const { leaf_index: leafIndex, leaf, row, key } = part;
+  if ([leafIndex, leaf, row, key].filter((value) => value !== undefined).length !== 1) {
+    const problem = 'must have exactly one of leaf_index, leaf, row and, for a sparse tree, key';
+    throw fieldError('invalid_request', parent, problem);
   }
   if (leafIndex !== undefined) return { leafIndex, field: childField(parent, 'leaf_index') };
-  const field = childField(parent, key === undefined ? 'leaf' : 'key');
-  if (key === undefined) return { leaf: parseElement(leaf, field, 'invalid_leaf'), field };
+  if (key === undefined) return readMember(part, parent);
+  const field = childField(parent, 'key');
   return { key: parseElement(key, field, 'invalid_entry'), field };
 }
 
-/** Returns the canonical form of a leaf index, leaf or key, for the request hash. */
-export const targetIdentity = ({ field: _, ...target }: PathRequest | KeyRequest): string =>
-  Object.entries(target).join();
+/** Reads the member that a part of a request names. `parent` is as in `readTarget`. */
+export function readMember({ leaf, row }: Pick<PathSelector, 'leaf' | 'row'>, parent: string): MemberRequest {
+  if ((leaf === undefined) === (row === undefined)) {
+    throw fieldError('invalid_request', parent, 'must have exactly one of leaf and row');
+  }
+  const field = childField(parent, row === undefined ? 'leaf' : 'row');
+  if (row === undefined) return { leaf: parseElement(leaf, field, 'invalid_leaf'), field };
+  return { row: row.map((value, i) => parseElement(value, `${field}[${i}]`, 'invalid_leaf')), field };
+}
 
 /** Reads the tree version that a part of a request selects. `parent` is as in `readTarget`. */
 export function readVersion(

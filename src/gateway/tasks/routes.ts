@@ -31,6 +31,7 @@ import {
   PROVE_ERRORS,
   parseProveRequest,
 } from './prove-request.ts';
+import { requestHash } from './request-hash.ts';
 import {
   describeBatch,
   describeTask,
@@ -109,13 +110,13 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         operationId: 'submitMerkleTask',
         summary: 'Submit a task to prove Merkle membership of leaves, or the presence or absence of keys',
         description:
-          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf, leaf_index, leaf_indices, key or items). ' +
+          'Send one source (leaves, tree_id or path) and, except with path, one selection (leaf, row, leaf_index, leaf_indices, key or items). ' +
           'With tree_id, root or version selects a retained version. ' +
           'A key requires the tree_id of a sparse tree. Its proof publishes the root, the key, whether it exists, its value and the external hash. ' +
           'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. If items are invalid, no task is created, ' +
-          'and details.rejected_items lists them all. Requires the submit scope, and with a leaf or key in a stored tree also the leaves scope.',
+          'and details.rejected_items lists them all. Requires the submit scope, and with a leaf, row or key in a stored tree also the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -228,14 +229,16 @@ async function accept(
   deps: TaskRouteDependencies,
 ) {
   const key = request.headers['idempotency-key'];
+  const { metadata } = readMetadata(request.body.metadata);
+  const hash = () => requestHash(request, { metadata, ...parsed.parsedFields });
   const options = {
     priority: request.body.priority ?? 0,
     fresh: request.body.fresh ?? false,
-    ...readMetadata(request.body.metadata),
+    ...(metadata && { metadata }),
     owner: request.owner,
     requestId: request.id,
     ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
-    ...(key === undefined ? {} : { idempotencyKey: key }),
+    ...(key === undefined ? {} : { idempotencyKey: key, requestHash: await hash() }),
   };
   const { row, created } = await submit(parsed, options, deps, request.admission);
   const fields = { task_id: row.id, circuit_id: row.circuitId, created, owner: row.owner };

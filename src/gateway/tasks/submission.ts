@@ -21,11 +21,14 @@ import type { RequestAdmission } from '../admission.ts';
 
 /** A request that has passed every check that does not depend on stored data. */
 export interface TaskRequest {
-  /** Hash of the request. The hash must not depend on stored data, so that a retry always has the same hash. */
-  readonly hash: Uint8Array;
+  /**
+   * Values that replace fields of the body in `requestHash`, where two notations mean the same and the schema does not
+   * show it. They must not depend on stored data, so that a retry always has the same hash.
+   */
+  readonly parsedFields?: object;
   /**
    * Reads the stored data that the request refers to, such as a circuit and a tree. This is a separate step, because a
-   * retry must find its original task by `hash` even if that data is gone.
+   * retry must find its original task by its hash even if that data is gone.
    *
    * For a Merkle task, the implementation is part of `MerkleRequests.parse` in src/gateway/tasks/merkle-request.ts.
    */
@@ -62,7 +65,7 @@ export interface ChainOutline {
 
 export type SubmitOptions = Pick<
   Submission,
-  'owner' | 'requestId' | 'idempotencyKey' | 'keyId' | 'priority' | 'fresh' | 'metadata'
+  'owner' | 'requestId' | 'idempotencyKey' | 'requestHash' | 'keyId' | 'priority' | 'fresh' | 'metadata'
 >;
 
 export interface SubmissionDependencies {
@@ -104,7 +107,7 @@ export async function submit(
     findSame?: () => Promise<Accepted['row'] | undefined>,
   ): Promise<Accepted> {
     if (ZkraftError.from(error).code === 'database_unavailable') throw error;
-    const row = (await findOriginal(request, options, deps)) ?? (await findSame?.());
+    const row = (await findOriginal(options, deps)) ?? (await findSame?.());
     if (row === undefined) throw error;
     return { row, created: false };
   }
@@ -116,7 +119,7 @@ export async function submit(
     return await existingOrThrow(error);
   }
   const { content } = resolved;
-  const submission = { requestHash: withMetadata(request.hash, options.metadata), ...submissionOf(resolved, options) };
+  const submission = submissionOf(resolved, options);
 
   if (content.kind === 'task') {
     const newTask = { payload: content.task.payload, input: content.task.input, ...submission };
@@ -162,18 +165,17 @@ export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions):
   return { circuitId, circuitDigest, resultBytes, contentHash: hash, ...options, ...source };
 }
 
-/** Extends the hash of a request or of its content with metadata whose keys are sorted. */
+/** Extends the hash of a request's content with metadata whose keys are sorted. */
 const withMetadata = (hash: Uint8Array, metadata: Metadata | undefined): Uint8Array =>
   metadata === undefined ? hash : sha256(JSON.stringify(['metadata', [...hash], metadata]));
 
 /** Returns the task or batch that the request's idempotency key is bound to, if any. */
 async function findOriginal(
-  request: TaskRequest,
-  { owner, idempotencyKey, metadata }: SubmitOptions,
+  { owner, idempotencyKey, requestHash }: SubmitOptions,
   { tasks, batches }: SubmissionDependencies,
 ): Promise<SubmittedTask | BatchRow | undefined> {
-  if (idempotencyKey === undefined) return undefined;
-  const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, withMetadata(request.hash, metadata));
+  if (idempotencyKey === undefined || requestHash === undefined) return undefined;
+  const id = await tasks.findByIdempotencyKey(owner, idempotencyKey, requestHash);
   if (id === undefined) return undefined;
   return (await tasks.find(owner, id)) ?? (await batches.findBatch(owner, id));
 }

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
 import type { TransitionBody } from '../../api/submissions.ts';
-import { ELEMENT_BYTES, type ErrorCode, invariant, sha256, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, type ErrorCode, invariant, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   checkProvableShape,
@@ -162,7 +162,7 @@ export class Transitions {
       const chosen = await this.#choose(first, new Set(history.changes.map(({ type }) => type)), digest);
       return this.#outline(history, { toVersion: to, remedy: SHORTER_RANGE, versions: chosen, socket });
     };
-    return { hash: sha256(JSON.stringify(['transition', reference, from, to, digest])), resolve };
+    return { resolve };
   }
 
   /**
@@ -180,7 +180,7 @@ export class Transitions {
     const options = { owner, requestId, ...(keyId !== undefined && { keyId }), priority: 0, fresh: false };
     const tree = await this.#deps.trees.get(owner, target.id);
     const prepared = this.#choose(tree, new Set([change.type])).then(async (versions) => {
-      // A chain has at most one link for each leaf.
+      // A chain has at most one link for each leaf. For a removal by value, the number of leaves is an estimate.
       return { versions, reserveQuota: await admission.prepareQuota(changeCount(change), 0) };
     });
     // Defer an error, because a repeated request succeeds without a new chain.
@@ -305,7 +305,7 @@ export class Transitions {
   }
 }
 
-const needsChain = (tree: NewTree, change: ChangeRequest): change is ChangeRequest & LeafChange =>
+const needsChain = (tree: NewTree, change: ChangeRequest): change is ChangeRequest & { type: ChangeType } =>
   tree.provesTransitions && (change.type === 'append' || change.type === 'update') && changeCount(change) > 0;
 
 /** Returns the depth of a tree whose transitions can be proved. Otherwise throws an error that names `field`. */

@@ -12,7 +12,14 @@ import {
 import * as schemas from '../../api/trees.ts';
 import type { Static } from '../../api/typebox.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
-import { checkTreeKind, type ErrorCode, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import {
+  checkRowLength,
+  checkTreeKind,
+  type ErrorCode,
+  parseElement,
+  unpackElements,
+  ZkraftError,
+} from '../../common/index.ts';
 import {
   depthOf,
   pathToJson,
@@ -38,6 +45,7 @@ import {
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
+import { readMember } from '../tasks/references.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { hashRowArray, readLeafArray, readLeafLines } from './uploads.ts';
@@ -77,6 +85,7 @@ const DOWNLOADS = [
 const EMPTY_CHANGE = {
   append: ['invalid_leaves', 'leaves', 'leaf'],
   update: ['invalid_request', 'updates', 'leaf'],
+  remove: ['invalid_request', 'remove', 'member'],
   entries: ['invalid_request', 'set', 'entry to set or key to delete'],
 } as const;
 const tags = ['trees'];
@@ -154,13 +163,13 @@ function addWriteRoutes(
     request.admission.leaveSlot();
     const change = await read();
     const { type } = change;
-    const count = changeCount(change);
-    if (type !== 'rollback' && type !== 'truncate' && count === 0 && (change.cursor ?? change.syncing) === undefined) {
-      const [code, field, noun] = EMPTY_CHANGE[type];
+    const changesNothing = changeCount(change) === 0 && (change.cursor ?? change.syncing ?? change.rows) === undefined;
+    if (type !== 'rollback' && type !== 'truncate' && changesNothing) {
+      const [code, field, noun] = EMPTY_CHANGE['remove' in change ? 'remove' : type];
       throw new ZkraftError(code, `${field} is empty`, { field, remedy: `send at least one ${noun}, or a cursor` });
     }
     await transitions.prepareChange(target, change);
-    const { tree, created } = await write(request, 'tree_writes', id, async () =>
+    const { tree, created, removedIndices } = await write(request, 'tree_writes', id, async () =>
       trees.change(
         caller,
         id,
@@ -171,6 +180,7 @@ function addWriteRoutes(
       ),
     );
     if (created) {
+      const count = removedIndices?.length ?? changeCount(change);
       request.admission.keepQuota();
       metrics.treeVersions.inc({ type });
       if (count > 0) metrics.treeLeaves.inc({ type }, count);
@@ -187,7 +197,10 @@ function addWriteRoutes(
       );
     }
     reply.header('x-cache', created ? 'MISS' : 'HIT');
-    return successBody(request, describeTree(request, tree));
+    return successBody(request, {
+      ...describeTree(request, tree),
+      ...(removedIndices && { removed_indices: removedIndices }),
+    });
   };
 
   api.post(
@@ -216,6 +229,7 @@ function addWriteRoutes(
         name = null,
         kind = 'fixed',
         zero_value: zero,
+        row_length: rowLength = null,
         prove_transitions: provesTransitions = false,
       } = request.body;
       const { public_leaves: publicLeaves = provesTransitions, circuit_versions: circuitVersions = null } =
@@ -228,6 +242,7 @@ function addWriteRoutes(
       const settings = await transitions.checkSettings({
         name,
         shape,
+        rowLength,
         publicLeaves,
         provesTransitions,
         circuitVersions,
@@ -309,6 +324,7 @@ function addWriteRoutes(
             ...query,
             expected_version: numberOf(query.expected_version),
             syncing: query.syncing && query.syncing === 'true',
+            row_length: numberOf(query.row_length),
           });
           const append = (leaves: Uint8Array) => ({ type: 'append' as const, ...options, leaves });
           if (json === undefined) {
@@ -322,7 +338,9 @@ function addWriteRoutes(
           }
           const { packed, decimal } = await hashRowArray(request, rows, hasher);
           leavesOfRows = decimal;
-          return append(packed);
+          const { length } = rows[0] as string[];
+          if (options.rows) checkRowLength(options.rows.length, length, 'rows');
+          return { ...append(packed), rows: { length, field: 'rows' } };
         });
         return { ...tree, ...(leavesOfRows && { leaves: leavesOfRows }) };
       },
@@ -337,24 +355,37 @@ function addWriteRoutes(
         operationId: 'updateLeaves',
         summary: 'Update or remove leaves of a tree',
         description:
-          'A request creates one version. To remove a leaf, set it to the zero value of the tree; the other leaves keep their indices. A request that only removes leaves may exceed your quotas, within a reserve. Requires the trees scope.',
+          'A request creates one version. With remove, it sets every position of each member to the zero value of the tree, and changes nothing unless all of them are members. ' +
+          'With updates, it sets only the given positions. The other leaves keep their indices. A request that only removes leaves may exceed your quotas, within a reserve. ' +
+          'Requires the trees scope, and with remove also the leaves scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
         headers: schemas.writeHeaders,
         body: schemas.updateBody,
-        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'invalid_leaf_index') },
+        response: { 200: schemas.updateResponse, ...errors(...CHANGE_ERRORS, 'invalid_leaf_index', 'leaf_not_found') },
       },
     },
-    (request, reply) =>
-      applyChange(request, reply, request.params.id, async () => ({
-        type: 'update',
-        ...optionsOf(request.body),
-        updates: request.body.updates.map((update, i) => ({
+    async (request, reply) => {
+      const { body, admission } = request;
+      const { updates = [], remove } = body;
+      // The response shows whether the tree has a member. The check precedes the replay of an idempotency key.
+      if (remove !== undefined) request.requireScope('leaves');
+      if ((body.updates === undefined) === (remove === undefined)) {
+        throw new ZkraftError('invalid_request', 'send exactly one of updates and remove', { field: 'updates' });
+      }
+      const readUpdates = () =>
+        updates.map((update, i) => ({
           leafIndex: update.leaf_index,
           leaf: parseElement(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
-        })),
-      })),
+        }));
+      return await applyChange(request, reply, request.params.id, async () => {
+        const options = { type: 'update' as const, ...optionsOf(body) };
+        if (remove === undefined) return { ...options, updates: readUpdates() };
+        const readMembers = () => remove.map((member, i) => readMember(member, `remove[${i}]`));
+        return { ...options, remove: await admission.parse(readMembers) };
+      });
+    },
   );
 
   api.patch(
@@ -628,10 +659,10 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       config: { scope: 'leaves' },
       schema: {
         operationId: 'lookupLeaf',
-        summary: 'Get the Merkle path of a leaf by its value, or of a key in a sparse tree',
+        summary: 'Get the Merkle path of a leaf by its value or its row, or of a key in a sparse tree',
         description:
-          'With leaf, returns the first match in the selected version; the zero value never matches. With key, returns 200 whether the key is present or absent; ' +
-          'the path of an absent key can reveal another entry. The leaf or key is sent in the body to keep it out of access logs. Requires the leaves scope.',
+          'With leaf or row, returns all positions in the selected version and the path of the first; the zero value never matches. With key, returns 200 whether the key is present or absent; ' +
+          'the path of an absent key can reveal another entry. The leaf, row or key is sent in the body to keep it out of access logs. Requires the leaves scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -652,15 +683,15 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     },
     async (request) => {
       const { owner, params, body, admission } = request;
-      if ((body.leaf === undefined) === (body.key === undefined)) {
-        throw new ZkraftError('invalid_request', 'send exactly one of leaf and, for a sparse tree, key', {
+      if ([body.leaf, body.row, body.key].filter((given) => given !== undefined).length !== 1) {
+        throw new ZkraftError('invalid_request', 'send exactly one of leaf, row and, for a sparse tree, key', {
           field: 'leaf',
         });
       }
       const at = { version: body.version, root: parseRoot(body.root, 'root') };
       if (body.key === undefined) {
-        const selection = { leaf: parseElement(body.leaf, 'leaf', 'invalid_leaf'), field: 'leaf' };
-        return successBody(request, describePath(await trees.path(owner, params.id, at, selection, hasher)));
+        const found = await trees.lookup(owner, params.id, at, readMember(body, ''), hasher);
+        return successBody(request, { ...describePath(found), leaf_indices: found.leafIndices });
       }
       const selection = { key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' };
       const { treeId, version, path } = await trees.path(
@@ -710,7 +741,9 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
     const message = `cursor must be valid Unicode text of at most ${CURSOR_BYTES_MAX} bytes in UTF-8`;
     throw new ZkraftError('invalid_request', message, { field: 'cursor' });
   }
+  const rowLength = agreed('row_length', (fields) => fields.row_length);
   return {
+    rows: rowLength === undefined ? undefined : { length: rowLength, field: 'row_length' },
     expectedVersion: agreed('expected_version', (fields) => fields.expected_version),
     expectedRoot: root('expected_root'),
     resultingRoot: root('resulting_root'),
@@ -726,6 +759,8 @@ function describeState(request: FastifyRequest, state: ListedTree | TreeVersion)
   const isLeaf = shape.kind === 'lean' && size === 1;
   return {
     size,
+    ...(shape.kind !== 'sparse' && { member_count: state.memberCount }),
+    row_length: state.rowLength,
     version,
     root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
     sequence,

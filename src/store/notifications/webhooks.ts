@@ -6,8 +6,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
-import { sha256, toHex, ZkraftError } from '../../common/index.ts';
+import { canonicalHash, sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
@@ -81,8 +80,8 @@ const PURGE_WEBHOOKS_MAX = 200;
 const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
 /** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
 const SAVE = `
-INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, creation_key_hash, event_seq)
-VALUES ($1, $2, $3, $4, $5, $6, $7, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
+INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, creation_key_hash, creation_request_hash, event_seq)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
 ON CONFLICT (id) DO UPDATE SET endpoint = $3, event_types = $4, description = $5, enabled = $6,
   event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
 RETURNING *`;
@@ -139,28 +138,31 @@ export class WebhookStore {
   }
 
   /**
-   * Creates a webhook that receives the events from now on. Repeating `idempotencyKey` returns the same webhook.
-   * Rejects with `storage_quota_exceeded` if the owner already has `webhooksMax` webhooks.
+   * Creates a webhook that receives the events from now on. Repeating `idempotencyKey` with the same `request` returns
+   * the same webhook. Rejects with `idempotency_conflict` for another request, and with `storage_quota_exceeded` if the owner already has `webhooksMax` webhooks.
    */
   async create(
     { owner, requestId }: WebhookCaller,
     settings: WebhookSettings,
-    { webhooksMax, idempotencyKey }: { readonly webhooksMax: number; readonly idempotencyKey?: string | undefined },
+    {
+      webhooksMax,
+      idempotencyKey,
+      request,
+    }: { readonly webhooksMax: number; readonly idempotencyKey?: string | undefined; readonly request?: object },
   ): Promise<WebhookRow> {
     const key = await this.#confirmedKey();
     // Do not derive the ID from the idempotency key. A new webhook with a reused key would then receive the pending
     // deliveries of a deleted webhook.
     const id = randomUUID();
     const keyHash = idempotencyKey === undefined ? undefined : key.mac('webhook', owner, idempotencyKey);
+    const requestHash = keyHash && key.mac('webhook request', owner, canonicalHash(request));
     return await this.#database.transaction('creating a webhook', async (run) => {
       await lockQuota(run, owner, 'webhooks');
       const rows = await run('SELECT * FROM webhooks WHERE owner = $1', [owner]);
       const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
       if (repeated !== undefined) {
-        const existing = webhookOf(key, repeated);
-        const fields = ['url', 'headers', 'eventTypes'] as const;
-        if (fields.every((field) => isDeepStrictEqual(existing[field], settings[field]))) return existing;
-        const message = 'this Idempotency-Key created a webhook with another URL, headers or event types';
+        if (requestHash?.equals(repeated.creation_request_hash)) return webhookOf(key, repeated);
+        const message = 'this Idempotency-Key created a webhook with other settings';
         throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key', remedy: 'use a new key' });
       }
       if (rows.length >= webhooksMax) {
@@ -168,7 +170,7 @@ export class WebhookStore {
         throw new ZkraftError('storage_quota_exceeded', message, { remedy: 'delete one first' });
       }
       await writeAudit(run, { actor: owner, requestId }, 'webhook.create', id);
-      return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash);
+      return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash, requestHash);
     });
   }
 
@@ -322,10 +324,12 @@ async function save(
   owner: string,
   webhook: Omit<WebhookRow, 'createdAt'>,
   keyHash?: Uint8Array,
+  requestHash?: Uint8Array,
 ) {
   const { id, url, headers, secret, previousSecret, eventTypes, description, enabled } = webhook;
   const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, headers, secret, previousSecret })));
-  return webhookOf(key, found(await run(SAVE, [owner, id, endpoint, eventTypes, description, enabled, keyHash]), id));
+  const values = [owner, id, endpoint, eventTypes, description, enabled, keyHash, requestHash];
+  return webhookOf(key, found(await run(SAVE, values), id));
 }
 
 function found([row]: readonly Row[], id: string): Row {

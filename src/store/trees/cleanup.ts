@@ -6,7 +6,7 @@ import type { Sweep } from '../sweep.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
 
-/** Bytes that each version row counts against the quota, in addition to its encrypted updates and cursor. */
+/** Bytes that each version row counts against the quota, in addition to its encrypted updates, cursor and removed indices. */
 export const VERSION_BYTES = 256;
 
 const KEY_RETENTION_MS = 24 * 3_600_000;
@@ -67,7 +67,8 @@ WITH pages AS (
   WHERE tree_id = $1 AND version >= $2 AND version < $3 AND key_hash IS NOT NULL
 ), freed AS (
   SELECT (SELECT coalesce(sum(bytes), 0) FROM pages)
-    + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0) + coalesce(octet_length(cursor), 0)) AS bytes
+    + sum(${VERSION_BYTES} + coalesce(octet_length(updates), 0) + coalesce(octet_length(cursor), 0)
+      + coalesce(octet_length(removed_indices), 0)) AS bytes
   FROM tree_versions WHERE tree_id = $1 AND version >= $2 AND version < $3
 )
 UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;

@@ -1,8 +1,9 @@
 /** Versioned, encrypted Merkle trees in PostgreSQL. See docs/design/trees.md. */
 
 import { randomUUID } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 import {
+  canonicalHash,
+  checkRowLength,
   checkSynced,
   checkTreeKind,
   fromBytesBE,
@@ -29,6 +30,7 @@ import {
   type SparseEntry,
   type TreeChange,
   type TreeHasher,
+  type TreePath,
   type TreeShape,
   type TreeState,
   truncateLeaves,
@@ -45,6 +47,7 @@ import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, VERSION_BYTES } from './cleanup.ts';
 import { lockTree, treeNotFound } from './lock.ts';
 import { LookupIndex } from './lookup-index.ts';
+import { findMembers, memberCountAfter, removalUpdates } from './members.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import { drawReserve, reserveBytes } from './reserve.ts';
 import {
@@ -52,12 +55,15 @@ import {
   type ChangeRequest,
   changeCount,
   type EntryChange,
+  isMemberRequest,
   type KeyRequest,
   type LeafChange,
   type ListedTree,
+  type MemberRequest,
   type NewTree,
   type PathOf,
   type PathRequest,
+  type ResolvedChange,
   type StoredTree,
   type TreeCaller,
   type TreeHistory,
@@ -67,6 +73,7 @@ import {
   type TreeVersion,
   type TreeWrite,
   type Truncation,
+  UPDATES_MAX,
   type VersionedPath,
   type VersionSelector,
   type VersionState,
@@ -92,38 +99,42 @@ export const TREE_POOL_LIMITS = {
 const DELETE_STEPS_MAX = 32;
 const READ_ATTEMPTS_MAX = 3;
 const ROOT_TAG_BYTES = 16;
+const INDEX_BYTES = 4;
 /** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need about 40 MiB. */
 const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
 const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
-  needs_proof, sync_base, created_at AS changed_at`;
+  needs_proof, sync_base, member_count, row_length, removed_count, created_at AS changed_at`;
 /**
  * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
  * if the requested version is not retained.
  */
 const SELECT_TREES = `
 SELECT t.id, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions, t.version AS newest_version,
-  oldest_version, storage_bytes, t.created_at, v.*
+  oldest_version, storage_bytes, creation_request_hash, t.created_at, v.*
 FROM trees t LEFT JOIN LATERAL (
   SELECT ${VERSION_COLUMNS} FROM tree_versions
   WHERE tree_id = t.id AND version = coalesce($2, t.version) AND pruned_at IS NULL LIMIT 1
 ) v ON true
 WHERE owner = $1 AND deleted_at IS NULL`;
 const INSERT_TREE = `
-INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, creation_key_hash, prove_transitions,
-  circuit_versions, storage_bytes)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
+INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions,
+  creation_key_hash, creation_request_hash, storage_bytes)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
 const INSERT_VERSION = `
 WITH inserted AS (
   INSERT INTO tree_versions
     (tree_id, version, size, root, root_tag, cursor, sequence, change_type, change_count, to_version, updates, pages,
-     key_hash, request_hash, transition_id, needs_proof, sync_base)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL, $17)
+     key_hash, request_hash, transition_id, needs_proof, sync_base, member_count, row_length, removed_count,
+     removed_indices)
+  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL, $17,
+    $18, $19, $20, $21)
 )
 UPDATE trees SET version = $2, storage_bytes = $16 WHERE id = $1`;
 const SELECT_CHANGES = `
 SELECT version, size, change_type, updates FROM tree_versions
 WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
+const SELECT_BY_KEY = `SELECT ${VERSION_COLUMNS}, request_hash, removed_indices FROM tree_versions WHERE key_hash = $1`;
 const SELECT_BY_ROOT = `SELECT ${VERSION_COLUMNS} FROM tree_versions WHERE root_tag = $1 ORDER BY version DESC LIMIT 1`;
 
 /**
@@ -146,38 +157,33 @@ export class TreeStore {
   }
 
   /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
-  async create(
-    caller: TreeCaller,
-    { name, shape, publicLeaves, provesTransitions, circuitVersions }: NewTree,
-    quota: TreeQuota,
-    hasher: TreeHasher,
-  ): Promise<TreeWrite> {
+  async create(caller: TreeCaller, settings: NewTree, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
+    const { name, shape, rowLength, publicLeaves, provesTransitions, circuitVersions } = settings;
+    if (rowLength !== null) checkTreeKind(shape, 'leaves', 'row_length');
     if (name !== null && isUuid(name)) {
       throw new ZkraftError('invalid_request', 'name must not have the form of a UUID', {
         field: 'name',
         remedy: 'choose another name',
       });
     }
-    const state = await emptyTree(shape, hasher);
+    const state = { ...(await emptyTree(shape, hasher)), version: 0, sequence: 0, memberCount: 0, rowLength };
     const taskKey = await this.#keyring.tasks();
     const keyHash = idempotencyKey === undefined ? null : taskKey.mac('tree creation', owner, idempotencyKey);
+    const requestHash = keyHash && taskKey.mac('tree settings', canonicalHash(settings));
     return this.#database.transaction('creating a tree', async (run) => {
       await lockQuota(run, owner, 'storage');
       const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
       if (earlier !== undefined) {
-        const tree = treeOf(earlier, await this.#keyring.get(earlier.id, owner, run));
-        const requested = { name, shape, publicLeaves, provesTransitions, circuitVersions };
-        const hasSameSettings = isDeepStrictEqual({ ...tree, ...requested }, tree);
-        if (!hasSameSettings) throw idempotencyConflict();
-        const { transition: _ofCurrentVersion, syncBase: _base, ...settings } = tree;
-        return { tree: { ...settings, ...state, version: 0, sequence: 0, cursor: null }, created: false };
+        if (!requestHash?.equals(earlier.creation_request_hash)) throw idempotencyConflict();
+        const { transition: _ofCurrentVersion, syncBase: _base, ...tree } = metadataOf(earlier);
+        return { tree: { ...tree, ...state, cursor: null }, created: false };
       }
       const id = randomUUID();
       const depth = shape.kind === 'lean' ? null : shape.depth;
       const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
-      const values = [id, owner, name, depth, zeroValue, publicLeaves, keyHash, provesTransitions, circuitVersions];
-      const inserted = await run(INSERT_TREE, values);
+      const values = [id, owner, name, depth, zeroValue, publicLeaves, provesTransitions, circuitVersions];
+      const inserted = await run(INSERT_TREE, [...values, keyHash, requestHash]);
       if (inserted.length === 0) {
         throw new ZkraftError('tree_name_taken', `you already have a tree named ${name}`, {
           field: 'name',
@@ -194,7 +200,7 @@ export class TreeStore {
         );
       }
       const key = await this.#keyring.create(id, run);
-      const empty = { ...state, id, version: 0, sequence: 0, storageBytes: VERSION_BYTES };
+      const empty = { ...state, id, storageBytes: VERSION_BYTES };
       await insertVersion(run, key, empty, { type: 'create', count: 0, pages: [] });
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
       return { tree: treeOf(await findTree(run, owner, id), key), created: true };
@@ -203,15 +209,15 @@ export class TreeStore {
 
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
-   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
-   * `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
+   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
+   * `removalUpdates` or `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
    * transitions, it accepts no rollback, truncation or sync, `planChain` is required, and the store inserts that chain in the same transaction.
    * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
    */
   async change(
     caller: TreeCaller,
     id: string,
-    change: ChangeRequest,
+    request: ChangeRequest,
     quota: TreeQuota,
     hasher: TreeHasher,
     planChain?: ChainPlanner,
@@ -221,19 +227,18 @@ export class TreeStore {
     const write = async (run: Run): Promise<TreeWrite> => {
       await lockTree(run, owner, id);
       const { tree, key, row } = await this.#open(run, owner, id);
-      const { type, expectedVersion, expectedRoot, resultingRoot } = change;
-      const content = contentOf(change);
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
-      const options = `${expectedVersion} ${expectedRoot} ${resultingRoot} ${change.syncing} ${JSON.stringify(change.cursor)}`;
-      const requestHash = keyHash && key.mac('tree change', type, options, content);
+      const requestHash = keyHash && key.mac('tree change', canonicalHash(request));
       if (requestHash !== null) {
-        const [earlier] = await run(`SELECT ${VERSION_COLUMNS}, request_hash FROM tree_versions WHERE key_hash = $1`, [
-          keyHash,
-        ]);
+        const [earlier] = await run(SELECT_BY_KEY, [keyHash]);
         if (earlier && !requestHash.equals(earlier.request_hash)) throw idempotencyConflict();
-        if (earlier) return { tree: treeOf({ ...row, ...earlier }, key), created: false };
+        if (earlier) return replayOf({ ...row, ...earlier }, key);
       }
-      checkChange(tree, change);
+      checkChange(tree, request);
+      const pages = new VersionPages(inOrder(run), key, tree);
+      const { change, removedIndices } = await resolveChange(pages, key, tree, request, hasher);
+      const { type } = change;
+      const content = contentOf(change);
       const count = changeCount(change);
       const isRemoval = onlyRemoves(change, tree.shape);
       // Check an estimate of the size against the owner's quota before hashing or writing pages. A removal that is no
@@ -243,7 +248,6 @@ export class TreeStore {
         if (!mayUseReserve) await checkBytes(run, owner, bytes, quota);
       };
 
-      const pages = new VersionPages(inOrder(run), key, tree);
       let state: StoredTree;
       if (type === 'rollback') {
         state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
@@ -255,22 +259,29 @@ export class TreeStore {
         const changed = await applyChange(pages, key, tree, change, hasher);
         checkResult(changed.state, change);
         await pages.write(changed.pages);
-        state = { ...tree, ...changed.state, sequence: tree.sequence + count };
+        const memberCount =
+          change.type === 'entries' ? changed.state.size : await memberCountAfter(tree, change, pages);
+        state = { ...tree, ...changed.state, memberCount, sequence: tree.sequence + count };
       }
       const version = tree.version + 1;
       const cursor = change.cursor ?? state.cursor;
+      const rowLength = change.rows?.length ?? state.rowLength;
       const record = {
         type,
         count,
         toVersion: type === 'rollback' ? change.toVersion : null,
         updates: type === 'update' || type === 'entries' ? key.encrypt(updatesIdentity(id, version), content) : null,
         cursor: cursor === null ? null : key.encrypt(cursorIdentity(id, version), Buffer.from(cursor)),
+        removedCount: type === 'update' && isRemoval ? tree.memberCount - state.memberCount : null,
+        removedIndices:
+          keyHash && removedIndices && key.encrypt(removedIdentity(id, version), packIndices(removedIndices)),
         pages: pages.written.ids,
         keyHash,
         requestHash,
       };
-      const addedBytes =
-        pages.written.bytes + VERSION_BYTES + (record.updates?.length ?? 0) + (record.cursor?.length ?? 0);
+      let addedBytes = pages.written.bytes + VERSION_BYTES;
+      for (const encrypted of [record.updates, record.cursor, record.removedIndices])
+        addedBytes += encrypted?.length ?? 0;
       let taskId: string | undefined;
       let otherBytes = AUDIT_BYTES;
       let proofs = 0;
@@ -297,9 +308,17 @@ export class TreeStore {
       const { transition: _ofEarlierVersion, syncBase: _base, ...rest } = state;
       const sync = change.syncing && { syncBase: tree.syncBase ?? tree.version };
       const transition = taskId && { transition: { taskId, isProved: false } };
-      const next = { ...rest, version, cursor, storageBytes: tree.storageBytes + addedBytes, ...transition, ...sync };
+      const next = {
+        ...rest,
+        version,
+        cursor,
+        rowLength,
+        storageBytes: tree.storageBytes + addedBytes,
+        ...transition,
+        ...sync,
+      };
       await insertVersion(run, key, next, record);
-      return { tree: next, created: true };
+      return { tree: next, created: true, removedIndices };
     };
     return this.#writer.transaction('changing a tree', write);
   }
@@ -328,7 +347,10 @@ export class TreeStore {
           remedy: 'wait for the tasks or cancel them, then delete the tree',
         });
       }
-      await run('UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL WHERE id = $1', [id]);
+      await run(
+        'UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL, creation_request_hash = NULL WHERE id = $1',
+        [id],
+      );
       await run('DELETE FROM data_keys WHERE id = $1', [id]);
       await audit(run, caller, 'tree.delete', id, {});
     });
@@ -443,11 +465,11 @@ export class TreeStore {
 
   /**
    * Returns paths of one version, in the order of `selection`. A request that selects no path gets its error instead:
-   * `wrong_tree_kind`, `invalid_leaf_index` or `leaf_not_found`. Errors about `at` name the field `version` or `root`.
+   * `wrong_tree_kind`, `invalid_leaf`, `invalid_leaf_index` or `leaf_not_found`. Errors about `at` name the field `version` or `root`.
    * Rejects with `tree_syncing` for an intermediate version of a sync, so that no task can use one.
    * `meter` follows the memory of a lookup of keys, which depends on the lengths of their paths.
    */
-  async paths<Request extends PathRequest | KeyRequest>(
+  paths<Request extends PathRequest | KeyRequest>(
     owner: string,
     reference: string,
     at: VersionSelector,
@@ -455,30 +477,41 @@ export class TreeStore {
     hasher: TreeHasher,
     meter?: MemoryMeter,
   ): Promise<TreePaths<PathOf<Request> | ZkraftError>> {
-    for (let attempt = 1; ; attempt++) {
-      const { tree, key } = await this.#select(owner, reference, at);
-      checkComplete(tree);
-      const open = () => new VersionPages(this.#read, key, tree);
-      try {
-        const pages = open();
-        const located = await locate(pages, key, tree, selection);
-        const keys = located.filter((place) => typeof place === 'bigint');
-        const leafIndices = located.filter((place) => typeof place === 'number');
-        let found: readonly unknown[] = [];
-        // Keep no pages of a sparse tree, because long paths have many.
-        if (keys.length > 0) found = await lookupKeys(tree, keys, (ids) => open().read(ids), hasher, meter);
-        if (leafIndices.length > 0) found = await readPaths(tree, leafIndices, pages.read, hasher);
-        const remaining = found.values();
-        const paths = located.map((place) =>
-          place instanceof ZkraftError ? place : (remaining.next().value as PathOf<Request>),
-        );
-        const { id: treeId, shape, version, root } = tree;
-        return { treeId, shape, version, root, paths };
-      } catch (error) {
-        // Select again if the version was removed during the read.
-        if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
-      }
-    }
+    return this.#readVersion(owner, reference, at, async (tree, key, pages) => {
+      const located = await locate(pages, key, tree, selection, hasher);
+      const keys = located.filter((place) => typeof place === 'bigint');
+      const leafIndices = located.filter((place) => typeof place === 'number');
+      let found: readonly unknown[] = [];
+      // Keep no pages of a sparse tree, because long paths have many.
+      if (keys.length > 0) found = await lookupKeys(tree, keys, pages.readOnce, hasher, meter);
+      if (leafIndices.length > 0) found = await readPaths(tree, leafIndices, pages.read, hasher);
+      const remaining = found.values();
+      const paths = located.map((place) =>
+        place instanceof ZkraftError ? place : (remaining.next().value as PathOf<Request>),
+      );
+      const { id: treeId, shape, version, root } = tree;
+      return { treeId, shape, version, root, paths };
+    });
+  }
+
+  /** Returns the lowest `UPDATES_MAX` positions of a member, and the path of the first. Rejects as `path` does. */
+  lookup(
+    owner: string,
+    reference: string,
+    at: VersionSelector,
+    member: MemberRequest,
+    hasher: TreeHasher,
+  ): Promise<VersionedPath & { readonly leafIndices: readonly number[] }> {
+    return this.#readVersion(owner, reference, at, async (tree, key, pages) => {
+      checkTreeKind(tree.shape, 'leaves', member.field);
+      // Each position can be in another page.
+      const index = new LookupIndex(pages, key, tree, pages.readOnce);
+      const positionsOf = await findMembers(tree, index, [member], hasher, { eachMax: UPDATES_MAX });
+      const leafIndices = positionsOf(member);
+      const [path] = await readPaths(tree, [leafIndices[0]], pages.read, hasher);
+      const { id: treeId, shape, version, root } = tree;
+      return { treeId, shape, version, root, path: path as TreePath, leafIndices };
+    });
   }
 
   /** Like `paths` for one request, but rejects with its error. */
@@ -506,6 +539,25 @@ export class TreeStore {
     return purgeDeleted(this.#writer);
   }
 
+  /** Calls `read` with the selected version, which must not be an intermediate version of a sync. */
+  async #readVersion<T>(
+    owner: string,
+    reference: string,
+    at: VersionSelector,
+    read: (tree: StoredTree, key: DataKey, pages: VersionPages) => Promise<T>,
+  ): Promise<T> {
+    for (let attempt = 1; ; attempt++) {
+      const { tree, key } = await this.#select(owner, reference, at);
+      checkComplete(tree);
+      try {
+        return await read(tree, key, new VersionPages(this.#read, key, tree));
+      } catch (error) {
+        // Select again if the version was removed during the read.
+        if (attempt === READ_ATTEMPTS_MAX || ZkraftError.from(error).code !== 'tree_version_not_found') throw error;
+      }
+    }
+  }
+
   async #select(owner: string, reference: string, { version, root }: VersionSelector) {
     if (version !== undefined && root !== undefined) {
       throw new ZkraftError('invalid_request', 'root cannot be combined with version', {
@@ -519,11 +571,7 @@ export class TreeStore {
     const [match] = await this.#read(SELECT_BY_ROOT, [rootTag(key, root)]);
     const past = match && treeOf({ ...row, ...match }, key);
     if (past?.root === root) return { tree: past, key };
-    throw new ZkraftError(
-      'tree_version_not_found',
-      `root is not the root of any retained version (${tree.oldestVersion} to ${tree.version}); it belongs to another tree, its version has been pruned, or the tree has not reached it`,
-      { field: 'root' },
-    );
+    throw unknownRoot(tree);
   }
 
   async #open(run: Run, owner: string, reference: string, version?: number, field = 'version') {
@@ -559,8 +607,41 @@ function inOrder(run: Run): Run {
   };
 }
 
+function unknownRoot({ shape, oldestVersion, version }: StoredTree): ZkraftError {
+  const causes = [
+    'the tree has not reached it',
+    ...(oldestVersion > 0 ? ['its version has been pruned'] : []),
+    ...(shape.kind === 'sparse' ? [] : ['it arose within one append or import, of which only the last root is kept']),
+  ];
+  const message = `root is not the root of any retained version (${oldestVersion} to ${version}): ${causes.join(', ')}, or it belongs to another tree`;
+  const forEachLeaf = shape.kind === 'sparse' ? '' : '. To keep the root after each leaf, append one leaf at a time';
+  const remedy = `omit root to use the current version, or choose a root from the tree's versions${forEachLeaf}`;
+  return new ZkraftError('tree_version_not_found', message, { field: 'root', remedy });
+}
+
+/** Turns a removal of members into the update of their positions. The tree must be locked. */
+async function resolveChange(
+  pages: VersionPages,
+  key: DataKey,
+  tree: StoredTree,
+  request: ChangeRequest,
+  hasher: TreeHasher,
+): Promise<{ change: ResolvedChange; removedIndices?: number[] }> {
+  if (!('remove' in request)) return { change: request };
+  const { remove, ...options } = request;
+  const updates = await removalUpdates(tree, new LookupIndex(pages, key, tree), remove, hasher);
+  return { change: { ...options, updates }, removedIndices: updates.map(({ leafIndex }) => leafIndex) };
+}
+
+/** Returns the result of the earlier request that created the version in `row`. */
+function replayOf(row: Row, key: DataKey): TreeWrite {
+  const tree = treeOf(row, key);
+  const packed = row.removed_indices && key.decrypt(removedIdentity(tree.id, tree.version), row.removed_indices);
+  return { tree, created: false, removedIndices: packed ? unpackIndices(packed) : undefined };
+}
+
 /** Returns whether a change is a rollback, or removes leaves or entries and adds none. */
-function onlyRemoves(change: ChangeRequest, shape: TreeShape): boolean {
+function onlyRemoves(change: ResolvedChange, shape: TreeShape): boolean {
   if (change.type === 'rollback' || change.type === 'truncate') return true;
   if (change.type === 'append' || changeCount(change) === 0) return false;
   if (change.type === 'entries') return change.set.length === 0;
@@ -610,21 +691,16 @@ async function locate(
   key: DataKey,
   tree: StoredTree,
   selection: readonly (PathRequest | KeyRequest)[],
+  hasher: TreeHasher,
 ): Promise<(bigint | number | ZkraftError)[]> {
-  const values = selection.filter((request) => 'leaf' in request).map((request) => request.leaf);
-  const needsIndex = values.length > 0 && tree.shape.kind !== 'sparse';
-  const found = needsIndex ? await new LookupIndex(pages, key, tree).find(values) : undefined;
-  const locateOne = ({ field, ...request }: PathRequest | KeyRequest): bigint | number => {
-    checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', field);
+  const members = tree.shape.kind === 'sparse' ? [] : selection.filter(isMemberRequest);
+  const positionsOf = await findMembers(tree, new LookupIndex(pages, key, tree), members, hasher, { eachMax: 1 });
+  const locateOne = (request: PathRequest | KeyRequest): bigint | number => {
+    checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
     if ('key' in request) return request.key;
-    const leafIndex = 'leaf' in request ? found?.get(request.leaf) : request.leafIndex;
-    if (leafIndex === undefined) {
-      const message = `${field} is not in version ${tree.version} of the tree`;
-      const remedy = 'check the value, or select a version that has it';
-      throw new ZkraftError('leaf_not_found', message, { field, remedy });
-    }
-    checkLeafIndex(leafIndex, tree.size, field);
-    return leafIndex;
+    if (isMemberRequest(request)) return positionsOf(request)[0];
+    checkLeafIndex(request.leafIndex, tree.size, request.field);
+    return request.leafIndex;
   };
   return selection.map((request) => {
     try {
@@ -635,17 +711,22 @@ async function locate(
   });
 }
 
-/** The columns of a version that describe its change. `updates` and `cursor` are encrypted. */
-type ChangeRecord = { type: string; count: number; pages: readonly number[]; toVersion?: number | null } & Partial<
-  Record<'updates' | 'cursor' | 'keyHash' | 'requestHash', Buffer | null>
->;
+/** The columns of a version that describe its change. `updates`, `cursor` and `removedIndices` are encrypted. */
+interface ChangeRecord
+  extends Partial<Record<'updates' | 'cursor' | 'removedIndices' | 'keyHash' | 'requestHash', Buffer | null>> {
+  readonly type: string;
+  readonly count: number;
+  readonly pages: readonly number[];
+  readonly toVersion?: number | null;
+  readonly removedCount?: number | null;
+}
 
 /** Adds a version and makes it the current one. */
 async function insertVersion(
   run: Run,
   key: DataKey,
   tree: Omit<VersionState, 'cursor'> & Pick<StoredTree, 'id' | 'storageBytes'>,
-  { type, count, toVersion, updates, cursor, pages, keyHash, requestHash }: ChangeRecord,
+  { type, count, toVersion, updates, cursor, pages, keyHash, requestHash, removedCount, removedIndices }: ChangeRecord,
 ): Promise<void> {
   const { id, version, size, shape, root, sequence, transition, storageBytes, syncBase } = tree;
   const encryptedRoot = key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
@@ -653,7 +734,8 @@ async function insertVersion(
   const tag = syncBase === undefined ? rootTag(key, root) : null;
   const state = [id, version, size, encryptedRoot, tag, cursor, sequence];
   const change = [type, count, toVersion, updates, pages, keyHash, requestHash, transition?.taskId];
-  await run(INSERT_VERSION, [...state, ...change, storageBytes, syncBase]);
+  const members = [tree.memberCount, tree.rowLength, removedCount, removedIndices];
+  await run(INSERT_VERSION, [...state, ...change, storageBytes, syncBase, ...members]);
 }
 
 function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest): void {
@@ -704,6 +786,12 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
       { field: 'expected_root', remedy: 'read the tree again before changing it' },
     );
   }
+  if (change.rows !== undefined) {
+    const { length, field } = change.rows;
+    checkTreeKind(tree.shape, 'leaves', field);
+    // A sync replaces all rows.
+    if (change.syncing === undefined) checkRowLength(tree.rowLength, length, field);
+  }
   if (change.type !== 'append') return;
   const count = changeCount(change);
   const capacity = capacityOf(tree.shape);
@@ -749,23 +837,33 @@ const rootIdentity = (id: string, version: number, size: number, shape: TreeShap
 
 const updatesIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/updates`;
 
+const removedIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/removed_indices`;
+
 const cursorIdentity = (id: string, version: number): string => `tree_versions/${id}/${version}/cursor`;
 
 /** Each tree has its own key, so a tag also identifies the tree. */
 const rootTag = (key: DataKey, root: bigint): Buffer =>
   key.mac('tree root', toBytesBE(root)).subarray(0, ROOT_TAG_BYTES);
 
-/** Returns the bytes that, with its type and options, identify a change. */
-function contentOf(change: ChangeRequest): Uint8Array {
+/** Returns the packed leaves, updates or entries of a change. */
+function contentOf(change: ResolvedChange): Uint8Array {
   if (change.type === 'append') return change.leaves;
-  if (change.type === 'rollback') return toBytesBE(BigInt(change.toVersion));
-  if (change.type === 'truncate') return toBytesBE(BigInt(change.count));
+  if (change.type === 'rollback' || change.type === 'truncate') return new Uint8Array();
   if (change.type === 'entries') {
     const entries = change.set.flatMap(({ key, value }) => [key, value]);
     return packElements([BigInt(change.delete.length), ...change.delete, ...entries]);
   }
   return packElements(change.updates.flatMap(({ leafIndex, leaf }) => [BigInt(leafIndex), leaf]));
 }
+
+function packIndices(indices: readonly number[]): Buffer {
+  const bytes = Buffer.alloc(indices.length * INDEX_BYTES);
+  for (const [i, index] of indices.entries()) bytes.writeUInt32BE(index, i * INDEX_BYTES);
+  return bytes;
+}
+
+const unpackIndices = (bytes: Buffer): number[] =>
+  Array.from({ length: bytes.length / INDEX_BYTES }, (_, i) => bytes.readUInt32BE(i * INDEX_BYTES));
 
 function unpackUpdates(bytes: Uint8Array): LeafUpdate[] {
   const values = unpackElements(bytes, 'updates');
@@ -796,6 +894,8 @@ function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
     version: Number(row.version),
     size: row.size,
     sequence: Number(row.sequence),
+    memberCount: row.member_count,
+    rowLength: row.row_length,
     ...transition,
     ...sync,
   };
@@ -830,6 +930,7 @@ function versionOf(row: Row, key: DataKey): TreeVersion {
     ...(type === 'append' && { start: row.size - count }),
     ...(type === 'rollback' && { toVersion: Number(row.to_version) }),
     ...(type !== 'rollback' && type !== 'create' && { count }),
+    ...(row.removed_count !== null && { removed: row.removed_count }),
   };
   return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change };
 }

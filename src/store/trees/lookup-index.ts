@@ -24,17 +24,19 @@ const ENTRY_BYTES = TAG_BYTES + 2;
 const ROW_SPAN = 2 ** 20;
 /** A search meets a false match with a probability below 2^-14, so this many mean that the index is damaged. */
 const FALSE_MATCHES_MAX = 16;
+/** Number of pages that one round of a search reads, unless it searches for more values than that. */
+const ROUND_PAGES = 128;
 /** Number of pages that a loop handles in one turn of the event loop. */
 const PAGES_PER_TURN = 64;
 
 /**
  * For each bucket $3 and tag $4, finds the first occurrence of the tag from address $5 on, in the segments up to $6. Only
- * the entry's page leaves the database, whatever the size of its row. A row of another format also ends the search.
+ * the $7 bytes from there on leave the database, whatever the size of the row. A row of another format also ends the search.
  */
 const SELECT_MATCHES = `
 SELECT match.* FROM unnest($3::int[], $4::int[], $5::int[]) WITH ORDINALITY AS wanted (bucket, tag, start, n)
 LEFT JOIN LATERAL (
-  SELECT segment, format, skipped + at - 2 AS offset, substring(content FROM skipped + at + ${TAG_BYTES} FOR 2) AS page
+  SELECT segment, format, skipped + at - 2 AS offset, substring(content FROM skipped + at FOR $7) AS entries
   FROM generate_series(start / ${ROW_SPAN}, $6) WITH ORDINALITY AS segments (segment, n),
     LATERAL ${newestRow(`-1 - segment * ${BUCKETS} - bucket`)} p,
     substring(content FOR 1) AS format,
@@ -51,14 +53,34 @@ const bucketOf = (entry: Entry): number => Math.floor(entry / BUCKET_SPAN);
 const tagOf = (entry: Entry): number => Math.floor(entry / SEGMENT_PAGES) | 0;
 const rowId = (segment: number, bucket: number): number => -1 - segment * BUCKETS - bucket;
 
+export interface SearchLimits {
+  /** Maximum number of positions for each value. The search returns the lowest ones. */
+  readonly eachMax: number;
+  /** Number of positions of all values together after which the search looks only for the first of each value. */
+  readonly totalMax?: number;
+}
+
+/** The state of the search for one value. */
+interface Search {
+  readonly value: Uint8Array;
+  readonly entry: Entry;
+  readonly positions: number[];
+  /** The address at which the search continues: a segment and an offset in its row. */
+  start: number;
+  falseMatches: number;
+}
+
 /** Searches the index of one version, or writes the index of the next version. */
 export class LookupIndex {
   readonly #pages: VersionPages;
+  readonly #read: PageReader;
   readonly #tree: StoredTree;
   readonly #cipher: Cipher;
   readonly #zero: Uint8Array;
 
-  constructor(pages: VersionPages, key: DataKey, tree: StoredTree) {
+  /** A search reads the pages of leaves with `read`. */
+  constructor(pages: VersionPages, key: DataKey, tree: StoredTree, read = pages.read) {
+    this.#read = read;
     this.#pages = pages;
     this.#tree = tree;
     this.#cipher = createCipheriv('aes-256-ecb', key.mac('tree lookup'), null).setAutoPadding(false);
@@ -112,43 +134,69 @@ export class LookupIndex {
     }
   }
 
-  /** Returns the lowest index of each value that the tree holds. Each statement searches for all values at once. */
-  async find(values: readonly bigint[]): Promise<Map<bigint, number>> {
-    const { shape, size } = this.#tree;
-    const wanted = [...new Set(values)].filter((value) => value !== zeroValueOf(shape));
+  /**
+   * Returns the positions of each value in ascending order. Equal values share one list, and the zero value has no
+   * position. Each statement searches for all values at once.
+   */
+  async find(values: readonly bigint[], { eachMax, totalMax = Infinity }: SearchLimits): Promise<number[][]> {
+    // V8 hashes only the low 64 bits of a bigint, which a client could make equal.
+    const distinct = new Map(values.map((value) => [value.toString(16), value]));
+    const wanted = [...distinct.values()].filter((value) => value !== zeroValueOf(this.#tree.shape));
     const entries = this.#entries(packElements(wanted), 0);
-    const found = new Map<bigint, number>();
-    let searches = wanted.map((value, i) => ({ value, entry: entries[i] as Entry, start: 0 }));
-    for (let round = 0; searches.length > 0; round++) {
-      if (round === FALSE_MATCHES_MAX) {
-        const message = 'the lookup index of the tree is damaged';
-        const remedy = 'restore the database from a backup';
-        throw new ZkraftError('data_corrupt', message, { remedy });
-      }
-      const matches = await this.#pages.select(SELECT_MATCHES, [
-        searches.map(({ entry }) => bucketOf(entry)),
-        searches.map(({ entry }) => tagOf(entry)),
-        searches.map(({ start }) => start),
-        Math.floor(size / SEGMENT_LEAVES),
-      ]);
-      const candidates = searches.flatMap((search, i) => {
-        const { segment, format, offset, page } = matches[i] ?? {};
-        if (segment === null) return [];
-        checkPageFormat(format);
-        // The tag's bytes can also occur across two entries.
-        const position = offset % ENTRY_BYTES === 0 ? segment * SEGMENT_PAGES + page.readUInt16BE() : Infinity;
-        return { ...search, start: segment * ROW_SPAN + offset + 1, page: position };
-      });
-      const exists = (page: number): boolean => page * PAGE_LEAVES < size;
-      await this.#pages.read([...new Set(candidates.map(({ page }) => page))].filter(exists));
-      for (const [i, { value, page }] of candidates.entries()) {
-        const at = exists(page) ? indexOf(await this.#leavesOf(page, this.#pages.read), toBytesBE(value)) : -1;
-        if (at >= 0) found.set(value, page * PAGE_LEAVES + at);
+    const searches = new Map<string, Search>();
+    for (const [i, value] of wanted.entries()) {
+      const search = { value: toBytesBE(value), entry: entries[i] as Entry, positions: [], start: 0, falseMatches: 0 };
+      searches.set(value.toString(16), search);
+    }
+    let total = 0;
+    const needsMore = ({ positions }: Search): boolean => positions.length < (total < totalMax ? eachMax : 1);
+    for (let open = [...searches.values()]; open.length > 0; ) {
+      const candidates = await this.#nextPages(open, Math.min(eachMax, Math.ceil(ROUND_PAGES / open.length)));
+      const exists = (page: number): boolean => page * PAGE_LEAVES < this.#tree.size;
+      const pages = await this.#read([...new Set(candidates.map(({ page }) => page))].filter(exists));
+      for (const [i, { search, page }] of candidates.entries()) {
+        const leaves = exists(page) ? await this.#leavesOf(page, async () => pages) : new Uint8Array();
+        const matches = indicesOf(leaves, search.value);
+        if (matches.length === 0) countFalseMatch(search);
+        for (const at of matches) {
+          if (!needsMore(search)) break;
+          search.positions.push(page * PAGE_LEAVES + at);
+          total += 1;
+        }
         if ((i + 1) % PAGES_PER_TURN === 0) await yieldToEventLoop();
       }
-      searches = candidates.filter(({ value }) => !found.has(value));
+      open = [...new Set(candidates.map(({ search }) => search))].filter(needsMore);
     }
-    return found;
+    return values.map((value) => searches.get(value.toString(16))?.positions ?? []);
+  }
+
+  /** Advances each search to the next pages that the index lists for its tag, which are at most `pagesMax`. */
+  async #nextPages(searches: readonly Search[], pagesMax: number): Promise<{ search: Search; page: number }[]> {
+    const matches = await this.#pages.select(SELECT_MATCHES, [
+      searches.map(({ entry }) => bucketOf(entry)),
+      searches.map(({ entry }) => tagOf(entry)),
+      searches.map(({ start }) => start),
+      Math.floor(this.#tree.size / SEGMENT_LEAVES),
+      pagesMax * ENTRY_BYTES,
+    ]);
+    const candidates: { search: Search; page: number }[] = [];
+    for (const [i, search] of searches.entries()) {
+      const { segment, format, offset, entries } = matches[i] ?? {};
+      if (segment === null) continue;
+      checkPageFormat(format);
+      search.start = segment * ROW_SPAN + offset + 1;
+      // The tag's bytes can also occur across two entries.
+      if (offset % ENTRY_BYTES !== 0) {
+        candidates.push({ search, page: Infinity });
+        continue;
+      }
+      // A row is sorted, so the entries of one tag follow each other.
+      for (let at = 0; at < entries.length && entries.readInt32BE(at) === tagOf(search.entry); at += ENTRY_BYTES) {
+        candidates.push({ search, page: segment * SEGMENT_PAGES + entries.readUInt16BE(at + TAG_BYTES) });
+        search.start = segment * ROW_SPAN + offset + at + 1;
+      }
+    }
+    return candidates;
   }
 
   #leavesOf(page: number, read: PageReader): Promise<Uint8Array> {
@@ -222,12 +270,20 @@ export class LookupIndex {
 }
 
 /** Whether leaf `i` of the packed leaves equals `value`. */
-function holds(leaves: Uint8Array, i: number, value: Uint8Array): boolean {
+export function holds(leaves: Uint8Array, i: number, value: Uint8Array): boolean {
   for (let k = ELEMENT_BYTES - 1; k >= 0; k--) if (leaves[i * ELEMENT_BYTES + k] !== value[k]) return false;
   return true;
 }
 
-function indexOf(leaves: Uint8Array, value: Uint8Array): number {
-  for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (holds(leaves, i, value)) return i;
-  return -1;
+function indicesOf(leaves: Uint8Array, value: Uint8Array): number[] {
+  const indices: number[] = [];
+  for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (holds(leaves, i, value)) indices.push(i);
+  return indices;
+}
+
+function countFalseMatch(search: Search): void {
+  search.falseMatches += 1;
+  if (search.falseMatches < FALSE_MATCHES_MAX) return;
+  const remedy = 'restore the database from a backup';
+  throw new ZkraftError('data_corrupt', 'the lookup index of the tree is damaged', { remedy });
 }

@@ -88,6 +88,10 @@ export class VersionPages {
     return new Map(ids.map((id) => [id, this.#decrypted.get(id) as Uint8Array]));
   };
 
+  /** Reads pages without keeping them, for an operation that can visit more pages than it should hold in memory. */
+  readonly readOnce: PageReader = (ids) =>
+    new VersionPages(this.#run, this.#key, { id: this.#treeId, version: this.#version }).read(ids);
+
   /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
   async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
     const rows = ids.length === 0 ? [] : await this.select(SELECT_PAGES, [ids]);

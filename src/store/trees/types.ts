@@ -23,6 +23,10 @@ export interface VersionState extends TreeState {
   readonly version: number;
   /** Number of leaves appended, updated or truncated since the empty tree. A rollback restores it. */
   readonly sequence: number;
+  /** Number of leaves that are not the zero value, or of entries in a sparse tree. */
+  readonly memberCount: number;
+  /** Number of values in each of the rows whose hashes are the leaves, or null if no change has declared it. */
+  readonly rowLength: number | null;
   /** The owner's position in the source of the leaves, or null if no change has set one. */
   readonly cursor: string | null;
   /** Set in an intermediate version of a sync: the last version before that sync. */
@@ -54,7 +58,9 @@ export interface TreeVersion extends VersionState {
   readonly change:
     | { readonly type: 'create' }
     | { readonly type: 'append'; readonly start: number; readonly count: number }
-    | { readonly type: 'update' | 'truncate' | 'entries'; readonly count: number }
+    // `removed` is set for an update that writes only the zero value, and counts the members that it removed.
+    | { readonly type: 'update'; readonly count: number; readonly removed?: number }
+    | { readonly type: 'truncate' | 'entries'; readonly count: number }
     | { readonly type: 'rollback'; readonly toVersion: number };
 }
 
@@ -64,11 +70,19 @@ export interface VersionSelector {
   readonly root?: bigint | undefined;
 }
 
-/** Selects a leaf by its index, or the first leaf with a value. The zero value selects no leaf. */
-export type PathRequest = ({ readonly leafIndex: number } | { readonly leaf: bigint }) & {
+interface RequestPart {
   /** The request field that selects the leaf. Errors name this field, because the index and the value are private. */
   readonly field: string;
-};
+}
+
+/** Names a member by its leaf, or by the row of 1 to 16 values whose hash is that leaf. The zero value is no member. */
+export type MemberRequest = RequestPart & ({ readonly leaf: bigint } | { readonly row: readonly bigint[] });
+
+/** Selects a leaf by its index, or the first position of a member. */
+export type PathRequest = (RequestPart & { readonly leafIndex: number }) | MemberRequest;
+
+export const isMemberRequest = (request: PathRequest | KeyRequest): request is MemberRequest =>
+  'leaf' in request || 'row' in request;
 
 /** Selects the path of a key in a sparse tree. */
 export interface KeyRequest {
@@ -113,7 +127,10 @@ export interface TreeRetention {
   readonly versionRetentionMs: number;
 }
 
-export type NewTree = Pick<StoredTree, 'name' | 'shape' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'>;
+export type NewTree = Pick<
+  StoredTree,
+  'name' | 'shape' | 'rowLength' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'
+>;
 
 /** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
 export type LeafChange =
@@ -128,6 +145,11 @@ export interface ChangeOptions {
   readonly cursor?: string | undefined;
   /** True for each change of a sync but the last, and false for the last. */
   readonly syncing?: boolean | undefined;
+  /**
+   * Declares that the leaves are hashes of rows of this length. `field` is the part of the request that shows it. Only a
+   * sync may replace the length that a tree already has.
+   */
+  readonly rows?: { readonly length: number; readonly field: string } | undefined;
 }
 
 export type EntryChange = EntryChanges & { readonly type: 'entries' };
@@ -135,11 +157,21 @@ export type EntryChange = EntryChanges & { readonly type: 'entries' };
 /** A change that drops the last `count` leaves. */
 export type Truncation = { readonly type: 'truncate'; readonly count: number };
 
-export type ChangeRequest = ChangeOptions &
+/** An update that removes members from all their positions, which the store finds while the tree is locked. */
+export type Removal = { readonly type: 'update'; readonly remove: readonly MemberRequest[] };
+
+/** A change whose positions are known. */
+export type ResolvedChange = ChangeOptions &
   (LeafChange | Truncation | EntryChange | { readonly type: 'rollback'; readonly toVersion: number });
 
-/** Returns the number of leaves that a change appends, updates or drops, or of keys that it sets or deletes. */
+export type ChangeRequest = ResolvedChange | (ChangeOptions & Removal);
+
+/**
+ * Returns the number of leaves that a change appends, updates or drops, of members that it names for removal, or of keys
+ * that it sets or deletes.
+ */
 export function changeCount(change: ChangeRequest): number {
+  if ('remove' in change) return change.remove.length;
   if (change.type === 'rollback') return 0;
   if (change.type === 'truncate') return change.count;
   if (change.type === 'entries') return change.set.length + change.delete.length;
@@ -170,4 +202,6 @@ export interface TreeWrite {
    * created.
    */
   readonly created: boolean;
+  /** For a `Removal`, the positions that it emptied, in ascending order. */
+  readonly removedIndices?: readonly number[] | undefined;
 }

@@ -745,8 +745,9 @@ CREATE TRIGGER tasks_done AFTER UPDATE ON tasks REFERENCING NEW TABLE AS changed
 CREATE TABLE webhooks (
   id uuid PRIMARY KEY,
   owner text NOT NULL CHECK (char_length(owner) BETWEEN 1 AND 256),
-  -- Keyed hash of the Idempotency-Key of the request that created the webhook, if any.
+  -- Keyed hashes of the Idempotency-Key of the request that created the webhook, if any, and of that request.
   creation_key_hash bytea,
+  creation_request_hash bytea,
   -- The URL and the signing secrets, encrypted with the task key.
   endpoint bytea NOT NULL,
   event_types text[] NOT NULL,
@@ -868,8 +869,9 @@ CREATE TABLE trees (
   version bigint NOT NULL DEFAULT 0,
   oldest_version bigint NOT NULL DEFAULT 0,
   storage_bytes bigint NOT NULL CHECK (storage_bytes >= 0),
-  -- Keyed hash of the owner and the idempotency key of the request that created the tree.
+  -- Keyed hashes of the owner and the idempotency key of the request that created the tree, and of that request.
   creation_key_hash bytea UNIQUE,
+  creation_request_hash bytea,
   created_at timestamptz(3) NOT NULL DEFAULT now(),
   -- A deleted tree has no data key. Its row remains until its other rows and its tasks' inputs have been removed.
   deleted_at timestamptz(3),
@@ -895,6 +897,10 @@ CREATE TABLE tree_versions (
   tree_id uuid NOT NULL REFERENCES trees (id) ON DELETE CASCADE,
   version bigint NOT NULL,
   size integer NOT NULL CHECK (size BETWEEN 0 AND 16777216),
+  -- The number of leaves that are not the zero value. In a sparse tree, it equals the size.
+  member_count integer NOT NULL CHECK (member_count BETWEEN 0 AND size),
+  -- The number of values in each of the rows whose hashes are the leaves, if a request has declared it.
+  row_length smallint CHECK (row_length BETWEEN 1 AND 16),
   root bytea NOT NULL,
   -- A keyed hash of the root, with which a request can select a version.
   root_tag bytea,
@@ -902,6 +908,10 @@ CREATE TABLE tree_versions (
   cursor bytea,
   change_type text NOT NULL CHECK (change_type IN ('create', 'append', 'update', 'truncate', 'entries', 'rollback')),
   change_count integer NOT NULL,
+  -- For an update that writes only the zero value, the number of members that it removed.
+  removed_count integer,
+  -- The response to a removal by value that has an idempotency key, encrypted. Unlike updates, it outlasts pruning.
+  removed_indices bytea,
   -- The version that a rollback restored.
   to_version bigint,
   -- In an intermediate version of a sync, the last version before that sync.

@@ -1,0 +1,134 @@
+/** The members of a tree, which are its leaves other than the zero value: finding them by leaf or by row, and counting them. */
+import {
+  checkRowLength,
+  ELEMENT_BYTES,
+  packElements,
+  plural,
+  toBytesBE,
+  unpackElements,
+  ZkraftError,
+} from '../../common/index.ts';
+import {
+  type LeafUpdate,
+  PAGE_LEAVES,
+  type PageReader,
+  readLeaves,
+  type TreeHasher,
+  zeroValueOf,
+} from '../../prover/internal.ts';
+import { holds, type LookupIndex, type SearchLimits } from './lookup-index.ts';
+import type { VersionPages } from './pages.ts';
+import { type LeafChange, type MemberRequest, type StoredTree, type Truncation, UPDATES_MAX } from './types.ts';
+
+/** Number of leaves that are in memory at once while the members of a range are counted. */
+const COUNTED_LEAVES = 128 * PAGE_LEAVES;
+
+/** Returns the leaf that each request names. The leaf of a row is its Poseidon hash. */
+export async function memberLeaves(members: readonly MemberRequest[], hasher: TreeHasher): Promise<bigint[]> {
+  const rows = members.filter((member) => 'row' in member);
+  const hashes = new Map<MemberRequest, bigint | undefined>();
+  for (const length of new Set(rows.map(({ row }) => row.length))) {
+    const group = rows.filter(({ row }) => row.length === length);
+    const packed = await hasher.hashRows(packElements(group.flatMap(({ row }) => row)), length);
+    for (const [i, leaf] of unpackElements(packed, 'leaves').entries()) hashes.set(group[i] as MemberRequest, leaf);
+  }
+  return members.map((member) => ('leaf' in member ? member.leaf : (hashes.get(member) as bigint)));
+}
+
+/**
+ * Searches a version for members. Returns a function that gives the positions of one of them in ascending order, or
+ * throws `invalid_leaf` for a row of the wrong length, or `leaf_not_found`.
+ */
+export async function findMembers(
+  tree: StoredTree,
+  index: LookupIndex,
+  members: readonly MemberRequest[],
+  hasher: TreeHasher,
+  limits: SearchLimits,
+): Promise<(member: MemberRequest) => readonly [number, ...number[]]> {
+  const found = await index.find(await memberLeaves(members, hasher), limits);
+  const positionsOf = new Map(members.map((member, i) => [member, found[i]]));
+  return (member) => {
+    if ('row' in member) checkRowLength(tree.rowLength, member.row.length, member.field);
+    const positions = positionsOf.get(member);
+    if (positions?.length) return positions as [number, ...number[]];
+    throw notAMember(tree, member);
+  };
+}
+
+function notAMember({ version, rowLength }: StoredTree, member: MemberRequest): ZkraftError {
+  const { field } = member;
+  let remedy = 'check the value, or select a version that has it';
+  if ('row' in member && rowLength !== null) {
+    remedy = 'check the values and their order, or select a version that has it';
+  } else if ('row' in member) {
+    remedy =
+      'the tree has no row_length, so its leaves may not be hashes of rows: name the member by its leaf, or check the values';
+  } else if (rowLength !== null) {
+    remedy = `each leaf of this tree is the hash of a row of ${plural(rowLength, 'value')}: name the member by its row, or ${remedy}`;
+  }
+  return new ZkraftError('leaf_not_found', `${field} is not in version ${version} of the tree`, { field, remedy });
+}
+
+/** Returns the updates that remove members from all their positions, in ascending order. */
+export async function removalUpdates(
+  tree: StoredTree,
+  index: LookupIndex,
+  members: readonly MemberRequest[],
+  hasher: TreeHasher,
+): Promise<LeafUpdate[]> {
+  // One position more than an update can have shows that the removal is too large.
+  const limit = UPDATES_MAX + 1;
+  const positionsOf = await findMembers(tree, index, members, hasher, { eachMax: limit, totalMax: limit });
+  // A member that is named twice has one list.
+  const positions = [...new Set(members.map(positionsOf))].flat().sort((a, b) => a - b);
+  if (positions.length > UPDATES_MAX) {
+    throw new ZkraftError('invalid_request', `the members in remove have more than ${UPDATES_MAX} positions`, {
+      field: 'remove',
+      remedy:
+        'remove fewer members at once; if one member has that many, first remove the leaf_indices of its lookup by index',
+    });
+  }
+  return positions.map((leafIndex) => ({ leafIndex, leaf: zeroValueOf(tree.shape) }));
+}
+
+/** Returns the number of members that `tree` has after a valid change. */
+export async function memberCountAfter(
+  tree: StoredTree,
+  change: LeafChange | Truncation,
+  { read, readOnce }: VersionPages,
+): Promise<number> {
+  const { size, memberCount } = tree;
+  const zero = zeroValueOf(tree.shape);
+  const zeroBytes = toBytesBE(zero);
+  if (change.type === 'append') return memberCount + countOthers(change.leaves, zeroBytes);
+  const membersIn = async (from: number, to: number, reader: PageReader): Promise<number> => {
+    let count = 0;
+    for (let at = from; at < to; at += COUNTED_LEAVES) {
+      count += countOthers(await readLeaves(tree, at, Math.min(to, at + COUNTED_LEAVES), reader), zeroBytes);
+    }
+    return count;
+  };
+  if (change.type === 'truncate') {
+    const kept = size - change.count;
+    const hasRemovedLeaves = memberCount < size;
+    if (!hasRemovedLeaves) return kept;
+    // Read the shorter of the two parts.
+    if (kept < change.count) return await membersIn(0, kept, readOnce);
+    return memberCount - (await membersIn(kept, size, readOnce));
+  }
+  let count = memberCount;
+  const latest = new Map(change.updates.map(({ leafIndex, leaf }) => [leafIndex, leaf]));
+  for (const [leafIndex, leaf] of latest) {
+    count -= await membersIn(leafIndex, leafIndex + 1, read);
+    if (leaf !== zero) count += 1;
+  }
+  return count;
+}
+
+/** Counts the packed leaves that differ from `value`. */
+function countOthers(leaves: Uint8Array, value: Uint8Array): number {
+  let count = 0;
+  for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (!holds(leaves, i, value)) count += 1;
+  return count;
+}
