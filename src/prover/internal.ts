@@ -84,7 +84,7 @@ export {
   updateLeaves,
 } from './trees/paged-tree.ts';
 export { PAGE_LEAVES, type PageId } from './trees/pages.ts';
-export { pathFromJson, sparsePathToJson } from './trees/path.ts';
+export { checkPathFormat, pathFromJson, sparsePathToJson } from './trees/path.ts';
 export {
   capacityOf,
   checkProvableShape,

@@ -64,6 +64,21 @@ describe('field elements', () => {
     assert.throws(() => parseElement('z', 'leaves[3]'), /leaves\[3\]/);
   });
 
+  it('parseElement suggests the other byte order only for a value that would then be below the modulus', () => {
+    const reversed = (value: bigint) => fromBytesBE(toBytesBE(value).reverse());
+    for (const [value, hasHint] of [
+      [reversed(255n), true],
+      [reversed(R - 2n), true],
+      [reversed(R + 254n), false],
+      [2n ** 256n + reversed(255n), false],
+    ] as const) {
+      assert.throws(
+        () => parseElement(value, 'x'),
+        ({ remedy = '' }: ZkraftError) => /byte order/.test(remedy) === hasHint,
+      );
+    }
+  });
+
   it('field elements round-trip through the text and binary encodings', () => {
     fc.assert(
       fc.property(fc.bigInt({ min: 0n, max: R - 1n }), (value) => {

@@ -4,6 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
+import { IMT } from '@zk-kit/imt';
+import { MerkleTree as FixedMerkleTree } from 'fixed-merkle-tree';
+import { poseidon2 } from 'poseidon-lite';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
 import type { Store } from '../../src/store/index.ts';
@@ -104,6 +107,65 @@ describe('task sources and deletion', () => {
     for (const other of [{ leaf: '11' }, { root, leaf_index: 11 }, { root, key: '11' }]) {
       assertError(await submit({ tree_id, ...other }, key), [409, 'idempotency_conflict']);
     }
+  });
+
+  test('a retry may change the order of its fields, the notation of its values, priority and fresh, but nothing else', async () => {
+    const tree_id = await createTree();
+    const items = [
+      { leaf: '11', external_hash: '1' },
+      { leaf_index: 0, external_hash: '0' },
+    ];
+    const path = () => read(`/trees/${tree_id}/path?leaf_index=0`);
+    const cases: [original: object, same: object, ...others: object[]][] = [
+      [
+        { tree_id, items, metadata: { a: '1', b: '2' } },
+        {
+          metadata: { b: '2', a: '1' },
+          priority: 3,
+          fresh: true,
+          items: items.with(0, { external_hash: '0x1', leaf: '0x0b' }),
+          tree_id,
+        },
+        { tree_id, items, metadata: { a: '0x1', b: '2' } },
+        { tree_id, items: items.toReversed(), metadata: { a: '1', b: '2' } },
+        { tree_id, items, depth: 8, metadata: { a: '1', b: '2' } },
+      ],
+      // The second request is malformed, and must not be taken for the one that has a valid index in that place.
+      [
+        { tree_id, leaf_indices: [0] },
+        { tree_id, leaf_indices: [0], external_hash: '0', metadata: {} },
+        { tree_id, leaf_indices: [-1] },
+      ],
+      [
+        { leaves: LEAVES, depth: 8, leaf: '12' },
+        { leaves: LEAVES.with(0, '0xb'), depth: 8, leaf: '0xc' },
+        { leaves: LEAVES.with(0, '5'), depth: 8, leaf: '12' },
+      ],
+      [{ path: await path() }, { path: await path() }, { path: { ...(await path()), leaf: '12' } }],
+    ];
+    for (const [i, [original, same, ...others]] of cases.entries()) {
+      const key = { 'idempotency-key': `retry ${i}` };
+      const id = await created({ ...original, fresh: true }, key);
+      assert.equal((await submit(same, key)).json.task_id, id);
+      for (const other of others) assertError(await submit(other, key), [409, 'idempotency_conflict']);
+    }
+  });
+
+  test("the error for another library's path names its format, and the one for a number asks for quotes", async () => {
+    const hash = (...nodes: unknown[]) => String(poseidon2(nodes.flat() as string[]));
+    const imt = new IMT(hash, 8, '0', 2, [...LEAVES]).createProof(1);
+    const fixed = new FixedMerkleTree(8, LEAVES, { hashFunction: hash, zeroElement: '0' }).path(1);
+    assertError(await submit({ path: imt }), [400, 'invalid_request'], /@zk-kit\/imt; convert.*siblings\.flat/);
+    assertError(await submit({ path: fixed }), [400, 'invalid_request'], /fixed-merkle-tree; convert.*pathElements/);
+    // The conversions are those that the errors give.
+    for (const path of [
+      { root: imt.root, leaf: imt.leaf, leaf_index: imt.leafIndex, siblings: imt.siblings.flat() },
+      { root: fixed.pathRoot, leaf: '12', leaf_index: 1, siblings: fixed.pathElements },
+    ]) {
+      await created({ path, fresh: true });
+    }
+    const { json } = await submit({ leaves: LEAVES, leaf_index: 0, external_hash: 77 });
+    assert.deepEqual([json.code, json.remedy], ['invalid_external_hash', 'put it in quotes']);
   });
 
   test('a task keeps its tree version, and only a request that resolves to that version is a duplicate', async () => {

@@ -90,7 +90,7 @@ export const ERROR_TABLE = {
   invalid_priority: badInput('The priority must be an integer from 0 to 9.', 'correct or omit the priority'),
   invalid_external_hash: badInput(
     'The external hash must be a decimal or 0x string whose value is less than the order of the BN254 scalar field.',
-    'hash a larger value to a field element first',
+    'write it as a decimal or 0x string; hash other data to a field element first',
   ),
   invalid_idempotency_key: badInput(
     'The Idempotency-Key header must be sent at most once, with 1 to 128 printable ASCII characters.',

@@ -35,8 +35,20 @@ export function parseElement(given: unknown, field: string, code: ErrorCode = 'i
   if (value >= R) {
     throw new ZkraftError(code, `${field} is not below r, the order of BN254's scalar field (${R})`, {
       field,
-      remedy: 'hash larger values to a number below r first',
+      remedy: `${byteOrderHint(value)}hash larger values to a number below r first`,
     });
   }
   return value;
+}
+
+/**
+ * Some libraries write field elements in little-endian order, which are then mostly too large. If `value` would be below
+ * `modulus` with its 32 bytes reversed, returns a hint that another remedy must follow. Otherwise returns an empty string.
+ */
+export function byteOrderHint(value: bigint, modulus = R): string {
+  if (value >> 256n !== 0n) return '';
+  let reversed = 0n;
+  for (let shift = 0n; shift < 256n; shift += 8n) reversed = (reversed << 8n) | ((value >> shift) & 0xffn);
+  if (reversed >= modulus) return '';
+  return 'it would fit in the opposite byte order, so if it is little-endian, reverse its 32 bytes; otherwise ';
 }

@@ -96,7 +96,7 @@ interface AnnotatedSchema {
  * JSON pointer of the validated value, if that is only a part of the body.
  */
 export function validationError(
-  violations: readonly (FastifySchemaValidationError & { parentSchema?: unknown })[],
+  violations: readonly (FastifySchemaValidationError & { parentSchema?: unknown; data?: unknown })[],
   pointer = '',
   listLimit?: ListLimit,
 ): ZkraftError {
@@ -123,6 +123,10 @@ export function validationError(
   if (listLimit && isListTooLong) {
     return new ZkraftError(code, `${path} is too long: ${listLimit.rule}`, { field: path, remedy: listLimit.remedy });
   }
+  const lacksQuotes =
+    violation.keyword === 'type' && violation.params.type === 'string' && typeof violation.data === 'number';
+  if (lacksQuotes)
+    return new ZkraftError(code, `${path} must be a string, not a number`, { field: path, remedy: 'put it in quotes' });
   const problem =
     violation.keyword === 'pattern' || violation.keyword === 'format' ? 'is malformed' : violation.message;
   return new ZkraftError(

@@ -8,6 +8,7 @@ import { errorResponse, type HttpServer } from '../../common/http/index.ts';
 import { ELEMENT_BYTES, type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
+import { checkPathFormat } from '../../prover/internal.ts';
 import {
   type BatchRow,
   type ItemResult,
@@ -202,6 +203,8 @@ const submitHooks = (deps: TaskRouteDependencies) => ({
   preValidation: async (request: FastifyRequest) => {
     checkIdempotencyKey(request);
     checkItemSchemas(request);
+    // For the path of another library, the schema would only report a missing field.
+    checkPathFormat(Object(request.body).path);
   },
   onError: async (_request: FastifyRequest, _reply: FastifyReply, error: Error) => deps.checks.recordSubmission(error),
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {

@@ -5,7 +5,7 @@
  * the modulus. A point is [x, y] or the Jacobian triple [x, y, z]; infinity is rejected. Formatting produces the
  * canonical encoding: decimal strings and z = 1.
  */
-import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
+import { byteOrderHint, type ErrorCode, ZkraftError } from '../../common/core/index.ts';
 import { G1, type G1Point, G2, type G2Point, isInG2 } from './bn254.ts';
 import { type Field, Fq, type PrimeField } from './prime-field.ts';
 import { Fq2, type Fq2Element } from './tower.ts';
@@ -36,8 +36,10 @@ export function readFieldElement(json: unknown, F: PrimeField, field: string, co
   }
   const value = BigInt(json as string | number | bigint);
   if (value < 0n) return rejectField(code, field, 'is negative');
-  if (!F.isCanonical(value)) return rejectField(code, field, `is not below the field's modulus, ${F.modulus}`);
-  return value;
+  if (F.isCanonical(value)) return value;
+  const hint = byteOrderHint(value, F.modulus);
+  const remedy = hint && `${hint}check the program that wrote it`;
+  throw new ZkraftError(code, `${field} is not below the field's modulus, ${F.modulus}`, { field, remedy });
 }
 
 /** Returns `json` if it is an array of exactly `length` entries, and otherwise throws an error with `code`. */

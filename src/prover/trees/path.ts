@@ -69,7 +69,7 @@ export function pathFromJson(json: unknown): MerklePath {
   }
   const path = json as Record<string, unknown>;
   const { siblings, leaf_index: leafIndex, path_indices: bits } = path;
-  if (path.index !== undefined || path.kind === 'lean') checkProvableShape({ kind: 'lean' }, 'path');
+  checkPathFormat(path);
   if (path.is_old0 !== undefined)
     throw invalid('path', 'the path of a leaf; to prove a key, give its tree and the key');
   if (!Array.isArray(siblings) || siblings.length < 1 || siblings.length > MERKLE_DEPTH_MAX) {
@@ -91,6 +91,32 @@ export function pathFromJson(json: unknown): MerklePath {
     leafIndex,
     siblings: siblings.map((sibling, i) => element(sibling, `siblings[${i}]`)),
   };
+}
+
+/**
+ * Throws `invalid_request` for a path that another library wrote, and says how to convert it. `indexField` is the name
+ * that the caller expects for the leaf's index. Also throws for the path of a lean tree, which cannot be converted.
+ */
+export function checkPathFormat(given: unknown, indexField: 'leaf_index' | 'leafIndex' = 'leaf_index'): void {
+  const path = Object(given);
+  const foreign = (format: string, remedy: string) =>
+    new ZkraftError('invalid_request', `path has the format of ${format}`, { field: 'path', remedy });
+  const asStrings = indexField === 'leaf_index' ? ', with the nodes as strings' : ', with the nodes as bigints';
+  if (path.index !== undefined || path.kind === 'lean') checkProvableShape({ kind: 'lean' }, 'path');
+  if (path.siblings === undefined && path.pathElements !== undefined) {
+    const converted = `{ root: pathRoot, leaf, ${indexField}, siblings: pathElements }`;
+    throw foreign(
+      'fixed-merkle-tree',
+      `convert it to ${converted}${asStrings}; take the leaf and its index from your tree`,
+    );
+  }
+  if (Array.isArray(path.siblings?.[0])) {
+    const converted = `{ root, leaf, ${indexField}: leafIndex, siblings: siblings.flat() }`;
+    throw foreign('@zk-kit/imt', `convert it to ${converted}${asStrings}`);
+  }
+  if (path[indexField] === undefined && path.leafIndex !== undefined) {
+    throw foreign("zkraft's prover", 'convert it with pathToJson, or rename leafIndex to leaf_index');
+  }
 }
 
 /** Returns the `depth` bits of a leaf index, least significant first. */

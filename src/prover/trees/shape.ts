@@ -1,6 +1,13 @@
 /** The kinds of Merkle tree, their limits, and validation of depths, leaves and leaf indices. */
 
-import { MERKLE_DEPTH_MAX, R, TREE_LEAVES_MAX, type TreeShape, ZkraftError } from '../../common/core/index.ts';
+import {
+  byteOrderHint,
+  MERKLE_DEPTH_MAX,
+  R,
+  TREE_LEAVES_MAX,
+  type TreeShape,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import { checkTreeKind, SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX, SPARSE_ENTRIES_MAX } from '../../common/inputs/core.ts';
 
 export { depthOf, type TreeState, zeroValueOf } from '../../common/core/index.ts';
@@ -71,7 +78,12 @@ export const isElement = (value: unknown): boolean => typeof value === 'bigint' 
 
 /** Throws `invalid_leaf`, naming `field`, unless `leaf` is an element of the scalar field. */
 export function checkLeaf(leaf: bigint, field: string): void {
-  if (!isElement(leaf)) throw new ZkraftError('invalid_leaf', `${field} must be ${ELEMENT_RANGE}`, { field });
+  if (isElement(leaf)) return;
+  const hint = typeof leaf === 'bigint' ? byteOrderHint(leaf) : '';
+  throw new ZkraftError('invalid_leaf', `${field} must be ${ELEMENT_RANGE}`, {
+    field,
+    remedy: hint && `${hint}correct it`,
+  });
 }
 
 /** Throws `invalid_leaf_index` unless there is a leaf at `leafIndex`. The message omits the index, which is private. */

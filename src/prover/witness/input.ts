@@ -5,7 +5,7 @@
  * This module applies the same conversion, but rejects numbers that are not safe integers and magnitudes of r or more,
  * because the proof would be about a different value from the one that the caller intended. No error quotes a value.
  */
-import { R, ZkraftError } from '../../common/core/index.ts';
+import { byteOrderHint, R, ZkraftError } from '../../common/core/index.ts';
 import type { CircuitInput } from '../types.ts';
 
 /** Maximum depth of nested arrays and buses. */
@@ -150,7 +150,9 @@ function readValue(value: unknown, name: string): bigint {
   if (integer >= R || integer <= -R) {
     throw inputError(
       name,
-      "has a magnitude that is not below r, the order of BN254's scalar field; reduce the value modulo r if that is intended",
+      "has a magnitude that is not below r, the order of BN254's scalar field",
+      undefined,
+      `${byteOrderHint(integer)}reduce the value modulo r if that is intended`,
     );
   }
   return integer < 0n ? integer + R : integer;

@@ -19,6 +19,13 @@ describe('path JSON', () => {
     assert.throws(() => pathFromJson(pathToJson({ ...treePath, zeroValue: 7n })), /membership of the padding/);
   });
 
+  it('pathFromJson names the library that wrote a path, or the function that converts it', () => {
+    const nested = { ...json, siblings: [['0'], ['7']] };
+    assert.throws(() => pathFromJson(nested), /@zk-kit\/imt/);
+    assert.throws(() => pathFromJson({ pathRoot: '9', pathElements: ['0', '7'] }), /fixed-merkle-tree/);
+    assert.throws(() => pathFromJson(treePath), /pathToJson/);
+  });
+
   it('pathFromJson names the invalid field', () => {
     for (const value of [null, [], 'text']) assert.throws(() => pathFromJson(value), { field: 'path' });
     const invalid = {

@@ -3,7 +3,7 @@
  * The leaf, its index and its siblings are private, so no error message contains them.
  */
 import { requireObject, ZkraftError } from '../../../common/core/index.ts';
-import type { TreePath } from '../../trees/path.ts';
+import { checkPathFormat, type TreePath } from '../../trees/path.ts';
 import { checkProvableShape, ELEMENT_RANGE, isElement } from '../../trees/shape.ts';
 import type {
   CircuitInput,
@@ -94,11 +94,10 @@ async function treeOf(circuitId: string, source: MerkleLeaves, build: BuildTree)
  * root is checked later, during witness generation.
  */
 function readPathStatement(circuitId: string, { path, externalHash }: PathStatement): PathStatement {
+  checkPathFormat(path, 'leafIndex');
   const { root, leaf, leafIndex, siblings } = path;
-  const { index, zeroValue = 0n } = path as Partial<TreePath>;
-  // Only the path of a lean tree has an `index`.
-  const isLean = index !== undefined;
-  checkProvableShape(isLean ? { kind: 'lean' } : { kind: 'fixed', depth: siblings.length, zeroValue }, 'path');
+  const { zeroValue = 0n } = path as Partial<TreePath>;
+  checkProvableShape({ kind: 'fixed', depth: siblings.length, zeroValue }, 'path');
   checkCircuitDepth(circuitId, siblings.length);
   checkExternalHash(externalHash);
   if (![root, leaf, ...siblings].every(isElement)) {
