@@ -554,9 +554,9 @@ describe('webhooks', () => {
     const create = () => alice.createWebhook({ url }, { idempotencyKey: 'key' });
     const [first, second] = await Promise.all([create(), create()]);
     assert.deepEqual([second.webhook_id, second.secret], [first.webhook_id, first.secret]);
-    await assert.rejects(alice.createWebhook({ url: `${url}2` }, { idempotencyKey: 'key' }), {
-      code: 'idempotency_conflict',
-    });
+    for (const other of [{ url: `${url}2` }, { url, enabled: false }, { url, secret: `whsec_${'A'.repeat(32)}` }]) {
+      await assert.rejects(alice.createWebhook(other, { idempotencyKey: 'key' }), { code: 'idempotency_conflict' });
+    }
     await assert.rejects(alice.createWebhook({ url }), { code: 'storage_quota_exceeded' });
     assert.notEqual((await bob.createWebhook({ url }, { idempotencyKey: 'key' })).webhook_id, first.webhook_id);
     assert.doesNotMatch(JSON.stringify([await alice.webhooks(), await alice.getWebhook(first.webhook_id)]), /whsec_/);

@@ -283,6 +283,14 @@ describe('transition chains', () => {
     assert.equal(await oldestAfterPruning(treeId), 4);
   });
 
+  test('a removal by value submits the chain that updates every position of the member', async () => {
+    const treeId = await createTree({ prove_transitions: true });
+    await client.appendLeaves(treeId, [7n, 7n, 8n, 7n]);
+    const { transition_task_id: taskId } = await client.removeMembers(treeId, [{ leaf: 7n }]);
+    assert.equal((await client.getTask<Batch>(taskId as string)).counts?.pending, 2);
+    assert.equal((await prove(treeId, 1, 2)).task_id, taskId);
+  });
+
   test('a chain skips changes of the cursor, and continues after a rollback but cannot span it', async () => {
     const treeId = await createTree();
     await client.appendLeaves(treeId, [1n]);

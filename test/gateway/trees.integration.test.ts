@@ -752,7 +752,9 @@ describe('stored trees', () => {
       const rows = range(count, 0).map((i) => distinct[i % 7]);
       const leaves = range(count, 0).map((i) => hashes[i % 7] as bigint);
       const appended = await ok('POST', path, { rows }, { idempotencyKey: 'k' });
-      assert.deepEqual(appended.leaves, leaves.map(String));
+      assert.deepEqual([appended.leaves, appended.row_length], [leaves.map(String), columns]);
+      const { json } = await call('POST', path, { rows: [range(columns === 1 ? 2 : 1).map(String)] });
+      assert.deepEqual([json.code, json.field], ['invalid_leaf', 'rows']);
       assert.equal(await read(path), lines(leaves));
       await ok('PATCH', path, update(0, 5));
       const replayed = await ok('POST', path, { rows }, { idempotencyKey: 'k', via: second });

@@ -642,6 +642,29 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'row-tested-without-scope',
+    description: 'A key without the leaves scope can test whether a stored tree has a row.',
+    edits: [
+      { file: 'src/gateway/tasks/merkle-request.ts', find: '(item.leaf ?? item.row) !==', replace: 'item.leaf !==' },
+    ],
+  },
+  {
+    id: 'removal-without-scope',
+    description: 'A key without the leaves scope can test whether a stored tree has a member, by removing it.',
+    edits: [
+      {
+        file: 'src/gateway/trees/routes.ts',
+        find: "request.requireScope('leaves');",
+        replace: "request.requireScope('trees');",
+      },
+    ],
+  },
+  {
+    id: 'removal-first-position-only',
+    description: 'A member that is removed by value stays at its later positions.',
+    edits: [{ file: 'src/store/trees/members.ts', find: 'eachMax: limit,', replace: 'eachMax: 1,' }],
+  },
+  {
     id: 'witness-logged',
     description: 'The prover prints the log output of a circuit, which can contain private inputs.',
     edits: [

@@ -1,0 +1,324 @@
+/** Tests how two gateways with one database find, count and remove the members of a tree, by leaf and by row. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, test } from 'node:test';
+import { poseidon2 } from 'poseidon-lite';
+import { type Client, createClient, type Member, type NewTree, ref, type ZkraftError } from '../../src/client/index.ts';
+import { RequestAdmission } from '../../src/gateway/admission.ts';
+import { type TreeShape, zeroValueOf } from '../../src/prover/internal.ts';
+import type { CircuitVersion, Scope } from '../../src/store/index.ts';
+import { readMerkleTask } from '../../src/tasks/index.ts';
+import { createApiKey, openTestStore } from '../store/support.ts';
+import { fc } from '../support/fast-check.ts';
+import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
+import { startTestPostgres } from '../support/postgres.ts';
+import { ReferenceTree } from '../support/reference-trees.ts';
+import { scaled } from '../support/scale.ts';
+import { gatewayOn, memoryArtifacts } from './support.ts';
+
+const artifacts = memoryArtifacts([10]);
+const merkle = (await artifacts.circuits.findVersion(undefined, 'merkle-10')) as CircuitVersion;
+const product = { ...merkle, circuitId: 'product', digest: 'a'.repeat(64), manifest: PRODUCT_MANIFEST };
+artifacts.circuits.findVersion = async (_owner, id) => [merkle, product].find(({ circuitId }) => circuitId === id);
+
+const postgres = await startTestPostgres();
+const connectionString = await postgres.createDatabase();
+const store = await openTestStore({ connectionString });
+const otherStore = await openTestStore({ connectionString });
+const options = { artifacts, authentication: { mode: 'keys', keys: [], lookup: store.keys } } as const;
+const gateway = await gatewayOn(store, options);
+const otherGateway = await gatewayOn(otherStore, options);
+after(async () => {
+  for (const resource of [gateway, otherGateway, store, otherStore]) await resource.close();
+  await postgres.stop();
+});
+
+const OWNER = 'owner';
+const clientWith = async (scopes: Scope[], { url } = gateway) =>
+  createClient({ url, apiKey: await createApiKey(store, OWNER, scopes), retry: { retriesMax: 0 } });
+const client = await clientWith(['submit', 'read', 'trees', 'leaves']);
+const otherClient = await clientWith(['trees'], otherGateway);
+
+const rowOf = (number: number): [bigint, bigint] => [7_000_000n + BigInt(number), BigInt(number % 3)];
+const leafOf = (number: number): bigint => poseidon2(rowOf(number));
+const positionsOf = (leaves: readonly bigint[], wanted: readonly bigint[]): number[] =>
+  [...leaves.keys()].filter((index) => wanted.includes(leaves[index] as bigint));
+
+async function treeOf(leaves: readonly bigint[], settings: NewTree = { depth: 10, row_length: 2 }): Promise<string> {
+  const { tree_id: id } = await client.createTree(settings);
+  if (leaves.length > 0) await client.appendLeaves(id, leaves);
+  return id;
+}
+
+/** Every request that names a member of a tree, other than a removal. The last two need a tree for the Merkle circuit. */
+const requestsFor = (via: Client, tree_id: string, member: Member, at: { root?: string } = {}) => {
+  const source = { tree_id, ...at, ...member } as { tree_id: string; leaf: bigint };
+  const input = { a: ref('member', 'leaf'), b: 1 };
+  return [
+    () => via.lookupLeaf(tree_id, member, at),
+    () => via.submitProof({ circuit_id: 'product', paths: { member: source }, input }),
+    () => via.submitMerkleTask(source),
+    () => via.submitMerkleBatch({ tree_id, ...at, items: [{ ...member, external_hash: '1' }] } as never),
+  ];
+};
+
+const shapes: Record<string, TreeShape> = {
+  'a fixed tree': { kind: 'fixed', depth: 10, zeroValue: 0n },
+  'a fixed tree with another zero value': { kind: 'fixed', depth: 10, zeroValue: 3n },
+  'a lean tree': { kind: 'lean' },
+};
+for (const [title, shape] of Object.entries(shapes)) {
+  test(`random changes of ${title} with repeated leaves match zk-kit, and a removed member has no proof [mutant:removal-first-position-only]`, async () => {
+    const zero = zeroValueOf(shape);
+    const isProvable = shape.kind === 'fixed' && zero === 0n;
+    const members = Array.from({ length: 6 }, (_, number) => leafOf(number));
+    const leaf = fc.constantFrom(zero, ...members);
+    const step = fc.record({
+      type: fc.constantFrom('append', 'append', 'update', 'remove', 'remove', 'race', 'truncate', 'rollback'),
+      leaves: fc.constantFrom(1, 3, 70).chain((length) => fc.array(leaf, { minLength: length, maxLength: length })),
+      numbers: fc.array(fc.nat(members.length - 1), { minLength: 1, maxLength: 3 }),
+      pick: fc.nat(),
+    });
+    const property = fc.asyncProperty(fc.array(step, { minLength: 12, maxLength: 12 }), async (steps) => {
+      const settings = shape.kind === 'fixed' ? { depth: shape.depth, zero_value: zero } : shape;
+      const start = [...members, ...new Array(64).fill(zero), ...members];
+      const id = await treeOf(start, settings);
+      const history: (readonly bigint[])[] = [[], start];
+      const latest = () => history.at(-1) as readonly bigint[];
+      const countOf = (leaves: readonly bigint[]) => leaves.filter((value) => value !== zero).length;
+      const without = (leaves: readonly bigint[], gone: bigint[]) =>
+        leaves.map((value) => (gone.includes(value) ? zero : value));
+
+      async function remove(numbers: readonly number[], pick: number, isRace: boolean): Promise<void> {
+        const gone = numbers.map(leafOf);
+        const named = numbers.map((number, i) => ((pick + i) % 2 ? { row: rowOf(number) } : { leaf: leafOf(number) }));
+        if (!gone.every((value) => latest().includes(value))) {
+          return await assert.rejects(client.removeMembers(id, named), { code: 'leaf_not_found' });
+        }
+        const append = () => otherClient.appendLeaves(id, gone);
+        const early = isRace && pick % 2 === 0 ? append() : undefined;
+        const removing = client.removeMembers(id, named);
+        const [removal, appended] = await Promise.all([removing, isRace ? (early ?? append()) : undefined]);
+        if (appended && appended.version < removal.version) history.push([...latest(), ...gone]);
+        const positions = positionsOf(latest(), gone);
+        history.push(without(latest(), gone));
+        assert.deepEqual(removal.removed_indices, positions);
+        assert.equal(removal.root, `${(await ReferenceTree.create(shape, latest())).root}`);
+        const { change } = await client.treeVersion(id, removal.version);
+        assert.deepEqual(change, { type: 'update', count: positions.length, removed: positions.length });
+        if (appended && appended.version > removal.version) history.push([...latest(), ...gone]);
+        const root = removal.root as string;
+        for (const member of named) {
+          for (const request of requestsFor(client, id, member, { root }).slice(0, isProvable ? 4 : 2)) {
+            await assert.rejects(request(), { code: 'leaf_not_found' });
+          }
+        }
+        if (!isProvable) return;
+        const byIndex = client.submitMerkleBatch({ tree_id: id, root, leaf_indices: positions });
+        await assert.rejects(
+          byIndex,
+          ({ details }: ZkraftError) => details.rejected_items?.length === positions.length,
+        );
+      }
+
+      for (const { type, leaves, numbers, pick } of steps) {
+        const { length } = latest();
+        if (type === 'remove' || type === 'race') {
+          await remove(numbers, pick, type === 'race');
+        } else if (type === 'rollback') {
+          const version = pick % history.length;
+          await client.rollbackTree(id, version);
+          history.push(history[version] as bigint[]);
+        } else if (type === 'append' || length === 0) {
+          await client.appendLeaves(id, leaves);
+          history.push([...latest(), ...leaves]);
+        } else if (type === 'truncate') {
+          await client.truncateTree(id, length - (pick % length));
+          history.push(latest().slice(0, pick % length));
+        } else {
+          const updates = leaves.map((value, i) => ({ leaf_index: (pick + i * i) % length, leaf: value }));
+          await client.updateLeaves(id, updates);
+          history.push(updates.reduce((all, update) => all.with(update.leaf_index, update.leaf), latest()));
+        }
+        const model = await ReferenceTree.create(shape, latest());
+        const tree = await client.getTree(id);
+        assert.deepEqual(
+          [tree.version, tree.root, tree.member_count],
+          [history.length - 1, `${model.root}`, countOf(latest())],
+        );
+        const number = pick % members.length;
+        const positions = positionsOf(latest(), [leafOf(number)]);
+        const lookup = client.lookupLeaf(id, { row: rowOf(number) });
+        if (positions[0] === undefined) {
+          await assert.rejects(lookup, { code: 'leaf_not_found' });
+          continue;
+        }
+        const { leaf_indices, leaf_index, siblings } = await lookup;
+        const expected = [positions, positions[0], model.path(positions[0]).siblings.map(String)];
+        assert.deepEqual([leaf_indices, leaf_index, siblings], expected);
+      }
+      const { versions } = await client.treeVersions(id, { limit: 100 });
+      assert.deepEqual(versions.map((version) => version.member_count).reverse(), history.map(countOf));
+    });
+    await fc.assert(property, { numRuns: scaled(3, 40), endOnFailure: true });
+  });
+}
+
+test('a removal that waits for the lock also removes the position that an append adds meanwhile', async (t) => {
+  const id = await treeOf([leafOf(1), leafOf(2)]);
+  const change = store.trees.change.bind(store.trees);
+  t.mock.method(store.trees, 'change', async (...args: Parameters<typeof change>) => {
+    await otherClient.appendLeaves(id, [leafOf(1)]);
+    return await change(...args);
+  });
+  assert.deepEqual((await client.removeMembers(id, [{ row: rowOf(1) }])).removed_indices, [0, 2]);
+});
+
+test('a row selects the same path as its leaf, in a stored tree and among the leaves of a request', async () => {
+  const leaves = [leafOf(1), leafOf(2), leafOf(2)];
+  const { root, leaf, leafIndex, siblings } = (
+    await ReferenceTree.create(shapes['a fixed tree'] as TreeShape, leaves)
+  ).path(1);
+  for (const source of [{ tree_id: await treeOf(leaves) }, { leaves, depth: 10 }]) {
+    const { task_id: taskId } = await client.submitMerkleTask({ ...source, row: rowOf(2) });
+    const { payload, input } = (await store.tasks.find(OWNER, taskId)) ?? {};
+    assert.ok(input && payload?.kind === 'merkle');
+    assert.deepEqual(readMerkleTask({ payload, input }).path, { root, leaf, leafIndex, siblings });
+    const items = [rowOf(1), rowOf(3), rowOf(2)].map((row) => ({ row, external_hash: '1' }));
+    await assert.rejects(client.submitMerkleBatch({ ...source, items }), (error: ZkraftError) => {
+      assert.deepEqual(
+        [error.field, error.details.rejected_items],
+        ['items[1].row', [{ position: 1, code: 'leaf_not_found' }]],
+      );
+      return !error.message.includes(`${rowOf(3)[0]}`) && !error.message.includes(`${leafOf(3)}`);
+    });
+  }
+});
+
+test("without the leaves scope, a member's row and a stranger's get the same 403 [mutant:row-tested-without-scope] [mutant:removal-without-scope]", async () => {
+  const id = await treeOf([leafOf(1), leafOf(2)]);
+  const weak = await clientWith(['submit', 'read', 'cancel', 'trees']);
+  const idempotencyKey = randomUUID();
+  await client.removeMembers(id, [{ row: rowOf(2) }], { idempotencyKey });
+  const errorsFor = async (member: Member) => {
+    const removals = [{}, { idempotencyKey }].map((key) => () => weak.removeMembers(id, [member], key));
+    const errors: unknown[] = [];
+    for (const request of [...requestsFor(weak, id, member), ...removals]) {
+      const { code, message, details } = await request().then(
+        () => assert.fail('accepted'),
+        (error: ZkraftError) => error,
+      );
+      assert.equal(code, 'forbidden');
+      errors.push([message, details]);
+    }
+    return errors;
+  };
+  const ofMember = await errorsFor({ row: rowOf(1) });
+  for (const other of [{ row: rowOf(2) }, { row: rowOf(3) }, { row: [1n] }, { leaf: leafOf(1) }]) {
+    assert.deepEqual(await errorsFor(other), ofMember);
+  }
+  assert.equal((await client.getTree(id)).member_count, 1);
+});
+
+test('a removal with a stranger, or with more than 4,096 positions, changes nothing', async () => {
+  // The positions of the first member lie in more pages than one round of a search reads, and in two segments of the index.
+  const leaves = Array.from({ length: 2 ** 17 + 640 }, (_, i) =>
+    i % 32 === 0 ? 5n : BigInt(i % 32 === 1 && i < 2 ** 17) * 6n,
+  );
+  leaves[2] = 7n;
+  const id = await treeOf(leaves, { kind: 'lean' });
+  assert.deepEqual((await client.lookupLeaf(id, 5n)).leaf_indices, positionsOf(leaves, [5n]).slice(0, 4096));
+  for (const [values, code, field] of [
+    [[5n], 'invalid_request', 'remove'],
+    [[6n, 7n], 'invalid_request', 'remove'],
+    [[7n, 8n], 'leaf_not_found', 'remove[1].leaf'],
+    [[5n, 8n], 'leaf_not_found', 'remove[1].leaf'],
+    [[0n], 'leaf_not_found', 'remove[0].leaf'],
+    [[], 'invalid_request', 'remove'],
+  ] as const) {
+    await assert.rejects(
+      client.removeMembers(
+        id,
+        values.map((leaf) => ({ leaf })),
+      ),
+      { code, field },
+    );
+  }
+  await assert.rejects(client.removeMembers(id, [{ leaf: 7n, row: [7n] }]), { field: 'remove[0]' });
+  const removal = await client.removeMembers(id, [{ leaf: 6n }, { leaf: '0x6' }]);
+  assert.deepEqual([removal.version, removal.removed_indices], [2, positionsOf(leaves, [6n])]);
+  const { version } = await client.removeLeaves(id, positionsOf(leaves, [5n]).slice(0, 4090));
+  const rest = await client.lookupLeaf(id, 5n, { version });
+  assert.deepEqual(rest.leaf_indices, positionsOf(leaves, [5n]).slice(4090));
+});
+
+test('a repeated removal returns its original positions, also after the member has returned and the version is pruned', async () => {
+  const id = await treeOf([leafOf(1), leafOf(2), leafOf(1)]);
+  const key = { idempotencyKey: randomUUID() };
+  const original = await client.removeMembers(id, [{ row: rowOf(1) }], key);
+  await client.appendLeaves(id, [leafOf(1)]);
+  while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
+  await assert.rejects(client.treeVersion(id, original.version), { code: 'tree_version_not_found' });
+  const replay = await client.removeMembers(id, [{ row: rowOf(1).map((value) => `0x${value.toString(16)}`) }], key);
+  assert.deepEqual([replay.version, replay.member_count, replay.removed_indices], [original.version, 1, [0, 2]]);
+  await assert.rejects(client.removeMembers(id, [{ row: rowOf(2) }], key), { code: 'idempotency_conflict' });
+  assert.deepEqual((await client.lookupLeaf(id, leafOf(1))).leaf_indices, [3]);
+});
+
+test('row_length rejects rows of another length, is replaced only by a sync, and is restored by a rollback', async () => {
+  const creation = [{ depth: 10 }, { idempotencyKey: randomUUID() }] as const;
+  const { tree_id: id, row_length: initial } = await client.createTree(...creation);
+  const declared = await client.appendLeaves(id, [leafOf(1)], { row_length: 2 });
+  assert.deepEqual([initial, declared.row_length], [null, 2]);
+  const { tree_id: again, row_length: replayed } = await client.createTree(...creation);
+  assert.deepEqual([again, replayed], [id, null]);
+  await assert.rejects(client.createTree({ depth: 10, row_length: 2 }, creation[1]), { code: 'idempotency_conflict' });
+  const short = { row: [rowOf(1)[0]] };
+  for (const request of [
+    ...requestsFor(client, id, short),
+    () => client.removeMembers(id, [short]),
+    () => client.appendLeaves(id, new Array(2_000).fill(1n), { row_length: 3 }),
+    () => client.updateLeaves(id, [{ leaf_index: 0, leaf: 1n }], { row_length: 1 }),
+  ]) {
+    await assert.rejects(request(), { code: 'invalid_leaf' });
+  }
+  assert.equal((await client.appendLeaves(id, [leafOf(2)])).row_length, 2);
+  assert.equal((await client.updateLeaves(id, [], { row_length: 3, syncing: false })).row_length, 3);
+  assert.equal((await client.rollbackTree(id, 0)).row_length, null);
+  await assert.rejects(client.createTree({ kind: 'sparse', row_length: 2 }), { code: 'wrong_tree_kind' });
+  assert.equal((await client.createTree({ kind: 'sparse' })).member_count, undefined);
+});
+
+test("a batch is ordered only in its owner's turn of parsing", async (t) => {
+  const id = await treeOf([1n, 2n, 3n, 4n]);
+  const indices = [0, 2, 1, 3];
+  const { parse } = RequestAdmission.prototype;
+  const results: unknown[] = [];
+  t.mock.method(RequestAdmission.prototype, 'parse', async function (this: RequestAdmission, work: () => unknown) {
+    results.push(await parse.call(this, work));
+    return results.at(-1);
+  });
+  const inserted = t.mock.method(store.batches, 'insertBatch');
+  await client.submitMerkleBatch({ tree_id: id, leaf_indices: indices });
+  const paths = indices.map((index) => ({ member: { tree_id: id, leaf_index: index } }));
+  await client.submitProof({
+    circuit_id: 'product',
+    paths,
+    inputs: indices.map(() => ({ a: ref('member', 'leaf'), b: 1 })),
+  });
+  const orders = inserted.mock.calls.map((call) => call.arguments[0].order);
+  assert.deepEqual(
+    orders.map((order) => order !== undefined && results.includes(order)),
+    [true, true],
+  );
+});
+
+test('the error for a root from within one append names that cause, and does not blame pruning', async () => {
+  const id = await treeOf([11n, 22n, 33n]);
+  const { root } = await ReferenceTree.create(shapes['a fixed tree'] as TreeShape, [11n, 22n]);
+  await assert.rejects(client.submitMerkleTask({ tree_id: id, root, leaf: 22n }), ({ code, message }: ZkraftError) => {
+    assert.match(message, /within one append.*one leaf at a time/);
+    assert.doesNotMatch(message, /pruned/);
+    return code === 'tree_version_not_found';
+  });
+});
