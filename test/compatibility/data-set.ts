@@ -18,7 +18,7 @@ export type StateLog = (readonly [entry: string, digest?: string])[];
 export const digestOf = (state: CoordinatorState): string => sha256Hex(encodeState(state)).slice(0, 8);
 
 /** A request without the prefix /api/v1/, such as `['POST trees', { name: 'members' }]`. */
-export type Request = readonly [line: string, body?: object];
+export type Request = readonly [line: string, body?: object, idempotencyKey?: string];
 
 /** The contents of expected.json in the archive. */
 export interface Expected {
@@ -83,11 +83,15 @@ export class Services {
   }
 
   /** Returns the status and the body, which is wrapped in `{ text }` unless it is JSON. */
-  async send([line, body]: Request, apiKey = this.apiKey): Promise<Answer> {
+  async send([line, body, idempotencyKey]: Request, apiKey = this.apiKey): Promise<Answer> {
     const [method = '', path] = line.split(' ');
     const response = await fetch(`${this.#url}/api/v1/${path}`, {
       method,
-      headers: { authorization: `Bearer ${apiKey}`, ...(body && { 'content-type': 'application/json' }) },
+      headers: {
+        authorization: `Bearer ${apiKey}`,
+        ...(body && { 'content-type': 'application/json' }),
+        ...(idempotencyKey && { 'idempotency-key': idempotencyKey }),
+      },
       ...(body && { body: JSON.stringify(body) }),
     });
     const text = await response.text();

@@ -36,6 +36,8 @@ async function send(...request: Request): Promise<Answer> {
   return answer;
 }
 
+const REMOVAL: Request = ['PATCH trees/rows/leaves', { remove: [{ row: ['1', '2'] }] }, 'removal'];
+
 /** Creates each kind of tree, with each kind of change. */
 async function createTrees(): Promise<void> {
   for (const tree of [
@@ -51,6 +53,9 @@ async function createTrees(): Promise<void> {
   await send('POST trees', { name: 'sparse', kind: 'sparse', depth: 32 });
   await send('PATCH trees/sparse/entries', { set: numbers(200, 0).map((key) => ({ key, value: `1${key}` })) });
   await send('PATCH trees/sparse/entries', { set: [{ key: '3', value: '0' }], delete: ['4'] });
+  await send('POST trees', { name: 'rows', depth: 2 });
+  await send('POST trees/rows/leaves', { rows: ['1', '3', '1'].map((value) => [value, '2']) });
+  await send(...REMOVAL);
   await send('POST trees', { name: 'members', depth: 1 });
   await send('POST trees/members/leaves', { leaves: ['5', '6'] });
   await send('POST trees', { name: 'ledger', depth: 1, prove_transitions: true });
@@ -116,7 +121,7 @@ try {
     ...[...finished, ...unfinished].map((id) => `tasks/${id}`),
     ...[finished[0], ...finished.slice(-2)].map((id) => `tasks/${id}/history`),
     ...[finished[1], finished[4]].map((id) => `tasks/${id}/results`),
-    ...['fixed', 'lean', 'sparse', 'ledger'].map((name) => `trees/${name}/versions`),
+    ...['fixed', 'lean', 'sparse', 'rows', 'ledger'].map((name) => `trees/${name}/versions`),
     ...['fixed', 'lean'].flatMap((name) => [`trees/${name}/leaves`, `trees/${name}/path?leaf_index=65&version=1`]),
     ...['trees/sparse/entries', 'trees/fixed/versions/2', 'trees/sparse/versions/2'],
   ];
@@ -133,6 +138,8 @@ try {
   // An identical submission finds its task by a keyed hash of its content.
   for (const request of submissions('1')) await exchange(request, ['http_status', 'task_id']);
   const change = ['http_status', 'root', 'size', 'version'];
+  // A retry finds its change by a keyed hash of the request.
+  await exchange(REMOVAL, [...change, 'removed_indices']);
   for (const name of ['fixed', 'lean']) await exchange([`POST trees/${name}/leaves`, { leaves: ['8'] }], change);
   await exchange(['PATCH trees/sparse/entries', { set: [{ key: '4', value: '1' }], delete: ['5'] }], change);
 
