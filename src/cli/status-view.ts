@@ -133,7 +133,7 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
     ...table(
       ['COORDINATOR', 'ROLE', 'STATE', 'LAG', 'RELEASE'],
       members.map(({ name, role, is_leader, is_active, is_disk_full, lag_entries, software_version }) => [
-        shorten(name),
+        name,
         is_leader ? 'leader' : role.replace(/^voter$/, 'follower'),
         is_disk_full ? 'disk full' : is_active ? 'active' : 'unreachable',
         String(lag_entries),
@@ -194,6 +194,6 @@ export function fleetNoteLines(workers: readonly ClusterWorker[]): string[] {
 const nameWorkers = (firstId: string, others: number): string =>
   `${shorten(firstId)}${others > 0 ? ` and ${plural(others, 'other')}` : ''}`;
 
-/** Shortens a long name in the middle, because generated worker IDs differ at the end. */
+/** Shortens a long worker ID in the middle, because generated IDs differ at the end. `withWorkerId` accepts the result. */
 const shorten = (name: string): string =>
   name.length <= NAME_CHARS_MAX ? name : `${name.slice(0, NAME_CHARS_MAX - 13)}...${name.slice(-10)}`;

@@ -186,6 +186,26 @@ describe('requests to the leader', () => {
     assert.equal(((await (await releasing).json()) as { worker_id?: string }).worker_id, 'w1');
   });
 
+  test('the CLI completes an abbreviated worker ID before it changes the worker', async () => {
+    const workerId = 'vm-cc79f00d';
+    const details = {
+      ...sampleWorker(workerId),
+      remedy: null,
+      command: null,
+      memory_bytes: 1,
+      usage: null,
+      leases: [],
+    };
+    for (const action of ['drain', 'quarantine']) {
+      const running = cli(['admin', 'workers', action, 'vm-cc79']);
+      await respond({ error: { code: 'worker_not_found', message: 'not registered' } });
+      await respond({ result: [sampleWorker(workerId)] });
+      if (action === 'quarantine') await respond({ result: details });
+      const request = await respond({ result: details });
+      assert.deepEqual([request.action, request.args, (await running).code], [action, { workerId }, 0]);
+    }
+  });
+
   test('the CLI lists a fleet that is larger than one page', async () => {
     const fleet = Array.from({ length: 1_001 }, (_, i) => sampleWorker(`w${1_000 + i}`));
     const listing = cli(['admin', 'workers', 'ls']);

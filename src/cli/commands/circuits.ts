@@ -36,6 +36,8 @@ const VERSION_OPTION = stringOption('Digest of a version, or its prefix [default
 const STAGE_OPTION = { type: 'boolean', describe: 'Add the version without making it the default' } as const;
 
 const circuitArgument = (yargs: Argv<object>) => gatewayFlags(yargs).positional('id', argument('Circuit ID'));
+const circuitOrTreeArgument = (yargs: Argv<object>) =>
+  gatewayFlags(yargs).positional('id', argument('Circuit ID, or the name or ID of a tree for its built-in circuit'));
 const versionArguments = (yargs: Argv<object>) =>
   circuitArgument(yargs).positional(
     'digest',
@@ -285,22 +287,49 @@ const ls = gatewayCommand(
   },
 );
 
+/**
+ * Reads a version of the circuit `id` or, if there is no such circuit, of the built-in circuit that proves the tree `id`.
+ * Commands that change a circuit must not use this function, because other trees share that circuit.
+ */
+async function findCircuit(
+  { id, 'circuit-version': version }: { readonly id: string; readonly 'circuit-version'?: string | undefined },
+  { client, terminal, signal }: GatewayContext,
+): Promise<Circuit> {
+  try {
+    return await client.getCircuit(id, version, { signal });
+  } catch (thrown) {
+    if (ZkraftError.from(thrown).code !== 'circuit_not_found') throw thrown;
+    const { builtInCircuit, merkleCircuitId, sparseCircuitId } = await import('../../prover/internal.ts');
+    const isCircuit = builtInCircuit(id) || (version !== undefined && (await defaultVersion(client, id, signal)));
+    const tree = isCircuit ? undefined : await client.getTree(id, { signal }).catch(() => undefined);
+    if (tree === undefined) throw thrown;
+    if (tree.kind === 'lean') {
+      throw new ZkraftError('circuit_not_found', `${id} is a lean tree, which no built-in circuit proves`, {
+        field: 'id',
+        remedy: 'name the circuit that you registered for it, which zkraft circuits ls lists',
+      });
+    }
+    const circuitId = (tree.kind === 'sparse' ? sparseCircuitId : merkleCircuitId)(tree.depth);
+    terminal.note(`The tree ${id} uses the circuit ${circuitId}.`);
+    return await client.getCircuit(circuitId, version, { signal });
+  }
+}
+
 const show = gatewayCommand(
   'show <id>',
   'Show inputs, public signals, versions and cost',
   (yargs) =>
-    circuitArgument(yargs)
+    circuitOrTreeArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits show range', 'See which public signals are bound to the input'),
-  async (argv, { client, terminal, signal }) =>
-    printCircuit(terminal, await client.getCircuit(argv.id, argv['circuit-version'], { signal })),
+  async (argv, context) => printCircuit(context.terminal, await findCircuit(argv, context)),
 );
 
 const exportFiles = gatewayCommand(
   'export <id>',
   'Download the circuit, its keys and its verifier',
   (yargs) =>
-    circuitArgument(yargs)
+    circuitOrTreeArgument(yargs)
       .option(
         'out',
         requiredOption('Directory for circuit.{json,r1cs,wasm,zkey}, verification_key.json and Verifier.sol'),
@@ -308,10 +337,10 @@ const exportFiles = gatewayCommand(
       .option('sample-input', stringOption('Input file to include for circuits add --from; the network keeps none'))
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits export merkle-20 --out circuit', 'Download the files for a ceremony'),
-  async (
-    { id: circuitId, out, 'circuit-version': circuitVersion, 'sample-input': sample },
-    { client, terminal, signal },
-  ) => {
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const { out, 'circuit-version': circuitVersion, 'sample-input': sample } = argv;
+    const { circuit_id: circuitId } = await findCircuit(argv, context);
     const { exportCircuit } = await import('../../client/node.ts');
     const progress = terminal.progress('Downloading');
     const { circuit, files, warnings } = await exportCircuit(
@@ -333,13 +362,14 @@ const vkey = gatewayCommand(
   'vkey <id>',
   'Print the verification key of any version',
   (yargs) =>
-    circuitArgument(yargs)
+    circuitOrTreeArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits vkey range > verification_key.json', 'Save the key of the default version'),
-  async (argv, { client, terminal, signal }) => {
-    const circuit = await client.getCircuit(argv.id, argv['circuit-version'], { signal });
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const circuit = await findCircuit(argv, context);
     // Print the downloaded bytes unchanged, so that the SHA-256 of the output equals the verification_key_id.
-    for await (const chunk of client.circuitFile(argv.id, 'vkey', circuit.circuit_version, { signal })) {
+    for await (const chunk of client.circuitFile(circuit.circuit_id, 'vkey', circuit.circuit_version, { signal })) {
       process.stdout.write(chunk);
     }
     warnOfExportedKey(terminal, circuit);
@@ -350,12 +380,13 @@ const verifier = gatewayCommand(
   'verifier <id>',
   'Print the Solidity verifier (GPL-3.0) of any version',
   (yargs) =>
-    circuitArgument(yargs)
+    circuitOrTreeArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits verifier range > Verifier.sol', 'Save the contract for the default version'),
-  async (argv, { client, terminal, signal }) => {
-    const circuit = await client.getCircuit(argv.id, argv['circuit-version'], { signal });
-    const source = await client.solidityVerifier(argv.id, circuit.circuit_version, { signal });
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const circuit = await findCircuit(argv, context);
+    const source = await client.solidityVerifier(circuit.circuit_id, circuit.circuit_version, { signal });
     terminal.result({ success: true, ...versionFields(circuit), source }, [source.trimEnd()]);
     terminal.note(LICENCE_NOTE);
     warnOfExportedKey(terminal, circuit);

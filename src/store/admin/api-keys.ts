@@ -156,10 +156,14 @@ export class ApiKeyStore {
       });
     }
     if (other !== undefined) {
-      throw new ZkraftError('invalid_request', `several API key IDs start with ${prefix}`, {
-        field: 'id',
-        remedy: 'use a longer prefix',
-      });
+      throw new ZkraftError(
+        'invalid_request',
+        `several API key IDs start with ${prefix}, such as ${only.id} and ${other.id}`,
+        {
+          field: 'id',
+          remedy: 'use a longer prefix',
+        },
+      );
     }
     const [row] = await this.#database.query(
       'revoking an API key',

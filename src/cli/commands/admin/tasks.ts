@@ -29,7 +29,8 @@ const ls = defineCommand(
   async (argv, { terminal }) => {
     const { status, owner, request, limit, before } = argv;
     const tasks = await withStore(argv, terminal, async (store) => {
-      const last = before === undefined ? undefined : requireTask(await store.control.taskHistory(before), before).task;
+      const id = before === undefined ? undefined : await fullId(store, before);
+      const last = id === undefined ? undefined : requireTask(await store.control.taskHistory(id), id).task;
       return store.control.listTasks({ limit, status, owner, requestId: request, before: last });
     });
     terminal.result(

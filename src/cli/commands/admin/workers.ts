@@ -16,17 +16,18 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../command.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { fleetNoteLines } from '../../status-view.ts';
 import { table } from '../../terminal.ts';
 import { drainAndWait } from '../../worker-drain.ts';
+import { listWorkers, withWorkerId } from '../../worker-ids.ts';
 import { conditionLines, factLines, noteLines } from '../../worker-view.ts';
 
-const PAGE_WORKERS = 1_000;
-
-const withId = (yargs: Argv<object>, describe = 'Worker ID') =>
-  gatewayFlags(yargs).positional('id', argument(describe));
+const withId = (
+  yargs: Argv<object>,
+  describe = 'Worker ID; a generated one can end after 4 of its hexadecimal digits',
+) => gatewayFlags(yargs).positional('id', argument(describe));
 
 /** Describes the limits of an invitation, or returns an empty string if it has none. */
 const limitsText = (owners: readonly string[] | null, slots: number | null): string =>
@@ -158,11 +159,12 @@ const revoke = gatewayCommand(
     withId(yargs)
       .epilogue('If the invitation is ephemeral, this revokes all its workers. To block only one, quarantine it.')
       .example('$0 admin workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
-  async ({ id }, { client, terminal, signal }) => {
-    const revoked = await client.revokeWorker(id, { signal });
+  async (argv, context) => {
+    const { client, terminal, signal } = context;
+    const revoked = await withWorkerId(argv.id, context, (id) => client.revokeWorker(id, { signal }));
     const cancelled = revoked.cancelled_invitation_id;
     terminal.result(revoked, [
-      `Worker ${id} is revoked${cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`}.`,
+      `Worker ${revoked.worker_id} is revoked${cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`}.`,
       ...(revoked.revoked_workers > 1
         ? [`The invitation was ephemeral, so all its ${revoked.revoked_workers} workers are revoked.`]
         : []),
@@ -175,13 +177,7 @@ const ls = gatewayCommand(
   'List workers with their state, slots and version',
   (yargs) => gatewayFlags(yargs).example('$0 admin workers ls --json', 'Print every field of every worker'),
   async (_argv, { client, terminal, signal }) => {
-    const all: ClusterWorker[] = [];
-    let cursor: string | undefined;
-    do {
-      const page = await client.workers({ limit: PAGE_WORKERS, cursor, signal });
-      all.push(...page.workers);
-      cursor = page.next_cursor;
-    } while (cursor !== undefined);
+    const all = await listWorkers({ client, signal });
     const rows = all.map((worker) => [
       worker.worker_id,
       worker.state,
@@ -220,11 +216,28 @@ const workerCommand = (
     `${name} <id>`,
     describe,
     (yargs) => withId(yargs).example(`$0 admin workers ${name} worker-1`, example),
-    async ({ id }, { client, terminal, signal }) => {
-      const worker = await client[method](id, { signal });
+    async (argv, context) => {
+      const { client, terminal, signal } = context;
+      const act = (id: string) => client[method](id, { signal });
+      const worker = await (method === 'quarantineWorker'
+        ? act(await idToBlock(argv.id, context))
+        : withWorkerId(argv.id, context, act));
       terminal.result({ success: true, worker }, linesOf(worker));
     },
   );
+
+/** Completes the ID for a quarantine, which also accepts an ID that no worker has yet. */
+async function idToBlock(given: string, context: GatewayContext): Promise<string> {
+  const { client, terminal, signal } = context;
+  try {
+    return (await withWorkerId(given, context, (id) => client.getWorker(id, { signal }))).worker_id;
+  } catch (thrown) {
+    const { code, message } = ZkraftError.from(thrown);
+    if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
+    terminal.note(`Blocking the ID in advance, because ${message}`);
+    return given;
+  }
+}
 
 function linesOf(worker: WorkerDetails): string[] {
   const { state, liveness, usage, speed } = worker;
@@ -266,10 +279,14 @@ const drain = gatewayCommand(
       .option('wait', { type: 'boolean', describe: 'Return only when the worker has no task' })
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
       .example('$0 admin workers drain worker-1 --wait', 'Wait until worker-1 is safe to stop'),
-  async ({ id, wait, timeout }, context) => {
+  async ({ id: given, wait, timeout }, context) => {
     const { client, terminal, signal } = context;
     if (wait) {
-      const worker = await drainAndWait(id, { timeoutMs: parseDurationMs(timeout ?? '1h', 'timeout') }, context);
+      const timeoutMs = parseDurationMs(timeout ?? '1h', 'timeout');
+      const { id, worker } = await withWorkerId(given, context, async (id) => ({
+        id,
+        worker: await drainAndWait(id, { timeoutMs }, context),
+      }));
       const lines = worker
         ? [
             `Worker ${id} has no task, and is safe to stop.`,
@@ -280,7 +297,7 @@ const drain = gatewayCommand(
       return;
     }
     if (timeout !== undefined) throw usageError('--timeout needs --wait', 'timeout');
-    const worker = await client.drainWorker(id, { signal });
+    const worker = await withWorkerId(given, context, (id) => client.drainWorker(id, { signal }));
     terminal.result({ success: true, worker }, linesOf(worker));
   },
 );
