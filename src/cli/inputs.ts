@@ -21,21 +21,24 @@ const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
 /** Enough for the keys of one change. */
 const STDIN_CHARS_MAX = 128 * 4096;
 
+/** Names a file by its flag. `paths` is the positional argument of the commands that read proofs. */
+const nameOf = (path: string, flag: string): string => (flag === 'paths' ? path : `--${flag} ${path}`);
+
 export async function readBytes(path: string, flag: string, bytesMax = KEY_BYTES_MAX): Promise<Uint8Array> {
   try {
     const stats = await stat(path);
     if (!stats.isFile())
-      throw new ZkraftError('file_invalid', `--${flag} ${path} is not a regular file`, { field: flag });
+      throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is not a regular file`, { field: flag });
     const { size } = stats;
     if (size > bytesMax) {
-      throw new ZkraftError('file_invalid', `--${flag} ${path} is ${size} bytes; the limit is ${bytesMax} bytes`, {
+      throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is ${size} bytes; the limit is ${bytesMax} bytes`, {
         field: flag,
       });
     }
     return new Uint8Array(await readFile(path));
   } catch (cause) {
     if (cause instanceof ZkraftError) throw cause;
-    throw new ZkraftError('file_not_found', `--${flag} ${path} cannot be read: ${(cause as Error).message}`, {
+    throw new ZkraftError('file_not_found', `${nameOf(path, flag)} cannot be read: ${(cause as Error).message}`, {
       field: flag,
       cause,
     });
@@ -51,7 +54,7 @@ export async function readJson(path: string, flag: string): Promise<unknown> {
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(content));
   } catch (thrown) {
     const reason = thrown instanceof SyntaxError ? describeJsonError(thrown) : 'it is not UTF-8 text';
-    throw new ZkraftError('file_invalid', `--${flag} ${path} is not JSON: ${reason}`, { field: flag });
+    throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is not JSON: ${reason}`, { field: flag });
   }
 }
 

@@ -18,7 +18,7 @@ const COLUMNS_MAX = 120;
 const EXAMPLE_MARGIN = 4;
 
 /** Flags that may be repeated, in addition to the settings whose values are lists. */
-const LIST_FLAGS = ['ids', 'l', 'include', 'metadata', 'header'];
+const LIST_FLAGS = ['ids', 'paths', 'l', 'include', 'metadata', 'header'];
 
 /** A word that is a number or contains a long one. It matches no name of a flag, such as `r1cs`. */
 const NUMERIC_WORD = /(?<=[\s,])(?:\W?\d|[^\s,]*\d{4})[^\s,]*/g;

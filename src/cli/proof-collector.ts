@@ -18,6 +18,7 @@ import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
 import { writeJson, writeOut } from './inputs.ts';
 import { usageError } from './options.ts';
+import { PROOF_INFO } from './saved-proofs.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
@@ -115,7 +116,8 @@ export class ProofCollector {
         if (task.status === 'completed') {
           const key = await this.#keyOf(task);
           await this.#verify(key, task, requested[i]);
-          await this.#save(taskId, { proof: task.proof, public: task.public_signals, verification_key: key });
+          const info = { circuit_id: task.circuit_id };
+          await this.#save(taskId, { verification_key: key, ...proofFiles(task, info) });
         }
         done += 1;
         progress.count(done, submitted.length, 'proofs');
@@ -161,7 +163,8 @@ export class ProofCollector {
     const results = await this.#readBatch(taskId, size, async (result) => {
       if (result.status !== 'completed') return;
       await this.#verify(key, result, requested[result.position]);
-      await this.#save(join(taskId, String(result.position)), { proof: result.proof, public: result.public_signals });
+      const info = { circuit_id: batch.circuit_id, batch_size: size };
+      await this.#save(join(taskId, String(result.position)), proofFiles(result, info));
     });
     const unproved = results.filter((result) => result.status !== 'completed');
     const completed = results.length - unproved.length;
@@ -318,6 +321,12 @@ export class ProofCollector {
     });
   }
 }
+
+const proofFiles = (result: Task | BatchResult, info: object) => ({
+  [PROOF_INFO]: info,
+  proof: result.proof,
+  public: result.public_signals,
+});
 
 type Outcome = Pick<Task, 'task_id' | 'status' | 'error' | 'fault' | 'leaf_index'>;
 

@@ -1,108 +1,388 @@
-/** Reads the directories that `zkraft submit` and `zkraft prove` write. */
-import { existsSync } from 'node:fs';
-import { open, readdir } from 'node:fs/promises';
-import { basename, join, resolve } from 'node:path';
+/**
+ * Finds and reads the proofs that `zkraft submit` and `zkraft prove` write. The files can come from an attacker, so
+ * nothing that they say about themselves may make a check weaker.
+ */
+import { createReadStream, existsSync } from 'node:fs';
+import { readdir, realpath, stat } from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { calldataToJson, toCalldata, ZkraftError } from '../common/index.ts';
+import { calldataToJson, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
 import { readJson } from './inputs.ts';
 
-/** A saved result, which is not validated. If its item failed, `proof` is undefined. */
+/** A saved proof, which is not validated. */
 export interface SavedProof {
   readonly proof: ProofLike;
   readonly publicSignals: readonly IntegerLike[];
-  /** The directory, line or array element that holds the result. */
+  /** The directory, line or array element that holds the proof. */
   readonly place: string;
+  /** The file with the key that was saved with the proof. It may not exist. */
+  readonly keyPath: string;
+  /** The circuit that the files name, if any. */
+  readonly circuitId: unknown;
   /** The part of all results that precedes this one, from 0 to 1. */
   readonly fraction: number;
 }
 
-interface SavedProofs {
-  readonly results: AsyncIterable<SavedProof>;
-  /** The number of results that the directory should have, as far as its files show. */
-  readonly expected: number;
+/** A result as the files have it. If it has no proof, it has an error. */
+interface SavedResult extends Omit<SavedProof, 'proof' | 'publicSignals' | 'keyPath'> {
+  readonly json: unknown;
+  readonly keyPath?: string;
 }
+
+/** The name, without `.json`, of the file beside a `proof.json` that has `circuit_id` and, in a batch, `batch_size`. */
+export const PROOF_INFO = 'proof-info';
+
+export const PATHS_ARGUMENT = {
+  type: 'string',
+  array: true,
+  describe: 'Directories or files that zkraft submit or zkraft prove wrote',
+} as const;
 
 const KEY_FILE = 'verification_key.json';
-const POSITION = /^\d+$/;
+const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
+/** Files that accompany proofs and hold none. */
+const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
+/** Files that an interrupted command leaves behind. */
+const UNFINISHED_FILE = /^retry-[0-9a-f]{16}\.jsonl$|\.(part|tmp)$/;
+/** The directories to which `--restart` moves a job. */
+const REPLACED_JOB = /^previous(-\d+|\.partial)$/;
+const POSITION = /^(0|[1-9]\d*)$/;
+const LINE_CHARS_MAX = 2 * 1024 * 1024;
+const PATHS_SHOWN_MAX = 10;
 
-/** Returns the path of a directory's verification key. The items of a batch share the key in their parent. */
-export function savedKeyPath(directory: string): string {
-  const own = join(directory, KEY_FILE);
-  return POSITION.test(basename(resolve(directory))) && !existsSync(own) ? join(directory, '..', KEY_FILE) : own;
+/** The proofs under some paths. The counts are complete once `read` has ended. */
+export class SavedProofs {
+  readonly counts = { proofs: 0, unproved: 0, missing: 0 };
+  /** The files with proofs, by identity. */
+  readonly #files = new Map<string, string>();
+  /** The files and directories that are not read, by identity. */
+  readonly #skipped = new Map<string, string>();
+  /** The results of `#list` and `#search`, by the real path of the directory. */
+  readonly #listed = new Map<string, boolean>();
+  readonly #searched = new Map<string, boolean>();
+  /** Descriptions of the first jobs and batches that lack proofs. */
+  readonly #lacks: string[] = [];
+  #lackCount = 0;
+  #publicPath: string | undefined;
+  readonly #signal: AbortSignal;
+
+  private constructor(signal: AbortSignal) {
+    this.#signal = signal;
+  }
+
+  /** Searches `paths` and their subdirectories. Rejects if one of `paths` holds no proof. */
+  static async find(paths: readonly string[], signal: AbortSignal): Promise<SavedProofs> {
+    const saved = new SavedProofs(signal);
+    for (const path of paths) {
+      if (await saved.#add(path).catch(unreadable(path))) continue;
+      const remedy =
+        basename(path) === KEY_FILE
+          ? 'to verify with this key, pass it with --vkey'
+          : 'name the --out of zkraft submit or zkraft prove';
+      throw new ZkraftError('file_not_found', `${path} holds no proof`, { field: 'paths', remedy });
+    }
+    return saved;
+  }
+
+  /** Returns the proof of `--proof` and `--public`. */
+  static ofFiles(proofPath: string, publicPath: string, signal: AbortSignal): SavedProofs {
+    const saved = new SavedProofs(signal);
+    saved.#files.set(proofPath, proofPath);
+    saved.#publicPath = publicPath;
+    return saved;
+  }
+
+  /** Yields each proof once. Rejects with `file_invalid` if a file is damaged, or if no result has a proof. */
+  async *read(): AsyncGenerator<SavedProof> {
+    let done = 0;
+    for (const path of this.#files.values()) {
+      const savedKey = savedKeyPath(dirname(path));
+      let unproved = 0;
+      for await (const { json, fraction, ...origin } of this.#resultsIn(path)) {
+        this.#signal.throwIfAborted();
+        const { proof, public_signals: publicSignals } = checkResult(json, origin.place);
+        if (proof === undefined) {
+          unproved += 1;
+          continue;
+        }
+        this.counts.proofs += 1;
+        yield { proof, publicSignals, keyPath: savedKey, fraction: (done + fraction) / this.#files.size, ...origin };
+      }
+      this.counts.unproved += unproved;
+      if (unproved > 0) this.#noteLack(`${path} has ${plural(unproved, 'result')} without a proof`);
+      done += 1;
+    }
+    if (this.counts.proofs === 0)
+      throw malformed(`no result in these files has a proof${this.lack ? `: ${this.lack}` : ''}`);
+  }
+
+  /** Says which proofs are lacking. Undefined if there are none. */
+  get lack(): string | undefined {
+    if (this.#lackCount === 0) return undefined;
+    const more = this.#lackCount - this.#lacks.length;
+    return this.#lacks.join(', and ') + (more > 0 ? `, with ${plural(more, 'more such fault')}` : '');
+  }
+
+  /** The number of files and directories that are not read, and the first of them. */
+  get skipped(): { readonly count: number; readonly paths: readonly string[] } {
+    const paths = [...this.#skipped].filter(([id]) => !this.#files.has(id) && !this.#searched.has(id));
+    return { count: paths.length, paths: paths.slice(0, PATHS_SHOWN_MAX).map(([, path]) => path) };
+  }
+
+  /** Names what is not read, in one line or none. */
+  get skippedLines(): string[] {
+    const { count, paths } = this.skipped;
+    const more = count > paths.length ? ` and ${count - paths.length} more` : '';
+    return count === 0 ? [] : [printable(`Not read: ${paths.join(', ')}${more}`)];
+  }
+
+  /** Adds a path that the user named. Returns whether it holds proofs. */
+  async #add(path: string): Promise<boolean> {
+    if ((await stat(path)).isDirectory()) return await this.#search(path);
+    // A pattern such as `job/*` also names these files. Each stands for its directory, so that the job is checked as a whole.
+    const name = basename(path);
+    const isCompanion = COMPANION_FILES.includes(name) || UNFINISHED_FILE.test(name);
+    if (isCompanion) return await this.#list(dirname(path));
+    this.#files.set(await identityOf(path), path);
+    return true;
+  }
+
+  /** Adds the proofs in a directory and its subdirectories. Returns whether there are any. */
+  async #search(directory: string): Promise<boolean> {
+    const id = await realpath(directory);
+    const known = this.#searched.get(id);
+    if (known !== undefined) return known;
+    // A symbolic link can lead back to this directory.
+    this.#searched.set(id, false);
+    let hasProofs = await this.#list(directory);
+    for (const name of await namesIn(directory)) {
+      const path = join(directory, name);
+      if (REPLACED_JOB.test(name) || !(await isDirectory(path))) continue;
+      if (await this.#search(path)) hasProofs = true;
+    }
+    this.#searched.set(id, hasProofs);
+    return hasProofs;
+  }
+
+  /** Adds the files of a directory, and its items if it is a batch. Returns whether it holds proofs. */
+  async #list(directory: string): Promise<boolean> {
+    this.#signal.throwIfAborted();
+    const id = await realpath(directory);
+    const known = this.#listed.get(id);
+    if (known !== undefined) return known;
+    const names = await namesIn(directory);
+    // Public signals without their proof are reported when the proof is read.
+    const files = PROOF_FILES.filter(
+      (name) => names.includes(name) || (name === 'proof.json' && names.includes('public.json')),
+    );
+    for (const name of files) this.#files.set(join(id, name), join(directory, name));
+    const items: string[] = [];
+    for (const name of names) {
+      const path = join(directory, name);
+      if (files.includes(name) || COMPANION_FILES.includes(name)) continue;
+      if (isBatchItem(path)) items.push(path);
+      else if (REPLACED_JOB.test(name) || !(await isDirectory(path))) this.#skipped.set(join(id, name), path);
+    }
+    if (items.length > 0) await this.#addBatch(directory, items);
+    const isUnstartedJob = names.includes('job.json') && !names.includes('results.jsonl');
+    if (isUnstartedJob) this.#noteMissing(directory, 0, (await readJob(directory)).rowCount ?? 0);
+    const hasProofs = files.length + items.length > 0 || isUnstartedJob;
+    this.#listed.set(id, hasProofs);
+    return hasProofs;
+  }
+
+  /** Adds the items of a batch, which are in ascending order, and counts those that it lacks. */
+  async #addBatch(directory: string, items: readonly string[]): Promise<void> {
+    const last = items.at(-1) as string;
+    const sizeMin = Number(basename(last)) + 1;
+    const infoPath = join(items[0] as string, `${PROOF_INFO}.json`);
+    const size = countOf((await readOptional(infoPath)).batch_size, `batch_size in ${infoPath}`) ?? sizeMin;
+    if (size < sizeMin) throw malformed(`${last} is not an item of its batch, which has ${plural(size, 'item')}`);
+    // Symbolic links can give one item several positions.
+    const ids = new Set<string>();
+    for (const item of items) {
+      const path = join(item, 'proof.json');
+      const id = await identityOf(path);
+      ids.add(id);
+      this.#files.set(id, path);
+    }
+    this.#noteMissing(directory, ids.size, size);
+  }
+
+  #noteMissing(path: string, present: number, expected: number): void {
+    const missing = expected - present;
+    this.counts.missing += missing;
+    if (missing > 0) this.#noteLack(`${path} is incomplete: it lacks ${missing} of ${plural(expected, 'result')}`);
+  }
+
+  #noteLack(text: string): void {
+    this.#lackCount += 1;
+    if (this.#lacks.length < PATHS_SHOWN_MAX) this.#lacks.push(text);
+  }
+
+  async *#resultsIn(path: string): AsyncGenerator<SavedResult> {
+    const directory = dirname(path);
+    if (this.#publicPath !== undefined) {
+      const json = { proof: await readJson(path, 'proof'), public_signals: await readJson(this.#publicPath, 'public') };
+      yield { json, place: path, circuitId: undefined, fraction: 0 };
+    } else if (basename(path) === 'proof.json') {
+      const proof = await readJson(path, 'paths');
+      const json = { proof, public_signals: await readJson(join(directory, 'public.json'), 'paths') };
+      const { circuit_id: circuitId } = await readOptional(join(directory, `${PROOF_INFO}.json`));
+      yield { json, place: directory, circuitId, fraction: 0 };
+    } else if (/\.(jsonl|ndjson)$/.test(path)) yield* this.#resultsInLines(path);
+    else yield* resultsInDocument(path);
+  }
+
+  /** Reads JSON Lines. If the results have row numbers, as those of a job do, the numbers must ascend. */
+  async *#resultsInLines(path: string): AsyncGenerator<SavedResult> {
+    const job = basename(path) === 'results.jsonl' ? await readJob(dirname(path)) : {};
+    // `zkraft prove --indices` writes that file, and only for the membership circuit.
+    const circuitId = basename(path) === 'proofs.ndjson' ? 'merkle' : job.circuitId;
+    let count = 0;
+    let lastRow = -1;
+    let hasRows = false;
+    for await (const { json, fraction } of jsonLines(path)) {
+      count += 1;
+      const place = `line ${count} of ${path}`;
+      const given = countOf(Object(json).row, `the row in ${place}`);
+      if (count === 1) hasRows = given !== undefined;
+      if (hasRows !== (given !== undefined)) throw malformed(`only one of line 1 and ${place} has a row`);
+      const row = given ?? count - 1;
+      if (row <= lastRow) {
+        throw malformed(
+          `${place} has row ${row} after row ${lastRow}, but each row must appear once, in ascending order`,
+        );
+      }
+      if (row >= (job.rowCount ?? Number.POSITIVE_INFINITY)) {
+        throw malformed(
+          `${place} has row ${row}, but the job has only ${plural(job.rowCount ?? 0, 'row')}, numbered from 0`,
+        );
+      }
+      lastRow = row;
+      yield { json, place, circuitId, fraction };
+    }
+    this.#noteMissing(path, count, job.rowCount ?? lastRow + 1);
+  }
 }
 
-/**
- * Returns the results of a batch or a job, or undefined if the directory holds one `proof.json`. Rejects if it holds no
- * proofs, or those of several commands.
- */
-export async function findSavedProofs(directory: string): Promise<SavedProofs | undefined> {
-  const remedy = 'name the --out of zkraft prove or of a job, or the directory of one task in the --out of submit';
-  const names = await readdir(directory).catch(({ code }: NodeJS.ErrnoException) => {
-    const message = `${directory} cannot be read as a directory (${code})`;
-    throw new ZkraftError('file_not_found', message, { field: 'directory', remedy });
-  });
-  const files = names.filter((name) => /^(proof\.json|proofs\.(nd)?json|results\.jsonl)$/.test(name));
-  const positions = names.filter((name) => POSITION.test(name)).sort((a, b) => Number(a) - Number(b));
-  const kinds = [...files, ...(positions.length > 0 ? ['numbered directories'] : [])];
-  if (kinds.length > 1) {
-    const message = `${directory} holds ${kinds.join(' and ')}, which can have different keys`;
-    throw new ZkraftError('file_invalid', message, { field: 'directory', remedy: 'move all but one of them away' });
+/** Reads a key from its own file, or from the output of `zkraft prove --bundle`. */
+export async function readSavedKey(path: string): Promise<unknown> {
+  if (!existsSync(path)) {
+    throw new ZkraftError('file_not_found', printable(`the key ${path} does not exist`), {
+      field: 'vkey',
+      remedy: 'pass a key that you trust with --vkey',
+    });
   }
-  const [file] = files;
-  if (file === 'proof.json') return undefined;
-  if (file !== undefined) {
-    const isJob = file === 'results.jsonl' && names.includes('job.json');
-    const { row_count: expected = 0 } = isJob ? Object(await readJson(join(directory, 'job.json'), 'directory')) : {};
-    return { results: (file === 'proofs.json' ? inBundle : inLines)(join(directory, file)), expected };
-  }
-  if (positions.length > 0) {
-    const results = inDirectories(positions.map((position) => join(directory, position)));
-    return { results, expected: Number(positions.at(-1)) + 1 };
-  }
-  throw new ZkraftError('file_not_found', `${directory} holds no proof`, { field: 'directory', remedy });
+  const json = await readJson(path, 'paths');
+  return Object(json).verification_key ?? json;
 }
 
-function savedProof(result: unknown, place: string, fraction: number): SavedProof {
-  const { proof, public_signals: publicSignals, calldata, error } = Object(result);
+/** Replaces control characters, with which the name of a file could imitate other output. */
+export const printable = (text: string): string => text.replace(/\p{C}/gu, '?');
+
+const malformed = (message: string, remedy?: string) =>
+  new ZkraftError('file_invalid', printable(message), { field: 'paths', remedy });
+
+const unreadable = (path: string) => (cause: unknown) => {
+  if (cause instanceof ZkraftError) throw cause;
+  const message = `${(cause as NodeJS.ErrnoException).path ?? path} cannot be read (${systemCodeOf(cause)})`;
+  throw new ZkraftError('file_not_found', printable(message), { field: 'paths', cause });
+};
+
+/** Identifies a file by its directory and name. A link to another file is not that file, because its companions differ. */
+const identityOf = async (path: string): Promise<string> => join(await realpath(dirname(path)), basename(path));
+
+const isDirectory = async (path: string): Promise<boolean> =>
+  (await stat(path).catch(() => undefined))?.isDirectory() ?? false;
+
+/** Lists a directory. Shorter names come first, so that numbers ascend. */
+const namesIn = async (directory: string): Promise<string[]> =>
+  (await readdir(directory)).sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
+
+/** Whether a directory is an item of a batch. Such items are numbered, and share the key in their parent. */
+const isBatchItem = (directory: string): boolean =>
+  POSITION.test(basename(resolve(directory))) &&
+  existsSync(join(directory, 'proof.json')) &&
+  !existsSync(join(directory, KEY_FILE));
+
+const savedKeyPath = (directory: string): string => join(directory, isBatchItem(directory) ? '..' : '', KEY_FILE);
+
+const readOptional = async (path: string): Promise<Record<string, unknown>> =>
+  existsSync(path) ? Object(await readJson(path, 'paths')) : {};
+
+async function readJob(directory: string): Promise<{ rowCount?: number | undefined; circuitId?: unknown }> {
+  const path = join(directory, 'job.json');
+  const { row_count: rowCount, circuit_id: circuitId } = await readOptional(path);
+  return { rowCount: countOf(rowCount, `row_count in ${path}`), circuitId };
+}
+
+function countOf(value: unknown, name: string): number | undefined {
+  if (value === undefined || (Number.isSafeInteger(value) && (value as number) >= 0))
+    return value as number | undefined;
+  throw malformed(`${name} is not a non-negative integer`);
+}
+
+/** Returns a result, which has either a proof or an error. */
+function checkResult(json: unknown, place: string) {
+  const result = Object(json);
+  const { proof, public_signals: publicSignals, calldata, error, link } = result;
+  if (link !== undefined) {
+    throw malformed(
+      `${place} is a link of a transition chain`,
+      'check the chain with zkraft trees verify --chain FILE --depth N',
+    );
+  }
+  if ((proof ?? error) === undefined) {
+    const remedy = 'for a proof whose public signals are in another file, use --proof and --public';
+    throw malformed(`${place} is not a JSON object with a proof or an error`, remedy);
+  }
   if (calldata !== undefined && !isDeepStrictEqual(calldata, calldataToJson(toCalldata(proof, publicSignals)))) {
-    throw new ZkraftError('file_invalid', `the calldata in ${place} differs from its proof`, { field: 'directory' });
+    throw malformed(`the calldata in ${place} differs from its proof`);
   }
-  if ((proof ?? error) !== undefined) return { proof, publicSignals, place, fraction };
-  throw new ZkraftError('file_invalid', `${place} is not a JSON object with a proof or an error`, {
-    field: 'directory',
-  });
+  return result;
 }
 
-async function* inDirectories(directories: readonly string[]): AsyncGenerator<SavedProof> {
-  for (const [i, directory] of directories.entries()) {
-    const proof = await readJson(join(directory, 'proof.json'), 'proof');
-    const signals = await readJson(join(directory, 'public.json'), 'public');
-    yield savedProof({ proof, public_signals: signals }, directory, i / directories.length);
+/** Reads the output of `zkraft prove --bundle`, or one task as `zkraft tasks show --json` prints it. */
+async function* resultsInDocument(path: string): AsyncGenerator<SavedResult> {
+  const json = Object(await readJson(path, 'paths'));
+  const { proof, proofs, circuit_id: circuitId } = json;
+  if (proof !== undefined || !Array.isArray(proofs)) yield { json, place: path, circuitId, fraction: 0 };
+  if (!Array.isArray(proofs)) return;
+  // A bundle includes its key, so that it can be sent alone.
+  const key = existsSync(savedKeyPath(dirname(path))) ? {} : { keyPath: path };
+  for (const [i, result] of proofs.entries()) {
+    yield { json: result, place: `proofs[${i}] of ${path}`, circuitId, fraction: i / proofs.length, ...key };
   }
 }
 
-async function* inBundle(path: string): AsyncGenerator<SavedProof> {
-  const results = [Object(await readJson(path, 'proof')).proofs].flat();
-  for (const [i, result] of results.entries()) yield savedProof(result, `proofs[${i}] of ${path}`, i / results.length);
-}
-
-async function* inLines(path: string): AsyncGenerator<SavedProof> {
-  await using file = await open(path).catch(({ code }: NodeJS.ErrnoException) => {
-    throw new ZkraftError('file_not_found', `${path} cannot be read (${code})`, { field: 'directory' });
-  });
-  const { size } = await file.stat();
+/** Yields the value of each line, and the part of the file that precedes it. */
+async function* jsonLines(path: string): AsyncGenerator<{ json: unknown; fraction: number }> {
   let number = 0;
   let offset = 0;
-  for await (const line of file.readLines()) {
-    let result: unknown;
-    try {
-      result = JSON.parse(line);
-    } catch {
-      // `savedProof` reports the line.
+  let rest = '';
+  try {
+    const stats = await stat(path);
+    if (!stats.isFile()) throw malformed(`${path} is not a regular file`);
+    const parse = (line: string) => {
+      const fraction = offset / stats.size;
+      number += 1;
+      offset += line.length + 1;
+      try {
+        return { json: JSON.parse(line), fraction };
+      } catch {
+        throw malformed(`line ${number} of ${path} is not JSON`);
+      }
+    };
+    for await (const chunk of createReadStream(path, 'utf8')) {
+      const lines = (rest + chunk).split('\n');
+      rest = lines.pop() as string;
+      for (const line of lines) yield parse(line);
+      if (rest.length > LINE_CHARS_MAX) throw malformed(`line ${number + 1} of ${path} is too long for a proof`);
     }
-    number += 1;
-    yield savedProof(result, `line ${number} of ${path}`, offset / size);
-    offset += line.length + 1;
+    if (rest !== '') yield parse(rest);
+  } catch (cause) {
+    unreadable(path)(cause);
   }
 }

@@ -36,6 +36,7 @@ export {
   decodeProofUnchecked,
   encodeWtns,
   openZkey,
+  parsePublicSignals,
   parseR1cs,
   parseVerificationKey,
   parseWtns,

@@ -131,7 +131,27 @@ describe('registered circuits', () => {
     const args = ['calldata', '--proof', 'proof.json', '--public', 'public.json'];
     const { stdout } = succeeded(await zkraft(args, {}, join(dir, taskId)));
     assert.equal(stdout, `${expected}\n`);
+    assert.equal((await runLocally(`calldata ${taskId}`)).stdout, `${expected}\n`);
     assert.deepEqual((await cli(`calldata --task ${taskId}`)).arguments, JSON.parse(`[${expected}]`));
+  });
+
+  it("verify does not take a registered circuit's first signal for a root", async () => {
+    assert.match((await callCli(['verify', taskId, '--root', '42'], {}, dir)).stderr, /another circuit/);
+  });
+
+  it("a tree's name stands for its circuit, but only in commands that change nothing", async () => {
+    for (const name of ['allow', 'product', 'merkle-5']) await client.createTree({ name, depth: 4 });
+    await client.createTree({ name: 'group', kind: 'lean' });
+    for (const command of ['show', 'verifier', 'export --out allow']) {
+      assert.equal((await cli(`circuits ${command} allow`)).circuit_id, 'merkle-4');
+    }
+    assert.equal((await run('circuits vkey allow')).stdout, (await run('circuits vkey merkle-4')).stdout);
+    assert.equal((await cli('circuits show product')).circuit_id, 'product');
+    const version = (await cli('circuits show allow')).circuit_version;
+    for (const args of ['suspend allow', 'show group', 'show merkle-5', `show product --circuit-version ${version}`]) {
+      const { stderr } = await callCli(['circuits', ...args.split(' '), '--url', network.gatewayUrl]);
+      assert.match(stderr, /\[circuit_not_found\]/, args);
+    }
   });
 
   it('circuits export writes the registered files and the Solidity verifier that snarkjs generates', async () => {

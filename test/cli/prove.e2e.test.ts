@@ -25,9 +25,9 @@ describe('zkraft prove and verify', () => {
     const { signals } = files;
     assert.equal(signals.length, 2);
     assert.equal(signals[1], '7');
-    const run = await zkraft(files.verifyArgs());
+    const run = await zkraft([...files.verifyArgs(), '--external-hash', '7']);
     assert.equal(run.code, 0, run.stdout);
-    assert.deepEqual(run.json(), { success: true, valid: true });
+    assert.deepEqual([run.json().valid, run.json().public_signals], [true, signals]);
   });
 
   it('zkraft prove generates a valid proof for a custom circuit from a zkey, witness calculator and inputs', async () => {
@@ -35,6 +35,8 @@ describe('zkraft prove and verify', () => {
     const run = await callCli(files.proveArgs());
     assert.equal(run.code, 0, run.stdout + run.stderr);
     assert.equal((run.json().public_signals as string[])[0], input.root);
+    const asMerkle = await callCli(['verify', files.pathOf('generic'), '--root', String(input.root)]);
+    assert.match(asMerkle.stderr, /another circuit/);
     await files.assertWrittenProof([input.root, '0']);
   });
 

@@ -1,12 +1,13 @@
-/** Tests `zkraft verify` with files from other tools and with insecure keys. */
+/** Tests `zkraft verify` and `zkraft calldata` with saved, forged and foreign files, and with insecure keys. */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
+import { formatCalldata, toCalldata } from '../../src/common/index.ts';
 import { callCli } from '../support/cli.ts';
 import { forge } from '../support/forged-proofs.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
-import { simulatedKey } from '../support/simulated-proofs.ts';
+import { type SimulatedKey, simulatedKey } from '../support/simulated-proofs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('verify');
@@ -27,14 +28,65 @@ function verifyArgs(changes: object = {}): string[] {
   return ['verify', ...flags];
 }
 
-/** Writes a directory of JSON files, or of JSON Lines for such a name, and verifies `path` in it. */
-function verifyDirectory(name: string, files: Record<string, unknown>, path = '', ...flags: string[]) {
-  for (const [file, value] of Object.entries({ 'verification_key.json': key, ...files })) {
+/** Writes a directory of JSON files, or of JSON Lines for such a name. */
+function write(name: string, files: Record<string, unknown>): void {
+  for (const [file, value] of Object.entries(files)) {
     const lines = /\.(jsonl|ndjson)$/.test(file) ? [value].flat() : [value];
     mkdirSync(dirname(join(dir, name, file)), { recursive: true });
     writeFileSync(join(dir, name, file), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
   }
+}
+
+/** Writes a directory with a key, and verifies `path` in it. */
+function verifyDirectory(name: string, files: Record<string, unknown>, path = '', ...flags: string[]) {
+  write(name, { 'verification_key.json': key, ...files });
   return callCli(['verify', join(dir, name, path), ...flags]);
+}
+
+/** Runs a command in the test's directory, and expands a final `/*` as a shell does. */
+const runInDir = (command: string) =>
+  callCli(
+    command.split(' ').flatMap((word) => {
+      const parent = word.slice(0, -2);
+      return word.endsWith('/*') ? readdirSync(join(dir, parent)).map((name) => join(parent, name)) : word;
+    }),
+    {},
+    dir,
+  );
+
+const [merkle, otherMerkle, sparse] = [simulatedKey(random, 2), simulatedKey(random, 2), simulatedKey(random, 5)];
+
+function resultOf(circuit: SimulatedKey, ...signals: number[]) {
+  const { proof, publicSignals } = circuit.prove(random, signals.map(BigInt));
+  return { proof, public_signals: publicSignals };
+}
+
+/** Writes one proof as `zkraft submit` does. The item of a batch has its key in the parent directory. */
+function writeProof(name: string, circuit: SimulatedKey, signals: number[], info: object = {}): void {
+  const { proof, public_signals } = resultOf(circuit, ...signals);
+  write(name, {
+    'proof.json': proof,
+    'public.json': public_signals,
+    'proof-info.json': { circuit_id: 'merkle-4', ...info },
+    [`${'batch_size' in info ? '../' : ''}verification_key.json`]: circuit.key,
+  });
+}
+
+function writeJob(name: string, rows: (number | undefined)[], rowCount: unknown, root = 7): void {
+  const result = resultOf(merkle, root, 1);
+  write(name, {
+    'results.jsonl': rows.map((row) => ({ row, ...result })),
+    'job.json': { circuit_id: 'merkle-4', row_count: rowCount },
+    'verification_key.json': merkle.key,
+  });
+}
+
+async function assertRuns(cases: readonly (readonly [command: string, code: number, output: RegExp])[]) {
+  for (const [command, code, output] of cases) {
+    const finished = await runInDir(command);
+    assert.match(finished.stdout + finished.stderr, output, command);
+    assert.equal(finished.code, code, command);
+  }
 }
 
 describe('zkraft verify DIRECTORY', () => {
@@ -43,7 +95,7 @@ describe('zkraft verify DIRECTORY', () => {
   it("the command names the directory's key, and --vkey replaces it", async () => {
     const files = { 'proof.json': proof, 'public.json': [], 'other.json': simulatedKey(random, 0).key };
     const own = await verifyDirectory('one', files);
-    assert.equal(own.stdout, 'The proof verifies.\n');
+    assert.match(own.stdout, /^The proof verifies/);
     assert.match(own.stderr, /key in \S+one.verification_key\.json.*--vkey/);
     assert.equal((await verifyDirectory('one', files, '', '--vkey', join(dir, 'one/other.json'))).code, 3);
   });
@@ -65,9 +117,13 @@ describe('zkraft verify DIRECTORY', () => {
         [{ 'proofs.ndjson': [good, bad, ...Array(70).fill(good)] }, 3, /line 2 of .* does NOT/],
         [{ 'proofs.json': { proofs: [good, bad] } }, 3, /proofs\[1\] of .* does NOT/],
         [{ 'results.jsonl': [{ ...good, calldata: [] }] }, 2, /calldata in line 1 .* differs/],
-        [{ 'proof.json': proof, '2/proof.json': bad?.proof }, 2, /proof.json and numbered directories/],
+        [{ 'proof.json': proof, 'public.json': [], 'proofs.ndjson': [bad] }, 3, /line 1 of .* does NOT/],
+        [{ 'proofs.json': { ...bad, proofs: [good] } }, 3, /proofs.json does NOT/],
+        [{ 'proofs.ndjson': [good], 'task/public.json': [] }, 2, /task.proof.json cannot be read/],
+        [{ 'results.jsonl': [{ ...good, link: {} }] }, 2, /zkraft trees verify/],
+        [{ 'results.jsonl': ['x'.repeat(3_000_000)] }, 2, /line 1 .* too long/],
         [{ 'results.jsonl': [failed] }, 2, /no result in .* has a proof/],
-        [{ 'task/proof.json': proof }, 2, /holds no proof.*one task/s],
+        [{ 'task/other.json': proof }, 2, /holds no proof/],
       ] as const
     ).entries()) {
       const run = await verifyDirectory(`many-${i}`, files);
@@ -85,6 +141,163 @@ describe('zkraft verify DIRECTORY', () => {
       const run = await verifyDirectory(`rows-${rows}`, files, '', '--json');
       const result = JSON.parse(run.stdout);
       assert.deepEqual([run.code, result.success, result.valid], [code, success, true]);
+    }
+  });
+});
+
+describe('several paths', () => {
+  writeProof('out/a', merkle, [7, 1]);
+  writeProof('out/b', otherMerkle, [8, 2]);
+  for (const i of [0, 1]) writeProof(`out/batch/${i}`, merkle, [7, 3 + i], { batch_size: 2 });
+  writeJob('out/job', [0, 1, 2], 3);
+
+  it('each proof is verified once, with its own key, however the paths overlap', async () => {
+    symlinkSync('..', join(dir, 'out/a/loop'));
+    for (const paths of ['out', 'out/*', 'out/job/* out/batch/* out/b/* out/batch/1 ./out/a/proof.json out/a']) {
+      const { proofs, roots, skipped } = (await runInDir(`verify ${paths} --json`)).json();
+      assert.deepEqual(
+        [proofs, new Set(roots as object[]), skipped],
+        [
+          7,
+          new Set([
+            { root: '7', proofs: 6 },
+            { root: '8', proofs: 1 },
+          ]),
+          undefined,
+        ],
+      );
+    }
+    await assertRuns([
+      ['verify out/job/results.jsonl', 0, /Verified 3 proofs.\n {2}3 proofs for the root 7\n/],
+      ['verify out --vkey out/a/verification_key.json', 3, /out.b does NOT/],
+    ]);
+  });
+
+  it('a path without a proof is an error, and whatever is not read is named', async () => {
+    write('keys', { 'verification_key.json': merkle.key });
+    writeJob('restarted', [0], 1);
+    writeJob('restarted/previous-1', [0], 1, 6);
+    write('restarted', { 'copy\n.tmp': {} });
+    await assertRuns([
+      ['verify out missing', 2, /missing cannot be read/],
+      ['verify out keys', 2, /keys holds no proof/],
+      ['verify out keys/*', 2, /holds no proof.*--vkey/s],
+      ['verify restarted --root 7', 0, /Not read: restarted.copy\?.tmp, restarted.previous-1\n/],
+      ['verify restarted/*', 0, /Verified 2 proofs.*Not read: restarted.copy\?.tmp\n/s],
+    ]);
+  });
+
+  it("a link to another directory's proof is verified with the signals beside the link", async () => {
+    write('linked', { 'public.json': ['666', '1'], 'verification_key.json': merkle.key });
+    symlinkSync('../out/a/proof.json', join(dir, 'linked/proof.json'));
+    await assertRuns([['verify linked out/a', 3, /linked does NOT/]]);
+  });
+
+  it('a bundle needs no other file, and a printed task needs only a key', async () => {
+    write('alone', {
+      'proofs.json': { circuit_id: 'merkle-4', verification_key: merkle.key, proofs: [resultOf(merkle, 7, 1)] },
+      'task.json': { circuit_id: 'merkle-4', ...resultOf(merkle, 7, 2) },
+    });
+    await assertRuns([
+      ['verify alone/proofs.json', 0, /root = 7/],
+      ['verify alone/task.json', 2, /does not exist.*--vkey/s],
+      ['verify alone/task.json --vkey out/a/verification_key.json', 0, /externalHash = 2/],
+    ]);
+  });
+
+  it('a repeated or foreign row or item is rejected, and a missing one is reported', async () => {
+    writeJob('replaced', [0, 0, 2], 3);
+    writeJob('added', [0, 1, 2, 1], 3);
+    writeJob('beyond', [0, 1, 3], 3);
+    writeJob('unnumbered', [0, undefined, 2], 3);
+    writeJob('text', [0], '3');
+    writeJob('gap', [0, 2], undefined);
+    write('unstarted', { 'job.json': { row_count: 4 } });
+    writeProof('short/0', merkle, [7, 1], { batch_size: 3 });
+    symlinkSync('0', join(dir, 'short/1'));
+    writeProof('long/1', merkle, [7, 1], { batch_size: 1 });
+    await assertRuns([
+      ['verify replaced', 2, /line 2 .* row 0 after row 0/],
+      ['verify added/results.jsonl', 2, /line 4 .* row 1 after row 2/],
+      ['verify beyond', 2, /line 3 .* only 3 rows/],
+      ['verify unnumbered', 2, /line 2 .* has a row/],
+      ['verify text', 2, /row_count/],
+      ['verify gap', 1, /lacks 1 of 3/],
+      ['verify out/b unstarted', 1, /unstarted.* lacks 4 of 4/],
+      ['verify short/*', 1, /lacks 2 of 3/],
+      ['verify long', 2, /not an item/],
+    ]);
+  });
+
+  it('calldata prints a line for each proof, and exits with 1 if one is missing', async () => {
+    const results = [resultOf(merkle, 7, 1), resultOf(merkle, 7, 2)];
+    const expected = results.map(
+      ({ proof, public_signals }) => `${formatCalldata(toCalldata(proof, public_signals))}\n`,
+    );
+    for (const [rowCount, code] of [
+      [2, 0],
+      [3, 1],
+    ]) {
+      write('calls', { 'results.jsonl': results, 'job.json': { row_count: rowCount } });
+      const finished = await runInDir('calldata calls');
+      assert.deepEqual([finished.stdout, finished.code], [expected.join(''), code]);
+    }
+  });
+});
+
+describe('public signals', () => {
+  writeProof('member', merkle, [7, 9]);
+  const files = '--vkey member/verification_key.json --proof member/proof.json --public member/public.json';
+
+  it('--root and --external-hash must match every proof', async () => {
+    write('late', {
+      'proofs.ndjson': [...Array(70).fill(resultOf(merkle, 7, 9)), resultOf(merkle, 666, 9)],
+      'verification_key.json': merkle.key,
+    });
+    await assertRuns([
+      ['verify member --root 0x7 --external-hash 9', 0, /root = 7\n {2}externalHash = 9/],
+      ['verify member --root 9', 3, /NOT for the root 9.*root = 7/s],
+      ['verify member --root 7 --external-hash 0', 3, /NOT for the external hash 0/],
+      ['verify member --root=', 2, /--root/],
+      ['verify member late --root 7', 3, /line 71 .* NOT for the root/],
+      [`verify ${files}`, 0, /public signals: 7, 9/],
+      [`verify ${files} --root 7`, 0, /root = 7/],
+      [`verify ${files} --root 9`, 3, /NOT for the root/],
+    ]);
+    assert.deepEqual((await runInDir('verify member --json')).json().public_signals, ['7', '9']);
+    assert.equal((await runInDir('verify member --root 9 --json')).json().valid, false);
+  });
+
+  it('the key decides which signal is compared, whatever circuit the files name [mutant:verify-signal-from-files]', async () => {
+    writeProof('sparse', sparse, [7, 9, 0, 0, 5], { circuit_id: 'merkle-sparse-8' });
+    writeProof('disguised', sparse, [7, 9, 1, 0, 5], { circuit_id: 'merkle-8' });
+    await assertRuns([
+      ['verify sparse --root 7 --external-hash 5', 0, /exists = 0/],
+      ['verify disguised --vkey sparse/verification_key.json --external-hash 9', 3, /NOT for the external hash/],
+      ['verify sparse disguised', 0, /2 proofs \(1 of an absent key\) for the root 7/],
+    ]);
+  });
+
+  it('a proof of another circuit has no root', async () => {
+    writeProof('custom', merkle, [7, 9], { circuit_id: 'product' });
+    writeProof('three', simulatedKey(random, 3), [7, 9, 1]);
+    await assertRuns([
+      ['verify custom', 0, /public signals: 7, 9/],
+      ['verify member custom --root 7', 2, /custom is of another circuit/],
+      ['verify three --root 7', 2, /three is of another circuit/],
+    ]);
+  });
+
+  it('the summary of many proofs is bounded, and counts every proof', async () => {
+    const results = Array.from({ length: 102 }, (_, root) => resultOf(merkle, root, 0));
+    for (const [file, list, shown] of [
+      ['proofs.ndjson', 'roots', 100],
+      ['results.jsonl', 'others', 5],
+    ] as const) {
+      write(list, { [file]: [...results, results[0]], 'verification_key.json': merkle.key });
+      const summary = (await runInDir(`verify ${list} --json`)).json();
+      const listed = summary[list] as { proofs: number }[];
+      assert.deepEqual([listed.length, listed[0]?.proofs, summary.unlisted], [shown, 2, 102 - shown]);
     }
   });
 });
@@ -107,7 +320,7 @@ describe('zkraft verify', () => {
     const args = verifyArgs({ vkey, proof: forge(vkey, [], 1) });
     assert.match((await callCli(args)).stderr, /--allow-insecure-key.*\[key_refused\]/);
     const allowed = await callCli([...args, '--allow-insecure-key', '--json']);
-    assert.deepEqual(allowed.json(), { success: true, valid: true });
+    assert.deepEqual([allowed.json().success, allowed.json().valid], [true, true]);
     assert.match(allowed.stderr, /^Warning: .*forge/);
   });
 });

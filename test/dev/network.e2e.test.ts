@@ -7,7 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import { groth16 } from 'snarkjs';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
-import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { type DevProcess, startDev, succeeded, zkraft } from '../support/cli.ts';
 import { runWithGeneratedClient } from '../support/generated-client.ts';
 import { findProcesses, listeningSockets } from '../support/open-ports.ts';
 import { killPostgres } from '../support/postgres.ts';
@@ -188,7 +188,7 @@ describe('zkraft dev', () => {
       tasks.map((task) => task.status),
       ['completed', 'completed'],
     );
-    assert.equal((await zkraft(['verify', join(out, tasks[0]?.task_id as string)])).code, 0);
+    assert.match(succeeded(await zkraft(['verify', out])).stdout, /2 proofs for the root \d+/);
   });
 
   it('zkraft submit --indices writes a valid proof for each batch item, in request order', async () => {

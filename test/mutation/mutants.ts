@@ -1133,6 +1133,17 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/coordinator/progress.ts', find: 'exceptCircuits: [...others], ', replace: '' }],
   },
   {
+    id: 'verify-signal-from-files',
+    description: 'The circuit that untrusted files name decides which public signal zkraft verify compares.',
+    edits: [
+      {
+        file: 'src/cli/commands/verify.ts',
+        find: 'layouts.find(({ length }) => length === signals.length)',
+        replace: "layouts[Number(String(circuitId).includes('sparse'))]",
+      },
+    ],
+  },
+  {
     id: 'cursor-moves-back',
     description: 'A delayed write from a previous leader moves the projection cursor back.',
     edits: [

@@ -44,7 +44,10 @@ describe('the examples that need a network', () => {
 
   it('the commands of the range example compile the circom source and produce a valid proof', async (t) => {
     const commands = codeBlock('range', 'sh');
-    assert.match(await shell(commands), /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n$/);
+    assert.match(
+      await shell(commands),
+      /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n {2}public signals: \d+, 18, 120\n$/,
+    );
     const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
     assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
 

@@ -1,42 +1,43 @@
-/** `zkraft calldata`: formats a proof as the arguments of a Solidity verifier. */
-import type { Groth16Proof } from '../../client/index.ts';
-import { calldataToJson, formatCalldata, toCalldata } from '../../common/index.ts';
+/** `zkraft calldata`: formats proofs as the arguments of a Solidity verifier. */
+import { type Calldata, type CalldataJson, calldataToJson, formatCalldata, toCalldata } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
-import { connect, type GatewayArgs, gatewayFlags } from '../gateway-calls.ts';
-import { readJson } from '../inputs.ts';
+import { connect, gatewayFlags } from '../gateway-calls.ts';
 import { stringOption, usageError } from '../options.ts';
-
-interface Args extends GatewayArgs {
-  readonly proof?: string;
-  readonly public?: string;
-  readonly task?: string;
-}
+import { PATHS_ARGUMENT, printable, SavedProofs } from '../saved-proofs.ts';
 
 export const calldata = defineCommand(
-  'calldata',
-  'Print a proof as the arguments of a Solidity verifier',
+  'calldata [paths..]',
+  'Print proofs as the arguments of a Solidity verifier',
   (yargs) =>
     gatewayFlags(yargs)
+      .positional('paths', PATHS_ARGUMENT)
       .option('proof', { ...stringOption('Proof file (proof.json)'), implies: 'public' })
       .option('public', { ...stringOption('Public signals file (public.json)'), implies: 'proof' })
       .option('task', stringOption('ID of a completed task or batch item, whose proof is read from the gateway'))
-      .check(({ proof, task }) => {
-        if ((proof === undefined) !== (task === undefined)) return true;
-        throw usageError('specify either --proof and --public, or --task (see zkraft calldata --help)');
+      .check(({ paths = [], proof, task }) => {
+        if ([paths[0], proof, task].filter((source) => source !== undefined).length === 1) return true;
+        throw usageError('specify either paths, or --proof and --public, or --task (see zkraft calldata --help)');
       })
-      .example('$0 calldata --proof proof.json --public public.json', 'Format local files without a gateway'),
+      .example('$0 calldata proofs', 'Print one line for each saved proof, without a gateway')
+      .example('$0 calldata --proof proof.json --public public.json', ''),
   async (argv, { terminal, signal }) => {
-    const args = await (argv.task === undefined ? fromFiles(argv) : fromTask(argv, argv.task, signal));
-    const text = formatCalldata(args);
-    terminal.result({ success: true, calldata: text, arguments: calldataToJson(args) }, [text]);
+    const print = (args: Calldata | CalldataJson, place?: string): void => {
+      const text = formatCalldata(args);
+      terminal.event({ success: true, place, calldata: text, arguments: calldataToJson(args) }, [text]);
+    };
+    if (argv.task !== undefined) {
+      const client = await connect(argv);
+      print(await client.taskCalldata(await client.resolveTaskId(argv.task, { signal }), { signal }));
+      return 0;
+    }
+    const saved =
+      argv.proof === undefined
+        ? await SavedProofs.find(argv.paths ?? [], signal)
+        : SavedProofs.ofFiles(argv.proof, argv.public as string, signal);
+    for await (const { proof, publicSignals, place } of saved.read()) print(toCalldata(proof, publicSignals), place);
+    for (const line of saved.skippedLines) terminal.note(line);
+    if (saved.lack === undefined) return 0;
+    terminal.warn(printable(saved.lack));
+    return 1;
   },
 );
-
-/** Reads `--proof` and `--public`. The casts are safe, because toCalldata validates its arguments. */
-const fromFiles = async ({ proof = '', public: signals = '' }: Args) =>
-  toCalldata((await readJson(proof, 'proof')) as Groth16Proof, (await readJson(signals, 'public')) as string[]);
-
-async function fromTask(argv: Args, id: string, signal: AbortSignal) {
-  const client = await connect(argv);
-  return await client.taskCalldata(await client.resolveTaskId(id, { signal }), { signal });
-}

@@ -63,6 +63,7 @@ import {
   usageError,
 } from '../options.ts';
 import type { CommandContext } from '../run.ts';
+import { PROOF_INFO } from '../saved-proofs.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
   entryFlags(
@@ -173,7 +174,7 @@ export const prove = defineCommand(
       [
         `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
-        `Written to ${out}: proof.json, public.json, verification_key.json`,
+        `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
         `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
       ],
     );
@@ -344,7 +345,8 @@ async function checkProofFiles(argv: Args, { terminal }: CommandContext, circuit
   for (const [name, start] of Object.entries(proofFilesOf(argv))) {
     files[name] = async (path) => hasKey && (await startsLike(start)(path)) && !(await inputFlagOf(argv, path));
   }
-  await checkOutputs(argv.out, { 'verification_key.json': () => hasKey, ...files });
+  const info = argv.indices === undefined && { [`${PROOF_INFO}.json`]: startsLike(/^\{\s*"circuit_id": "[^"]*"\s*\}/) };
+  await checkOutputs(argv.out, { 'verification_key.json': () => hasKey, ...files, ...info });
   const replaced = Object.keys(files).filter((name) => existsSync(join(argv.out, name)));
   if (circuit && replaced.length > 0) terminal.note(`Replacing the earlier ${replaced.join(' and ')} in ${argv.out}`);
 }
@@ -353,6 +355,7 @@ const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts)
   writeOut(out, async (dir) => {
     await makeDirectory(dir);
     await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
+    await writeJson(join(dir, `${PROOF_INFO}.json`), { circuit_id: circuit.circuitId });
     await writeJson(join(dir, 'proof.json'), result.proof);
     await writeJson(join(dir, 'public.json'), result.publicSignals);
   });
