@@ -4,8 +4,12 @@ import { createReadStream, fstatSync, type Stats } from 'node:fs';
 import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import {
+  checkRowLength,
   describeJsonError,
+  type ErrorCode,
   fileHead,
+  hashLeaf,
+  POSEIDON_INPUTS_MAX,
   hasWrongChecksum,
   parseElement,
   SPARSE_DEPTH_MAX,
@@ -60,19 +64,44 @@ export async function readJson(path: string, flag: string): Promise<unknown> {
 
 type InputContext = Pick<CommandContext, 'terminal' | 'signal'>;
 
-/** Returns the leaf that `--leaf` gives or, if that flag is `-` or absent, the leaf on standard input. */
-export const readLeaf = async (flag: string | undefined, context: InputContext): Promise<bigint> =>
-  flag === undefined || flag === '-'
-    ? parseElement(await readStdin('leaf', context), 'the leaf on standard input', 'invalid_leaf')
-    : parseElement(flag, '--leaf', 'invalid_leaf');
+/** A leaf, and the number of values in its row if `--row` gave it. */
+export interface Member {
+  readonly leaf: bigint;
+  readonly rowLength?: number;
+}
+
+type MemberArgs = { readonly [Flag in 'leaf' | 'row' | 'hash-columns']?: string | undefined };
+
+/**
+ * Returns the hash of `--row`, or else the leaf of `--leaf`. Reads standard input if the flag is `-`, or if both are absent.
+ * Errors quote no value.
+ */
+export async function readMember(argv: MemberArgs, context: InputContext): Promise<Member> {
+  const { leaf = '-', row } = argv;
+  if (row === undefined) {
+    const text = leaf === '-' ? await readStdin('leaf', context) : leaf;
+    const field = leaf === '-' ? 'the leaf on standard input' : '--leaf';
+    if (!text.includes(',')) return { leaf: parseElement(text, field, 'invalid_leaf') };
+    const remedy = `to name a member by the values of its row, use --row${leaf === '-' ? ' -' : ' in place of --leaf'}`;
+    throw new ZkraftError('invalid_leaf', `${field} has a comma, but a leaf is one number`, { field, remedy });
+  }
+  const texts = (row === '-' ? await readStdin('row', context) : row).split(',');
+  if (texts.length > POSEIDON_INPUTS_MAX) {
+    const message = `--row has ${texts.length} values, but a row has at most ${POSEIDON_INPUTS_MAX}`;
+    throw new ZkraftError('invalid_leaf', message, { field: '--row' });
+  }
+  checkRowLength(argv['hash-columns']?.split(',').length ?? null, texts.length, '--row');
+  const parse = (text: string, i: number) => parseKey(text.trim(), `value ${i + 1} of --row`, context, 'invalid_leaf');
+  return { leaf: hashLeaf(await Promise.all(texts.map(parse))), rowLength: texts.length };
+}
 
 export const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
   await parseKey(flag === '-' ? await readStdin('key', context) : flag, '--key', context);
 
-/** Parses the key of a sparse tree, and warns if it is an address with a wrong checksum. */
-export async function parseKey(text: string, name: string, { terminal }: InputContext): Promise<bigint> {
+/** Parses the key of a sparse tree or a value of a row, and warns if it is an address with a wrong checksum. */
+export async function parseKey(text: string, name: string, { terminal }: InputContext, code: ErrorCode = 'invalid_entry'): Promise<bigint> {
   if (await hasWrongChecksum(text)) terminal.warn(`an address may be mistyped: ${name} has a wrong EIP-55 checksum.`);
-  return parseElement(text, name, 'invalid_entry');
+  return parseElement(text, name, code);
 }
 
 /** Returns standard input, or one line of a terminal, without surrounding white space. */

@@ -109,6 +109,12 @@ export const ALLOW_INSECURE_KEY_OPTION = {
 export const INSECURE_KEY_WARNING =
   '--allow-insecure-key accepts keys for which anyone can forge proofs. Use it only for local development.';
 
+/** Returns the option `--row`, which `readMember` reads. */
+export const rowOption = (...conflicts: string[]) => ({
+  ...stringOption('Values V1,V2 of the row whose hash is the leaf; - reads standard input'),
+  conflicts: ['leaf', ...conflicts],
+});
+
 /** Returns the option `--key`, which `readKey` reads. */
 export const keyOption = (describe: string, ...conflicts: string[]) => ({
   ...stringOption(`${describe}; - reads standard input`),

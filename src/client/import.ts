@@ -18,6 +18,7 @@ import {
   checkEntryCount,
   checkExportedShape,
   checkRoot,
+  checkRowLength,
   checkSynced,
   checkTreeKind,
   type EntrySource,
@@ -36,7 +37,7 @@ import {
 } from '../common/inputs/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
-import { CHANGE_ROWS, type CompareOptions, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
+import { CHANGE_ROWS, type CompareOptions, type Duplicate, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
 import type {
   CallOptions,
   ChangeOptions,
@@ -105,21 +106,46 @@ export async function importLeaves(
   }
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   const comparing = { ...call, onCompare: options.onCompare };
-  const checkNew =
-    existing && start > 0 && !options.allowDuplicates
-      ? await duplicateCheck(target, existing, start, comparing, wording)
-      : undefined;
+  const rowLength = leaves?.rowLength;
+  if (rowLength !== undefined && !options.sync) {
+    checkRowLength((existing ?? (destination as NewTree)).row_length ?? null, rowLength, wording.option('hash-columns'));
+  }
+  // A sync replaces the tree's leaves, so only those of the source can be duplicates.
+  const base = options.sync ? undefined : existing;
+  const duplicates = options.allowDuplicates
+    ? undefined
+    : await duplicateFinder(target, base, { leaves, start, zero: shape.zeroValue ?? 0n }, comparing);
+  async function checkNew(batch: readonly bigint[], current = base): Promise<void> {
+    const found = await duplicates?.find(batch, current);
+    if (found) throw await duplicateError(found, base, leaves, start, wording);
+  }
   if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, checkNew, options);
   if (leaves && count === 0) checkEmptySource(source, leaves.name, existing, options);
   root ??= leaves?.exported.root;
-  let tree = existing ?? (await target.createTree(destination as NewTree, callOptions(options)));
-  if (options.sync && leaves) return await syncLeaves(target, tree, leaves, count as number, root, options);
+  const declared = rowLength === undefined ? {} : { row_length: rowLength };
+  let tree = existing ?? (await target.createTree({ ...(destination as NewTree), ...declared }, callOptions(options)));
+
+  function withWarning(result: ImportResult): ImportResult {
+    const { row_length: length } = result.tree;
+    const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
+    const warnings = [
+      duplicates?.readsTree === false &&
+        'the API key lacks the leaves scope, so only the source was checked for duplicates, and not the leaves that the tree already had.',
+      existing?.row_length &&
+        rowLength === undefined &&
+        `the tree holds hashes of rows of ${plural(length ?? 0, 'value')}, but the source was stored without hashing. ` +
+          `Unless it holds such hashes, undo the import and ${passing('hash-columns', wording)}.`,
+    ].filter(Boolean);
+    return added > 0 && warnings.length > 0 ? { ...result, warning: warnings.join(' Also, ') } : result;
+  }
+
+  if (options.sync && leaves) return withWarning(await syncLeaves(target, tree, leaves, count as number, root, options));
   onProgress?.({ imported: 0, count, tree });
   let appended = 0;
   let skipped = 0;
 
   async function store(chunk: readonly string[], isLast: boolean): Promise<void> {
-    if (!leaves) await checkNew?.(chunk.map(BigInt), appended + skipped);
+    if (!leaves && duplicates) await checkNew(chunk.map(BigInt), tree);
     let lines = chunk;
     for (let conflicts = 0; ; conflicts++) {
       const offset = appended + skipped;
@@ -137,7 +163,7 @@ export async function importLeaves(
       if (lines.length === 0) break;
       try {
         const after = isLast && !(leaves && tree.size + lines.length === 1) ? { resulting_root: root } : {};
-        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...unchanged(tree), ...after });
+        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...unchanged(tree), ...declared, ...after });
         appended += lines.length;
         break;
       } catch (error) {
@@ -174,14 +200,14 @@ export async function importLeaves(
   }
   if (later > 0 && !options.merge) {
     const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
-    throw differs(
-      tree,
-      problem,
-      wording,
-      wording.canMerge && `To keep the tree as it is, ${passing('merge', wording)}`,
-    );
+    const keeping = wording.canMerge && `to keep those leaves, ${wording.rerun('merge')}`;
+    throw differs(problem, keeping, syncAdvice(tree, wording));
   }
-  return { tree, appended, skipped };
+  // No append has declared the length of the rows if the tree already held all leaves.
+  if (rowLength !== undefined && tree.row_length === null) {
+    tree = await target.updateLeaves(tree.tree_id, [], { ...call, ...declared });
+  }
+  return withWarning({ tree, appended, skipped });
 }
 
 /** Returns the conditions of a change. The root of a single leaf stays out of the URL: in a lean tree, it is that leaf. */
@@ -232,15 +258,24 @@ function checkEmptySource(source: unknown, name: string, tree: Tree | undefined,
 
 const passing = (flag: string, { pass, option }: Wording): string => `${pass} ${option(flag)}`;
 
-/** Returns the error for a source that is not just an addition to the tree. */
-function differs(tree: Tree, problem: string, { sync }: Wording, alternative: string | false): ZkraftError {
+/** Joins sentences, each of which starts in lower case and ends with white space, to a remedy. A final command keeps its line break. */
+const remedyOf = (advice: readonly (string | false | undefined)[]): string =>
+  advice
+    .filter((text) => typeof text === 'string')
+    .map((text, i) => (i === 0 ? text : text.charAt(0).toUpperCase() + text.slice(1)))
+    .join('')
+    .replace(/\. $/, '');
+
+function syncAdvice(tree: Tree, { rerun }: Wording): string {
   const obstacle = syncObstacle(tree);
-  const syncing = obstacle
+  return obstacle
     ? `the tree cannot be synced, because ${obstacle}. `
-    : `if the source is the complete list, ${sync}`;
-  const remedy = `${syncing}${alternative || ''}`.trimEnd();
-  return new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy });
+    : `if the source is the complete list, and the tree should lose whatever it lacks, ${rerun('sync')}`;
 }
+
+/** Returns the error for a source that does not continue the tree. The likeliest `advice` comes first. */
+const differs = (problem: string, ...advice: (string | false)[]): ZkraftError =>
+  new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy: remedyOf(advice) });
 
 /** Returns an error handler that names the `alternative`, if any, with which an import needs no comparison. */
 const orWithout = (alternative: string | false) => (thrown: unknown) => {
@@ -249,29 +284,35 @@ const orWithout = (alternative: string | false) => (thrown: unknown) => {
   throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
 };
 
-/** Throws if the tree has one of some leaves before the source's start. `offset` is their position in the source. */
-type DuplicateCheck = (leaves: readonly bigint[], offset: number) => Promise<void>;
-
-async function duplicateCheck(
-  client: TreeClient,
-  tree: Tree,
+/** Returns the error that names both positions of a duplicate. `base` is the tree that the source continues. */
+async function duplicateError(
+  { index, first }: Duplicate,
+  base: Tree | undefined,
+  leaves: OpenLeaves | undefined,
   start: number,
-  options: CompareOptions,
   wording: Wording,
-): Promise<DuplicateCheck> {
-  const allow = passing('allow-duplicates', wording);
-  const find = await duplicateFinder(client, tree, start, options).catch(orWithout(allow));
-  return async (leaves, offset) => {
-    const found = await find(leaves);
-    if (found === undefined) return;
-    const problem = `leaves[${offset + found.position}] is already in the tree at index ${found.index}, so the import would duplicate it`;
-    throw differs(
-      tree,
-      problem,
-      wording,
-      `Otherwise remove the rows that the tree has or, to store them twice, ${allow}`,
-    );
-  };
+): Promise<ZkraftError> {
+  async function nameOf(at: number): Promise<string> {
+    const place = await leaves?.locate?.(at - start);
+    return `leaves[${at - start}]${place === undefined ? '' : ` (${place})`}`;
+  }
+  const field = `leaves[${index - start}]`;
+  const name = await nameOf(index);
+  const allowing = `to store the leaf twice, ${passing('allow-duplicates', wording)}. `;
+  const refusal = (problem: string, ...advice: string[]) =>
+    new ZkraftError('duplicate_leaf', problem, { field, remedy: remedyOf([...advice, allowing]) });
+  if (first === undefined) {
+    const problem = `${name} almost certainly repeats an earlier leaf of the source, which only an API key with the leaves scope can find`;
+    return refusal(problem, 'remove the repeated leaf. ');
+  }
+  if (first >= start || base === undefined) {
+    const problem = `${name} repeats ${await nameOf(first)}, so the tree would have that leaf at index ${first} and at index ${index}`;
+    return refusal(problem, 'remove one of the two rows, or select other columns if these do not identify a member. ');
+  }
+  const problem = `${name} is already in the tree at index ${first}, so the import would duplicate it at index ${index}`;
+  const advice = ['to add only the new leaves, remove the rows that the tree has. ', syncAdvice(base, wording)];
+  // A source that has a leaf at the same position as the tree is probably the complete list.
+  return refusal(problem, ...(first === index - start ? advice.toReversed() : advice));
 }
 
 /** One change of a sync. `imported` is the number of source rows that are in place afterwards. */
@@ -284,6 +325,7 @@ interface SyncStep {
 interface SyncSource<Diff> {
   readonly count: number;
   readonly root: bigint | undefined;
+  readonly rowLength?: number | undefined;
   compare(version: Tree, options: CompareOptions): Promise<Diff>;
   steps(diff: Diff): Iterator<SyncStep> | AsyncIterator<SyncStep>;
 }
@@ -294,7 +336,7 @@ async function runSync<Diff extends { changes: SyncChanges }>(
   source: SyncSource<Diff>,
   options: EntryImportOptions,
 ): Promise<{ tree: Tree; diff: Diff; sync: SyncResult }> {
-  const { count, root } = source;
+  const { count, root, rowLength } = source;
   const { tree_id: id, sync_base: baseVersion } = first;
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
   const compare = (version: Tree) => source.compare(version, { ...call, onCompare: options.onCompare });
@@ -317,9 +359,10 @@ async function runSync<Diff extends { changes: SyncChanges }>(
       tree = await apply({ ...call, ...unchanged(tree), syncing: !step.done, resulting_root: resulting });
       options.onProgress?.({ imported, count, tree });
     }
-    if (tree.sync_base !== undefined) {
-      // An interrupted sync has left exactly the rows of this source.
-      const ending = { ...call, ...unchanged(tree), syncing: false, resulting_root: root };
+    // The tree can already have the rows of this source, but be left by an interrupted sync or lack their length.
+    const lacksRowLength = rowLength !== undefined && tree.row_length !== rowLength;
+    if (tree.sync_base !== undefined || lacksRowLength) {
+      const ending = { ...call, ...unchanged(tree), syncing: false, resulting_root: root, row_length: rowLength };
       tree = await (tree.kind === 'sparse'
         ? client.changeEntries(id, {}, ending)
         : client.updateLeaves(id, [], ending));
@@ -356,6 +399,8 @@ async function syncLeaves(
   options: ImportOptions,
 ): Promise<ImportResult> {
   const { tree_id: id, size } = first;
+  const { rowLength } = leaves;
+  const declaring = (change: ChangeOptions): ChangeOptions => ({ ...change, row_length: rowLength });
   const compare = (version: Tree, call: CompareOptions) => diffLeaves(target, version, leaves, count, call);
   async function* leavesFrom(start: number): AsyncGenerator<bigint[]> {
     let index = 0;
@@ -367,15 +412,15 @@ async function syncLeaves(
   }
   async function* steps({ updates, kept }: Awaited<ReturnType<typeof compare>>): AsyncGenerator<SyncStep> {
     let imported = kept;
-    if (updates.length > 0) yield { imported, apply: (change) => target.updateLeaves(id, updates, change) };
+    if (updates.length > 0) yield { imported, apply: (change) => target.updateLeaves(id, updates, declaring(change)) };
     if (kept < size) yield { imported, apply: (change) => target.truncateTree(id, size - kept, change) };
     if (kept === count) return;
     for await (const { lines } of chunksOf(leavesFrom(kept), options.appendLeavesMax ?? APPEND_LEAVES)) {
       imported += lines.length;
-      yield { imported, apply: (change) => target.appendLines(id, lines, change) };
+      yield { imported, apply: (change) => target.appendLines(id, lines, declaring(change)) };
     }
   }
-  const { tree, diff, sync } = await runSync(target, first, { count, root, compare, steps }, options);
+  const { tree, diff, sync } = await runSync(target, first, { count, root, rowLength, compare, steps }, options);
   return { tree, appended: count - diff.kept, skipped: diff.kept - diff.updates.length, sync };
 }
 
@@ -522,7 +567,10 @@ async function newEntries(
   const { removed, changed } = changes;
   if (removed + changed === 0) return missing;
   const problem = `the tree has ${plural(removed, 'key')} that the source lacks and ${changed} with another value, so nothing was imported`;
-  throw differs(tree, problem, wording, merge && `To set the source's entries and keep all others, ${merge}`);
+  const merging = wording.canMerge && `to set the source's entries and keep all others, ${wording.rerun('merge')}`;
+  const advice = [merging, syncAdvice(tree, wording)];
+  const hasMostKeys = 2 * removed < tree.size;
+  throw differs(problem, ...(hasMostKeys ? advice.toReversed() : advice));
 }
 
 function shapeOf({ kind = 'fixed', depth, zero_value = 0n }: NewTree | Tree): Shape {
@@ -539,7 +587,7 @@ async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
   const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree), options.wording)})`;
-  const remedy = `choose another name, or delete the tree with zkraft trees rm ${destination.name}`;
+  const remedy = `to import into that tree, give its shape or none. For a new tree, choose another name, or first delete this one with zkraft trees rm ${destination.name}`;
   throw new ZkraftError('invalid_request', message, { field: 'name', remedy });
 }
 
@@ -557,7 +605,7 @@ async function checkLeaves(
   shape: Shape,
   leaves: OpenLeaves,
   resultingRoot: bigint | undefined,
-  checkNew: DuplicateCheck | undefined,
+  checkNew: (batch: readonly bigint[]) => Promise<void>,
   { start = 0, ...options }: ImportOptions,
 ): Promise<number> {
   checkExportedShape(leaves, shape, options.wording);
@@ -572,7 +620,7 @@ async function checkLeaves(
   let count = 0;
   for await (const batch of leaves.batches()) {
     options.signal?.throwIfAborted();
-    await checkNew?.(batch, count);
+    await checkNew(batch);
     count += batch.length;
     await builder?.add(batch);
   }
@@ -617,12 +665,13 @@ async function compare(
   for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {
     for (const leaf of page) {
       if (BigInt(leaf) !== BigInt(lines[i] as string)) {
-        throw differs(
-          tree,
-          `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`,
-          wording,
-          `To add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}`,
-        );
+        const problem = `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`;
+        const syncing = syncAdvice(tree, wording);
+        if (offset + i === 0) {
+          throw differs(problem, `to append a source of only new leaves, ${wording.rerun(`start ${size}`)}`, syncing);
+        }
+        const appending = `to add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}. `;
+        throw differs(problem, syncing, appending);
       }
       i += 1;
     }

@@ -3,7 +3,7 @@
  *
  * Leaves at the same index are compared exactly. To find a leaf at another index without holding all leaves, each is
  * reduced to a fingerprint of 53 bits. Equal fingerprints of different leaves can make a row count as moved, but never
- * affect what is stored.
+ * affect what is stored or refused.
  */
 
 import { ZkraftError } from '../common/core/index.ts';
@@ -126,31 +126,109 @@ function lowerBound(sorted: Float64Array, value: number): number {
 }
 
 /**
- * Downloads the leaves before the index `start`, and keeps 8 bytes of each. Returns a function that finds the first of
- * some leaves, other than the zero value, that is among them.
+ * A set of leaves that keeps only their fingerprints, in a hash table with linear probing and 11 to 22 bytes per leaf.
+ * The modulus and the hash function are random, so that nobody can prepare a list with many collisions.
  */
-export async function duplicateFinder(client: TreeClient, tree: Tree, start: number, options: CompareOptions) {
-  const stored = new Float64Array(start);
-  let end = 0;
-  for await (const page of download(client.treeLeaves, { ...tree, size: start }, options)) {
-    for (const leaf of page) {
-      stored[end] = fingerprintOf(BigInt(leaf));
-      end += 1;
+class FingerprintSet {
+  readonly #modulus = FINGERPRINT_MODULUS - 2n * BigInt(Math.floor(Math.random() * 2 ** 50));
+  readonly #multiplier = (0x9e3779b9 + Math.random() * 2 ** 32) | 1;
+  /** Each slot has a fingerprint plus 1, or 0 if it is empty. The length is a power of two. */
+  #slots = new Float64Array(1024);
+  #size = 0;
+
+  /** Adds a leaf, and returns false if the set already had its fingerprint. */
+  add(leaf: bigint): boolean {
+    if (!this.#insert(Number(leaf % this.#modulus) + 1)) return false;
+    this.#size += 1;
+    if (this.#size > 0.75 * this.#slots.length) {
+      const old = this.#slots;
+      this.#slots = new Float64Array(2 * old.length);
+      for (let i = 0; i < old.length; i++) if (old[i] !== 0) this.#insert(old[i] as number);
     }
+    return true;
   }
-  stored.sort();
-  const zero = BigInt(tree.zero_value);
-  return async (leaves: readonly bigint[]) => {
-    for (const [position, leaf] of leaves.entries()) {
-      const fingerprint = fingerprintOf(leaf);
-      if (leaf === zero || stored[lowerBound(stored, fingerprint)] !== fingerprint) continue;
-      const path = await client.lookupLeaf(tree.tree_id, leaf, { ...options, version: tree.version }).catch((error) => {
-        if (ZkraftError.from(error).code !== 'leaf_not_found') throw error;
-      });
-      if (path && path.leaf_index < start) return { position, index: path.leaf_index };
+
+  #insert(value: number): boolean {
+    const slots = this.#slots;
+    const mask = slots.length - 1;
+    const mixed = Math.imul(value ^ Math.imul(value / 2 ** 32, this.#multiplier), this.#multiplier);
+    let at = Math.imul(mixed ^ (mixed >>> 16), this.#multiplier) >>> Math.clz32(mask);
+    while (slots[at] !== 0 && slots[at] !== value) at = (at + 1) & mask;
+    const isNew = slots[at] === 0;
+    slots[at] = value;
+    return isNew;
+  }
+}
+
+/** A leaf at `index` that the tree, or the source, also has at the index `first`. That is undefined if it cannot be read. */
+export interface Duplicate {
+  readonly index: number;
+  readonly first: number | undefined;
+}
+
+/**
+ * Returns a function that takes the batches of a source in order, with the `current` version of the tree, and returns
+ * their first new duplicate. The source belongs at the index `start` of `base`, whose earlier leaves are downloaded if
+ * the API key may read them. A leaf at an index that `base` already has is not new, and the zero value may repeat.
+ *
+ * A repeated fingerprint is confirmed by searching for the leaf itself. A stream has no `leaves` to read again, so its
+ * earlier batches must already be in the tree.
+ */
+export async function duplicateFinder(
+  client: TreeClient,
+  base: Tree | undefined,
+  { leaves, start, zero }: { leaves: OpenLeaves | undefined; start: number; zero: bigint },
+  options: CompareOptions,
+) {
+  const seen = new FingerprintSet();
+  let readsTree = true;
+  try {
+    for await (const page of base ? download(client.treeLeaves, { ...base, size: start }, options) : []) {
+      for (const leaf of page) seen.add(BigInt(leaf));
+    }
+  } catch (error) {
+    if (ZkraftError.from(error).code !== 'forbidden') throw error;
+    readsTree = false;
+  }
+
+  /** Returns the first index of the leaf at `position` in `batch`, which starts at the index `at`. */
+  async function firstIndexOf(batch: readonly bigint[], position: number, at: number, current: Tree | undefined) {
+    const leaf = batch[position] as bigint;
+    const storedEnd = leaves ? start : at;
+    const mayBeStored = storedEnd > (readsTree ? 0 : start);
+    if (current && mayBeStored) {
+      try {
+        const path = await client.lookupLeaf(current.tree_id, leaf, { ...options, version: current.version });
+        if (path.leaf_index < storedEnd) return path.leaf_index;
+      } catch (error) {
+        const { code } = ZkraftError.from(error);
+        if (code === 'forbidden') return batch.indexOf(leaf) < position ? at + batch.indexOf(leaf) : undefined;
+        if (code !== 'leaf_not_found') throw error;
+      }
+    }
+    let index = storedEnd;
+    for await (const others of leaves?.batches() ?? [batch]) {
+      options.signal?.throwIfAborted();
+      if (others.includes(leaf)) return index + others.indexOf(leaf);
+      index += others.length;
+    }
+    return index;
+  }
+
+  let end = start;
+  async function find(batch: readonly bigint[], current: Tree | undefined): Promise<Duplicate | undefined> {
+    const at = end;
+    end += batch.length;
+    for (let index = at; index < end; index++) {
+      const leaf = batch[index - at] as bigint;
+      const isSuspect = leaf !== zero && !seen.add(leaf) && index >= (base?.size ?? 0);
+      if (!isSuspect) continue;
+      const first = await firstIndexOf(batch, index - at, at, current);
+      if (first === undefined || first < index) return { index, first };
     }
     return undefined;
-  };
+  }
+  return { find, readsTree };
 }
 
 /**

@@ -560,7 +560,11 @@ export interface ImportOptions extends CallOptions {
   readonly confirm?: ((changes: SyncChanges) => boolean | Promise<boolean>) | undefined;
   /** Accept a tree that has leaves after the source's last leaf, or other entries. A stored key gets the source's value. */
   readonly merge?: boolean | undefined;
-  /** Skip the check that no leaf of the source occurs before `start`, which downloads those leaves. */
+  /**
+   * Skip the check for duplicates. By default, the import rejects with `duplicate_leaf` if a leaf that it would append is
+   * already in the tree, or earlier in the source. The zero value may repeat. The check downloads the leaves before `start`.
+   * A sync checks only the source, and so does an API key without the `leaves` scope.
+   */
   readonly allowDuplicates?: boolean | undefined;
   /** Called while stored leaves or entries are downloaded before the first change, with their number so far and in all. */
   readonly onCompare?: ((compared: number, total: number) => void) | undefined;
@@ -599,6 +603,8 @@ export interface ImportResult {
   readonly skipped: number;
   /** Set with the option `sync`. */
   readonly sync?: SyncResult;
+  /** Set if the API key may not search the tree for duplicates, or if leaves were added directly to a tree of hashed rows. */
+  readonly warning?: string;
 }
 
 export interface EntryImportOptions
@@ -685,8 +691,11 @@ export interface TreeClient {
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them
    * with the source and skips them, so repeating the call resumes the import. The comparison requires the `leaves`
-   * scope. Rejects with `tree_version_conflict` if a leaf differs, if the tree has more leaves, or if a leaf of the
-   * source occurs before `start`; see the options `sync`, `merge` and `allowDuplicates`.
+   * scope. Rejects with `tree_version_conflict` if a leaf differs or the tree has more leaves, and with
+   * `duplicate_leaf` if it would repeat a leaf; see the options `sync`, `merge` and `allowDuplicates`.
+   *
+   * A `LeafFile` with `hashColumns` sets the tree's `row_length`. If the tree has another one, the call rejects with
+   * `invalid_leaf`, unless it is a sync.
    *
    * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the
    * first change. Any other source is validated as it is read, and the earlier appends remain after an error.

@@ -60,8 +60,8 @@ describe('stored trees', () => {
       run('trees export crud'),
       cli('trees export crud --tree-version 1 --out old.txt'),
     ]);
-    assert.match(listed.stdout, /crud +fixed +4 +3 +4 /);
-    assert.match(history.stdout, /update 1.*\n.*update 1.*\n.*append 1.*\n.*append 2.*\n.*create/);
+    assert.match(listed.stdout, /crud +fixed +4 +3 +2 +4 /);
+    assert.match(history.stdout, /remove 1.*\n.*update 1.*\n.*append 1.*\n.*append 2.*\n.*create/);
     assert.deepEqual(version.updates, [{ leaf_index: 0, leaf: '44' }]);
     assert.deepEqual([found.leaf_index, found.root], [2, shown.root]);
     assert.equal(exported.stdout, '44\n9\n33\n');

@@ -35,7 +35,9 @@ const entriesOf = (rows: readonly bigint[]) => [
 ];
 
 const store = (via: Client, kind: Kind, tree: string | NewTree, rows: readonly bigint[], options?: ImportOptions) =>
-  kind === 'sparse' ? via.importEntries(tree, entriesOf(rows), options) : via.importLeaves(tree, rows, options);
+  kind === 'sparse'
+    ? via.importEntries(tree, entriesOf(rows), options)
+    : via.importLeaves(tree, rows, { allowDuplicates: true, ...options });
 
 async function referenceRoot(kind: Kind, rows: readonly bigint[]): Promise<string> {
   if (kind !== 'sparse') {
@@ -264,22 +266,51 @@ describe('importing a changed list', () => {
     }
   });
 
-  it('an import without sync rejects a changed or shorter list, and a start that would duplicate rows', async () => {
+  it('an import without sync rejects a changed or shorter list', async () => {
     const refusal = { code: 'tree_version_conflict', message: /with --sync/ };
     for (const kind of ['lean', 'sparse'] as const) {
       const { tree_id: id } = await create(kind, [4n, 8n]);
       for (const rows of [[], [4n], [4n, 9n], [12n]]) await assert.rejects(store(client, kind, id, rows), refusal);
       assert.equal((await store(client, kind, id, [4n], { merge: true })).tree.version, 1);
     }
-    const { tree_id: id } = await create('lean', [0n, 8n]);
-    for (const rows of [[5n, 8n], new Set([5n, 8n])]) {
-      await assert.rejects(
-        client.importLeaves(id, rows, { start: 2 }),
-        /leaves\[1\] is already in the tree at index 1/,
-      );
-    }
-    // Neither the zero value nor another leaf with the same fingerprint is a duplicate.
-    await client.importLeaves(id, [0n, 8n + 2n ** 53n - 111n], { start: 2 });
-    assert.equal((await client.importLeaves(id, [8n], { start: 4, allowDuplicates: true })).tree.size, 5);
+  });
+
+  it('an import refuses exactly the sources that would add a duplicate, also if fingerprints collide', async (t) => {
+    // This fixes the modulus of the fingerprints, so that the leaves 1, 1 + modulus and 1 + 2 * modulus collide.
+    t.mock.method(Math, 'random', () => 0);
+    const modulus = 2n ** 53n - 111n;
+    const list = fc.array(fc.constantFrom(0n, 9n, 1n, 1n + modulus, 1n + 2n * modulus, 2n, 3n, 4n, 5n), { maxLength: 5 });
+    const kinds = fc.constantFrom<Kind>('fixed', 'lean');
+    const property = fc.asyncProperty(kinds, list, list, fc.nat(), fc.boolean(), async (kind, old, added, at, isStream) => {
+      const { tree_id: id, zero_value: zero } = await create(kind, old);
+      const all = [...old, ...added];
+      const start = at % (old.length + 1);
+      const source = isStream ? all.slice(start).values() : all.slice(start);
+      const importing = client.importLeaves(id, source, { start, appendLeavesMax: 2 });
+      const index = all.findIndex((leaf, i) => i >= old.length && leaf !== BigInt(zero) && all.indexOf(leaf) < i);
+      if (index < 0) return assert.equal((await importing).tree.root, await referenceRoot(kind, all));
+      await assert.rejects(importing, {
+        code: 'duplicate_leaf',
+        field: `leaves[${index - start}]`,
+        message: new RegExp(`index ${all.indexOf(all[index] as bigint)}\\b.* index ${index}\\b`),
+      });
+      assert.ok((await client.getTree(id)).size <= (isStream ? index : old.length));
+    });
+    const colliding = [1n + modulus, 2n, 1n + 2n * modulus];
+    const examples = [false, true].flatMap((isStream): [Kind, bigint[], bigint[], number, boolean][] => [
+      ['lean', [1n], colliding, 1, isStream],
+      ['lean', [1n], [...colliding, 1n + modulus], 1, isStream],
+      ['lean', [1n, 1n], [0n, 0n], 0, isStream],
+      ['fixed', [2n, 9n], [9n, 2n], 2, isStream],
+      ['fixed', [], [0n, 0n], 0, isStream],
+    ]);
+    await fc.assert(property, { examples, numRuns: scaled(25, 400) });
+  });
+
+  it('a duplicate is found among many leaves, and a sync checks only its source', async () => {
+    await assert.rejects(client.importLeaves({ kind: 'lean' }, [...range(5000), 7n]), { field: 'leaves[5000]' });
+    const { tree_id: id } = await create('lean', [1n, 2n]);
+    await assert.rejects(client.importLeaves(id, [2n, 2n], { sync: true }), { code: 'duplicate_leaf' });
+    assert.equal((await client.importLeaves(id, [3n, 2n, 1n], { sync: true })).tree.size, 3);
   });
 });

@@ -43,7 +43,7 @@ import {
   type Range,
   readJson,
   readKey,
-  readLeaf,
+  readMember,
   writeJson,
   writeOut,
 } from '../inputs.ts';
@@ -58,6 +58,7 @@ import {
   JSON_OPTION,
   keyOption,
   requiredOption,
+  rowOption,
   settingsFlags,
   stringOption,
   usageError,
@@ -77,6 +78,7 @@ const proveFlags = (yargs: Argv<object>) =>
     })
     .option('timeout', stringOption('Time limit, such as 5m. Key generation counts only with --indices and --items'))
     .option('leaf', stringOption('Value of the leaf to prove; - reads standard input'))
+    .option('row', { ...rowOption('index', 'indices', 'items'), implies: 'leaves' })
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
     .option('items', stringOption('File of external_hash with leaf or leaf_index. Run again to resume'))
@@ -240,14 +242,14 @@ async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath |
     const key = await readKey(argv.key, context);
     return await (await buildSparseTree(argv, context, proverConfig(argv, context.terminal).kernel)).lookup(key);
   }
-  if (argv.leaf !== undefined) {
-    const leaf = await readLeaf(argv.leaf, context);
+  if ((argv.leaf ?? argv.row) !== undefined) {
+    const { leaf } = await readMember(argv, context);
     const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
-    return tree.path(leafFinder(tree, [leaf])(leaf, '--leaf'));
+    return tree.path(leafFinder(tree, [leaf])(leaf, argv.row === undefined ? '--leaf' : '--row'));
   }
   if (argv.leaves === undefined || argv.index === undefined) {
     const message =
-      'specify --leaves with --leaf, --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
+      'specify --leaves with --leaf, --row, --index, --indices or --items; or --entries with --key; or --path; or --circuit with --input; or --zkey with either --wasm and --input or --wtns';
     throw usageError(message, argv.leaves === undefined ? 'leaves' : 'index');
   }
   const leafIndex = parseIndex(argv.index, 'index');

@@ -11,11 +11,12 @@ import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndices, readBytes, readJson, readKey, readLeaf } from '../inputs.ts';
+import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
+import { withMember } from '../members.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
-import { METADATA_OPTION, metadataOf, stringOption, usageError } from '../options.ts';
+import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;
@@ -28,6 +29,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('root', stringOption('Use the newest retained version of --tree that has this root'))
     .option('path', stringOption('File with the path of one leaf or key, from zkraft trees path'))
     .option('leaf', stringOption('Value of the leaf to prove; - reads standard input'))
+    .option('row', rowOption())
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
@@ -107,7 +109,7 @@ export const submit = gatewayCommand(
   },
 );
 
-/** Submits the Merkle tasks of `--leaf`, `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
+/** Submits the Merkle tasks of `--leaf`, `--row`, `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
 async function submitMerkle(argv: Args, context: GatewayContext, collector: ProofCollector): Promise<number> {
   const { client, signal } = context;
   const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
@@ -122,6 +124,12 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
     return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
   }
   if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
+  if ((argv.leaf ?? argv.row) !== undefined) {
+    const task = await withMember(argv, context, async (leaf) =>
+      client.submitMerkleTask({ ...common, leaf, ...(await sourceOf(argv, context)) }, { signal }),
+    );
+    return await collector.collectTasks([collector.track(task)], [{ root }]);
+  }
   const requests = await singleRequests(argv, context);
   const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex, root }));
   const submitted = [];
@@ -138,7 +146,7 @@ const sharedFields = (argv: Args) => ({
 
 function checkFlags(argv: Readonly<Record<string, unknown>>): true {
   const given = (...flags: string[]): number => flags.filter((flag) => argv[flag] !== undefined).length;
-  const selections = given('leaf', 'index', 'indices', 'key', 'items');
+  const selections = given('leaf', 'row', 'index', 'indices', 'key', 'items');
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
     [
       given('circuit', 'tree', 'leaves', 'path') !== 1,
@@ -150,7 +158,7 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     ],
     [
       given('circuit') && selections + given('external-hash'),
-      '--leaf, --index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
+      '--leaf, --row, --index, --indices, --key, --items and --external-hash apply only to Merkle tasks, so use --template and --rows with --circuit',
     ],
     [
       !given('circuit') && given('input', 'inputs', 'wtns', 'template', 'expected-public-signals'),
@@ -163,11 +171,11 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     ],
     [
       given('path') && selections > 0,
-      '--path selects its own leaf, so omit --leaf, --index, --indices, --key and --items',
+      '--path selects its own leaf, so omit --leaf, --row, --index, --indices, --key and --items',
     ],
     [
       !given('path', 'circuit') && selections !== 1,
-      'specify exactly one of --leaf, --index, --indices, --key and --items',
+      'specify exactly one of --leaf, --index, --indices, --row, --key and --items',
     ],
     [given('key') && !given('tree'), '--key requires --tree, the ID or name of a stored sparse tree'],
     [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
@@ -227,13 +235,11 @@ async function submitPath(file: string, argv: Args, { client, signal }: GatewayC
   return await collector.collectTasks([await client.submitMerkleTask(request, { signal })], [{ leafIndex }]);
 }
 
-/** Returns the requests for `--key`, `--leaf` or `--index`. Requests for a stored tree all use the same version. */
+/** Returns the requests for `--key` or `--index`. Requests for a stored tree all use the same version. */
 async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
   const { client, signal } = context;
   if (argv.tree !== undefined && argv.key !== undefined)
     return [{ tree_id: argv.tree, ...versionOf(argv), key: await readKey(argv.key, context) }];
-  if (argv.leaf !== undefined)
-    return [{ leaf: await readLeaf(argv.leaf, context), ...(await sourceOf(argv, context)) }];
   const indices = parseIndices(argv.index ?? '', 'index');
   let source = await sourceOf(argv, context);
   if (source.tree_id !== undefined && (source.version ?? source.root) === undefined && indices.length > 1) {

@@ -1,11 +1,11 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
+import { fstatSync } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import type { Exported } from '../../client/block-export.ts';
 import type {
   Batch,
   ImportOptions,
-  LeafUpdate,
   SparseEntry,
   SyncChanges,
   SyncResult,
@@ -20,6 +20,7 @@ import {
   plural,
   shellWord,
   systemCodeOf,
+  type Wording,
   ZkraftError,
 } from '../../common/index.ts';
 import { defineCommand, parentCommand } from '../command.ts';
@@ -33,7 +34,7 @@ import {
   parseKey,
   readJson,
   readKey,
-  readLeaf,
+  readMember,
   readStdin,
   writeLines,
 } from '../inputs.ts';
@@ -50,6 +51,7 @@ import {
   printRoot,
   shapeOf,
 } from '../local-trees.ts';
+import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../members.ts';
 import {
   argument,
   keyOption,
@@ -57,6 +59,7 @@ import {
   metadataOf,
   PAGE_OPTIONS,
   requiredOption,
+  rowOption,
   stringOption,
   usageError,
 } from '../options.ts';
@@ -71,6 +74,7 @@ const ROOT_OPTION = {
   conflicts: 'tree-version',
 };
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
+const DUPLICATES_OPTION = { type: 'boolean', describe: 'Store a leaf even if the tree would then have it twice' } as const;
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
@@ -150,10 +154,10 @@ const ls = gatewayCommand(
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
   async ({ limit, cursor }, { client, terminal, signal }) => {
     const { trees, next_cursor } = await client.trees({ limit, cursor, signal });
-    const rows = trees.map((t) => [t.tree_id, t.name, t.kind, t.depth, t.size, t.version, t.storage_bytes]);
+    const rows = trees.map((t) => [t.tree_id, t.name, t.kind, t.depth, t.size, t.member_count, t.row_length, t.version, t.storage_bytes]);
     terminal.page(
       { success: true, trees, next_cursor },
-      table(['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'VERSION', 'BYTES'], rows),
+      table(['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'MEMBERS', 'ROW LENGTH', 'VERSION', 'BYTES'], rows),
     );
   },
 );
@@ -186,18 +190,13 @@ const importFile = gatewayCommand(
       })
       .option('yes', { type: 'boolean', describe: 'Sync without asking for confirmation', implies: 'sync' })
       .option('merge', { type: 'boolean', describe: 'Keep the entries, or the later leaves, that the file lacks' })
-      .option('allow-duplicates', {
-        type: 'boolean',
-        describe: 'Append leaves that the tree already has before --start',
-        implies: 'start',
-      })
+      .option('allow-duplicates', DUPLICATES_OPTION)
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
       .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
       .showHidden('help-all', 'Show help including advanced options')
       .hide('append-size')
       .hide('merge')
-      .hide('allow-duplicates')
-      .conflicts('entries', ['start', 'append-size'])
+      .conflicts('entries', ['start', 'append-size', 'allow-duplicates'])
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
         const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
@@ -228,11 +227,15 @@ const importFile = gatewayCommand(
       progress.count(done, total, unit);
     }
     const onRead = (bytes: number, total: number) => stage === 'Validating' && progress.update(bytes / total, '');
+    const rerun: Wording['rerun'] = (mode) =>
+      mode.startsWith('start') && argv['index-column'] !== undefined
+        ? `renumber its rows to continue the tree, and add --${mode}. `
+        : `run:\n  ${importCommand(args, mode)}\n`;
     const options: ImportOptions = {
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
-      wording: { ...FLAG_WORDING, sync: `run:\n  ${syncCommand(args)}\n` },
+      wording: { ...FLAG_WORDING, rerun },
       confirm: argv.yes ? undefined : (changes) => confirmSync(changes, args, context),
       signal,
       onCompare: (compared, total) => report('Comparing', compared, total),
@@ -276,12 +279,12 @@ const importFile = gatewayCommand(
   },
 );
 
-/** Returns the running import command as a sync, for a POSIX shell. It omits `--yes`, so the user first sees the changes. */
-function syncCommand(args: readonly string[]): string {
+/** Returns the running import command in another mode, for a POSIX shell. A sync has no `--yes`, so it first shows the changes. */
+function importCommand(args: readonly string[], mode: string): string {
   const words = args
-    .filter((word, i, all) => !/^--(start|merge|allow-duplicates|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
+    .filter((word, i, all) => !/^--(start|merge|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
     .map(shellWord);
-  return `zkraft ${words.join(' ')} --sync`;
+  return `zkraft ${words.join(' ')} --${mode}`;
 }
 
 function changeLines(changes: SyncChanges): string[] {
@@ -296,7 +299,7 @@ function changeLines(changes: SyncChanges): string[] {
 async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
   const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
   if (!process.stdin.isTTY)
-    throw usageError(`${text}\nTo confirm it, run:\n  ${syncCommand(args)} --yes\nNothing was changed`, 'yes');
+    throw usageError(`${text}\nTo confirm it, run:\n  ${importCommand(args, 'sync')} --yes\nNothing was changed`, 'yes');
   return await confirm(`${text}\nApply these changes?`, context);
 }
 
@@ -329,15 +332,15 @@ const append = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .option('leaf', LEAF_OPTION)
+      .option('row', rowOption())
+      .option('allow-duplicates', DUPLICATES_OPTION)
       .options(CHANGE_OPTIONS)
-      .example('$0 trees append members < leaf.txt', 'Add a member'),
+      .example('$0 trees append members < leaf.txt', 'Add a member')
+      .example('$0 trees append drop --row 0xab,100', 'Add a member to a tree of hashed rows'),
   async (argv, context) => {
-    const leaf = await readLeaf(argv.leaf, context);
-    await printChange(
-      context.client.appendLeaves(argv.tree, [leaf], changeOptions(argv, context.signal)),
-      argv,
-      context,
-    );
+    const { leaf, rowLength } = await readMember(argv, context);
+    const options = { ...changeOptions(argv, context.signal), row_length: rowLength };
+    await printChange(changeLeaves(argv, { append: leaf }, options, context), argv, context);
   },
 );
 
@@ -348,9 +351,11 @@ const update = gatewayCommand(
     treeArgument(yargs)
       .option('index', { ...stringOption('Index of the leaf to replace'), conflicts: 'updates' })
       .option('leaf', { ...LEAF_OPTION, implies: 'index' })
+      .option('row', { ...rowOption(), implies: 'index' })
       .option('key', keyOption('Key to insert or replace', 'index', 'updates'))
       .option('value', { ...stringOption('Value of the key [default: 1]'), implies: 'key' })
       .option('updates', stringOption(`JSON file with up to ${UPDATES_MAX} {leaf_index, leaf} or {key, value} objects`))
+      .option('allow-duplicates', DUPLICATES_OPTION)
       .options(CHANGE_OPTIONS)
       .check(({ index, key, updates, cursor }) => {
         if ((index ?? key ?? updates ?? cursor) !== undefined) return true;
@@ -367,50 +372,62 @@ const update = gatewayCommand(
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
     }
-    if (index !== undefined)
-      rows.push({ leaf_index: parseIndex(index, 'index'), leaf: await readLeaf(argv.leaf, context) });
-    const changeEntries = (set: readonly SparseEntry[]) => client.changeEntries(tree, { set }, options);
-    const changed = rows.some((row) => 'key' in row)
-      ? changeEntries(rows as SparseEntry[])
-      : client.updateLeaves(tree, rows as LeafUpdate[], options).catch((error) => {
-          // A change of only the cursor fits both kinds, and reading the kind first would need the read scope.
-          if (rows.length === 0 && error?.code === 'wrong_tree_kind') return changeEntries([]);
-          throw error;
-        });
+    const member = index === undefined ? undefined : { at: parseIndex(index, 'index'), ...(await readMember(argv, context)) };
+    if (member) rows.push({ leaf_index: member.at, leaf: member.leaf });
+    if (rows.some((row) => 'leaf' in row)) {
+      const updates = rows as Update[];
+      const change = changeLeaves(argv, { updates }, { ...options, row_length: member?.rowLength }, context);
+      return await warnOfRemaining(await printChange(change, argv, context), updates, context);
+    }
+    const changeEntries = () => client.changeEntries(tree, { set: rows as SparseEntry[] }, options);
+    const changed =
+      rows.length > 0
+        ? changeEntries()
+        : client.updateLeaves(tree, [], options).catch((error) => {
+            // A change of only the cursor fits both kinds, and reading the kind first would need the read scope.
+            if (error?.code === 'wrong_tree_kind') return changeEntries();
+            throw error;
+          });
     await printChange(changed, argv, context);
   },
 );
 
 const remove = gatewayCommand(
   'remove <tree>',
-  'Set leaves to the zero value, or delete entries',
+  'Remove a member, clear indices, or delete entries',
   (yargs) =>
     treeArgument(yargs)
+      .option('leaf', { ...stringOption('Leaf to remove from every index; - reads standard input'), conflicts: ['index', 'key'] })
+      .option('row', rowOption('index', 'key'))
       .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
       .option('key', keyOption(`Up to ${UPDATES_MAX} keys, with commas between them`, 'index'))
       .options(CHANGE_OPTIONS)
+      .example('$0 trees remove members --leaf - < leaf.txt', 'Remove a member wherever it occurs')
       .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
       .example('$0 trees remove denied --key - < keys.txt', 'Delete the entries of a file with one key per line'),
   async (argv, context) => {
     const { client, signal } = context;
     const { tree, index, key } = argv;
     const options = changeOptions(argv, signal);
-    if (index !== undefined) {
-      return await printChange(
-        client.removeLeaves(tree, parseIndices(index, 'index', UPDATES_MAX), options),
-        argv,
-        context,
-      );
+    if ((argv.leaf ?? argv.row) !== undefined) {
+      const removal = withMember(argv, context, (leaf) => client.removeMembers(tree, [{ leaf }], options));
+      await printChange(removal, argv, context);
+      return;
     }
-    if (key === undefined) throw usageError('specify --index or --key (see zkraft trees remove --help)');
+    if (index !== undefined) {
+      const indices = parseIndices(index, 'index', UPDATES_MAX);
+      const changed = await printChange(client.removeLeaves(tree, indices, options), argv, context);
+      const updates = indices.map((at) => ({ leaf_index: at, leaf: BigInt(changed.zero_value) }));
+      return await warnOfRemaining(changed, updates, context);
+    }
+    if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
     // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
     const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
     const keys = await Promise.all(texts.map((text, i) => parseKey(text.trim(), `key ${i + 1} of --key`, context)));
     // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
     const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
     const change = client.changeEntries(tree, { delete: keys }, options);
-    await printChange(change, argv, context);
-    const { version, size } = await change;
+    const { version, size } = await printChange(change, argv, context);
     const absent = before?.version === version - 1 ? keys.length - (before.size - size) : 0;
     if (absent > 0) context.terminal.warn(`the tree did not have ${absent} of the ${plural(keys.length, 'key')}.`);
   },
@@ -631,6 +648,7 @@ const lookup = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .option('leaf', LEAF_OPTION)
+      .option('row', rowOption('key'))
       .option('key', keyOption('Key in a sparse tree, present or absent', 'leaf'))
       .option('tree-version', VERSION_OPTION)
       .option('root', ROOT_OPTION)
@@ -643,7 +661,7 @@ const lookup = gatewayCommand(
     const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
     const found =
       argv.key === undefined
-        ? await client.lookupLeaf(argv.tree, await readLeaf(argv.leaf, context), options)
+        ? await withMember(argv, context, (leaf) => client.lookupLeaf(argv.tree, leaf, options))
         : await client.lookupKey(argv.tree, await readKey(argv.key, context), options);
     await printPath(found, argv.out, context);
   },
@@ -685,7 +703,8 @@ const exportTree = gatewayCommand(
     checkSynced({ ...tree, version, sync_base });
     const one = tree.kind === 'sparse' ? 'entry' : 'leaf';
     const many = tree.kind === 'sparse' ? 'entries' : 'leaves';
-    const progress = argv.out === undefined && process.stdout.isTTY ? undefined : terminal.progress('Exporting');
+    // A pipe can end on the terminal, where the lines would mix with the progress.
+    const progress = argv.out !== undefined || fstatSync(1).isFile() ? terminal.progress('Exporting') : undefined;
     let done = 0;
     async function* lines(start: number): AsyncGenerator<string> {
       done = start;
@@ -843,7 +862,7 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
 }
 
 /** Reads `--updates`, whose first object shows whether it has leaves or entries. The gateway validates the indices. */
-async function readUpdates(file: string): Promise<(LeafUpdate | SparseEntry)[]> {
+async function readUpdates(file: string): Promise<(Update | SparseEntry)[]> {
   const rows = await readJson(file, 'updates');
   if (!Array.isArray(rows)) {
     const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} or {key, value} objects`;
@@ -866,11 +885,17 @@ const cursorText = ({ cursor }: Tree | TreeVersion): string => (cursor === null 
 const transitionText = ({ transition_task_id: id, proved }: Tree | TreeVersion): string =>
   id === undefined ? '' : `${id} (${proved ? 'proved' : 'not proved'})`;
 
-const treeLines = (tree: Tree): string[] =>
+/** A tree, and after a removal by value the indices that the member had. */
+type Changed = Tree & { readonly removed_indices?: readonly number[] };
+
+const treeLines = (tree: Changed): string[] =>
   table(undefined, [
+    ...(tree.removed_indices ? [['Removed', indicesText(tree.removed_indices, Infinity)]] : []),
     ['Tree', tree.name === null ? tree.tree_id : `${tree.tree_id} (${tree.name})`],
     ['Kind', `${tree.kind}, depth ${tree.depth}${tree.kind === 'fixed' ? `, zero value ${tree.zero_value}` : ''}`],
     [tree.kind === 'sparse' ? 'Entries' : 'Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
+    ...(tree.kind === 'sparse' ? [] : [['Members', tree.member_count]]),
+    ...(tree.row_length ? [['Row length', tree.row_length]] : []),
     ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
     ['Root', rootText(tree.root)],
     ...(tree.sync_base === undefined ? [] : [['Sync', `unfinished; the last complete version is ${tree.sync_base}`]]),
@@ -881,27 +906,30 @@ const treeLines = (tree: Tree): string[] =>
 
 const printTree = (terminal: Terminal, tree: Tree): void => terminal.result(tree, treeLines(tree));
 
-/** Prints the version that a change created. With a repeated idempotency key, that can be a past version. */
+/** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */
 async function printChange(
   change: Promise<Tree>,
   argv: { readonly 'idempotency-key': string | undefined },
   { client, terminal, signal }: GatewayContext,
-): Promise<void> {
+): Promise<Tree> {
   const tree = await change;
   printTree(terminal, tree);
-  if (argv['idempotency-key'] === undefined) return;
+  if (argv['idempotency-key'] === undefined) return tree;
   // The change has succeeded, so skip the check if the tree cannot be read, as without the read scope.
   const { version } = await client.getTree(tree.tree_id, { signal, retriesMax: 0 }).catch(() => tree);
-  if (version === tree.version) return;
+  if (version === tree.version) return tree;
   terminal.warn(
     `the change with this --idempotency-key created version ${tree.version}, but the tree is now at version ${version}. If the change has been undone, repeat it with a new key.`,
   );
+  return tree;
 }
 
-function changeText({ change }: TreeVersion): string {
+function changeText({ change, cursor }: TreeVersion): string {
   if (change.type === 'create') return change.type;
   if (change.type === 'rollback') return `rollback to ${change.to_version}`;
-  return change.count === 0 ? 'cursor' : `${change.type} ${change.count}`;
+  if (change.count === 0) return cursor === null ? 'metadata' : 'cursor';
+  const removed = change.type === 'update' ? change.removed : undefined;
+  return removed === undefined ? `${change.type} ${change.count}` : `remove ${removed}`;
 }
 
 /** Formats versions as a table, without the columns that are empty for all of them. */

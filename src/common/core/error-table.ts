@@ -223,7 +223,7 @@ export const ERROR_TABLE = {
     false,
     2,
     'The tree does not have the expected_version or the expected_root.',
-    'read the tree again before changing it. In an import, the tree differs from the file; --sync makes them equal',
+    'read the tree again before changing it. In an import, the tree differs from the file: --start appends a file of new leaves, and --sync makes the tree equal to the file',
   ),
   tree_root_mismatch: row(
     422,
@@ -275,6 +275,10 @@ export const ERROR_TABLE = {
   tree_in_use: wrongState(
     'The tree has unfinished tasks.',
     'wait for the tasks or cancel them before deleting the tree',
+  ),
+  duplicate_leaf: wrongState(
+    'An import, or zkraft trees append or update, would store a leaf that the tree or the source already has. The client makes this check; the gateway accepts duplicates.',
+    'leave out the repeated leaf or, to store it twice, pass --allow-duplicates',
   ),
   leaf_not_found: notFound(
     'The selected version of the tree does not contain the leaf.',

@@ -28,10 +28,14 @@ export interface OpenLeaves {
   readonly exported: Shape & { readonly root?: bigint | undefined };
   /** A warning about the source that its user should see. */
   readonly warning?: string | undefined;
+  /** The number of values whose hash is each leaf, if the leaves are hashed rows. */
+  readonly rowLength?: number | undefined;
   /** The fastest hash function that is available where the source is read. */
   readonly hashRows: HashRows;
   /** Yields the validated leaves in order, from the first. Errors in the order of the rows may come last. */
   batches(): AsyncIterable<bigint[]>;
+  /** Returns the place of the leaf at a position from 0, such as `a.csv, line 7`. It reads the source again. */
+  locate?(position: number): Promise<string | undefined>;
 }
 
 /** The words with which errors refer to the options of an import, which are flags in a command and fields in a form. */
@@ -40,8 +44,8 @@ export interface Wording {
   readonly option: (flag: string) => string;
   /** The verb with which a remedy asks for an option: `pass` for a flag, or `choose` for a field of a form. */
   readonly pass: string;
-  /** The end of a sentence that tells the user to sync the source, with the white space after it. */
-  readonly sync: string;
+  /** Returns the end of a sentence that tells the user to repeat the import in another mode, with the white space after it. */
+  readonly rerun: (mode: 'sync' | 'merge' | `start ${number}`) => string;
   /** Whether the user can set `merge`. */
   readonly canMerge: boolean;
 }
@@ -49,7 +53,7 @@ export interface Wording {
 export const FLAG_WORDING: Wording = {
   option: (flag) => `--${flag}`,
   pass: 'pass',
-  sync: 'import it with --sync. ',
+  rerun: (mode) => `import it with --${mode}. `,
   canMerge: true,
 };
 

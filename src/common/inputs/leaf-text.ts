@@ -115,8 +115,23 @@ export async function openLeaves(
     }
     if (count <= KEPT_LEAVES_MAX) kept = all;
   }
-  const batches = hashColumns ? readOnce : read;
-  return { name: file.name, exported: options.leavesOnly ? {} : exported, warning, hashRows, batches };
+  async function locate(position: number): Promise<string | undefined> {
+    const base = start + (options.firstIndex ?? 0);
+    for await (const rows of table.batches()) {
+      const found = rows.find((row) => (indexOf ? indexIn(indexOf(row)) - base : row.number) === position);
+      if (found) return table.locate(found);
+    }
+    return undefined;
+  }
+  return {
+    name: file.name,
+    exported: options.leavesOnly ? {} : exported,
+    warning,
+    rowLength: hashColumns?.length,
+    hashRows,
+    batches: hashColumns ? readOnce : read,
+    locate,
+  };
 }
 
 function checkOptions(

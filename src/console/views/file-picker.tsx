@@ -47,7 +47,10 @@ const LABELS: Readonly<Record<string, string>> = {
 export const FORM_WORDING: Wording = {
   option: (flag) => LABELS[flag] ?? flag,
   pass: 'choose',
-  sync: 'import it with the command zkraft trees import and its flag --sync. ',
+  rerun: (mode) =>
+    mode.startsWith('start')
+      ? `set ${mode.replace('start', `${LABELS.start} to`)}. `
+      : `import it with the command zkraft trees import and its flag --${mode}. `,
   canMerge: false,
 };
 

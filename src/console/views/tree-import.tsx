@@ -71,10 +71,25 @@ async function importFile(
   return (await importing).tree;
 }
 
+/** Returns the field that says whether an import may store a duplicate, and its value. */
+function useDuplicates() {
+  const [choice, setChoice] = useState('stop');
+  const select = (
+    <Select
+      label="Duplicates of earlier leaves"
+      value={choice}
+      options={{ stop: 'Stop the import', allow: 'Add them again' }}
+      onChange={setChoice}
+    />
+  );
+  return { select, allowDuplicates: choice === 'allow' };
+}
+
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [chosenKind, setKind] = useState<Tree['kind']>();
   const picker = useFilePicker(chosenKind, dropped);
   const { file, exported } = picker;
+  const { select, allowDuplicates } = useDuplicates();
   const [depthText, setDepthText] = useState<string>();
   // The tree of an interrupted import. Submitting the form again resumes the import.
   const [created, setCreated] = useState<Tree>();
@@ -101,9 +116,9 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
     let started: Tree | undefined;
     try {
       const destination = created?.tree_id ?? { name, ...shape };
-      return treePath(
-        (await importFile(context, picker, kind, field, destination, { onTree: (tree) => (started = tree) })).tree_id,
-      );
+      const onTree = (tree: Tree) => (started = tree);
+      const tree = await importFile(context, picker, kind, field, destination, { onTree, allowDuplicates });
+      return treePath(tree.tree_id);
     } catch (error) {
       setCreated(started ?? created);
       throw error;
@@ -124,6 +139,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
         />
       )}
       {picker.fields}
+      {file && kind !== 'sparse' && select}
       {created ? (
         <Notice tone="warning" title="The import is incomplete">
           The tree exists and keeps the {contentsOf(kind)} that were stored.
@@ -162,11 +178,11 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
   const picker = useFilePicker(tree.kind);
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
   const [start] = useState(tree.size);
-  const [duplicates, setDuplicates] = useState('stop');
+  const { select, allowDuplicates } = useDuplicates();
   async function add(context: ActionContext, field: FieldValue): Promise<void> {
     await importFile(context, picker, tree.kind, field, tree.tree_id, {
       merge: tree.kind === 'sparse',
-      allowDuplicates: duplicates === 'allow',
+      allowDuplicates,
     });
     onDone();
   }
@@ -188,12 +204,7 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
             defaultValue={start}
             hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
           />
-          <Select
-            label="Duplicates of earlier leaves"
-            value={duplicates}
-            options={{ stop: 'Stop the import', allow: 'Add them again' }}
-            onChange={setDuplicates}
-          />
+          {select}
         </>
       )}
       <p className="muted">

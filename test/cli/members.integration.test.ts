@@ -1,0 +1,213 @@
+/** Tests how the commands name, add and remove the members of a stored tree, against a real gateway with API keys. */
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { poseidon2 } from 'poseidon-lite/poseidon2';
+import { changeLeaves } from '../../src/cli/members.ts';
+import { Terminal } from '../../src/cli/terminal.ts';
+import { type Client, createClient } from '../../src/client/node.ts';
+import type { Gateway } from '../../src/gateway/index.ts';
+import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';
+import { createApiKey } from '../store/support.ts';
+import { callCli, succeeded } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { leavesOf } from './tree-samples.ts';
+
+const dir = temporaryDirectory('members');
+const SECRET = '987654321';
+
+function file(name: string, content: string): string {
+  writeFileSync(join(dir, name), content);
+  return name;
+}
+
+describe('the members of a stored tree', () => {
+  let fixture: TestGateway;
+  let gateway: Gateway;
+  let client: Client;
+  const keys = { full: '', blind: '', writer: '' };
+  before(async () => {
+    fixture = await testGateway();
+    const { store } = fixture;
+    gateway = await gatewayOn(store, { authentication: { mode: 'keys', keys: [], lookup: store.keys } });
+    keys.full = await createApiKey(store, 'ann', ['trees', 'leaves', 'read', 'submit']);
+    keys.blind = await createApiKey(store, 'ann', ['trees', 'read']);
+    keys.writer = await createApiKey(store, 'ann', ['trees']);
+    client = createClient({ url: gateway.url, apiKey: keys.full });
+  });
+  after(async () => {
+    await gateway.close();
+    await fixture.gateway.close();
+  });
+
+  const call = (command: string, { key = keys.full, stdin = '' } = {}) =>
+    callCli(command.split(' '), { ZKRAFT_URL: gateway.url, ZKRAFT_API_KEY: key }, dir, stdin);
+  const run = (...args: Parameters<typeof call>) => call(...args).then(succeeded);
+  const runQuietly = async (...args: Parameters<typeof call>) => assert.doesNotMatch((await run(...args)).stderr, /Warning/);
+  /** Returns the message of a command that must fail with `code`. */
+  async function refusal(code: string, ...args: Parameters<typeof call>): Promise<string> {
+    const result = await call(...args);
+    assert.deepEqual([result.code, /\[(\w+)\]\n$/.exec(result.stderr)?.[1]], [2, code], result.stderr);
+    assert.doesNotMatch(result.stderr, new RegExp(SECRET));
+    return result.stderr;
+  }
+  /** Runs the first command that a message recommends. */
+  const follow = (message: string) => run(/^ {2}zkraft (.*)$/m.exec(message)?.[1] ?? assert.fail(message));
+  async function create(name: string, leaves: readonly (number | string)[]): Promise<void> {
+    await client.createTree({ name, kind: 'lean' });
+    await client.appendLeaves(name, leaves.map(String));
+  }
+  const contentsOf = async (name: string) => (await leavesOf(client, name)).join();
+
+  it('an import names the lines of a repeated row, and creates no tree', async () => {
+    const list = file('twice.csv', `id,tier,index\n${SECRET},1,2\n\n5,1,0\n${SECRET},1,1\n`);
+    for (const [flags, places] of [
+      ['--column id --file-order', /line 5.*line 2.*index 0 .*index 2/],
+      ['--hash-columns id,tier --index-column index', /line 2.*line 5.*index 1 .*index 2/],
+    ] as const) {
+      assert.match(await refusal('duplicate_leaf', `trees import twice --kind lean --leaves ${list} ${flags}`), places);
+    }
+    await assert.rejects(client.getTree('twice'), { code: 'tree_not_found' });
+    const command = `trees import twice --kind lean --leaves ${list} --column id --file-order`;
+    await runQuietly(`${command} --allow-duplicates`);
+    await runQuietly(command);
+    assert.equal(await contentsOf('twice'), `${SECRET},5,${SECRET}`);
+  });
+
+  it('the first command that a refused import prints adds the new rows, and loses none', async () => {
+    await create('grown', [1, 2, 3, 4]);
+    await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('new.txt', '5\n6')}`));
+    await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('next.txt', '7')} --start 4`));
+    await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('old.txt', '1\n2')}`));
+    assert.equal(await contentsOf('grown'), '1,2,3,4,5,6,7');
+    await client.importEntries({ name: 'denied' }, [{ key: 1n }, { key: 2n }]);
+    await follow(await refusal('tree_version_conflict', 'trees import denied --entries new.txt'));
+    assert.equal((await client.getTree('denied')).size, 4);
+  });
+
+  it('append and update refuse only a new duplicate', async () => {
+    await create('list', [SECRET, 2, 3, 3]);
+    const updates = (...pairs: [number, number | string][]) =>
+      `trees update list --updates ${file('updates.json', JSON.stringify(pairs.map(([at, leaf]) => ({ leaf_index: at, leaf: String(leaf) }))))}`;
+    assert.match(await refusal('duplicate_leaf', `trees append list --leaf ${SECRET}`), /index 0.*index 4/);
+    assert.match(await refusal('duplicate_leaf', `trees update list --index 1 --leaf ${SECRET}`), /index 0.*index 1/);
+    assert.match(await refusal('duplicate_leaf', updates([0, 8], [1, 8])), /updates\[1\].*updates\[0\].*index 0.*index 1/);
+    await refusal('duplicate_leaf', updates([0, 8], [1, 3]));
+    assert.equal((await client.getTree('list')).version, 1);
+    await runQuietly('trees update list --index 3 --leaf 3');
+    await runQuietly(updates([1, 3], [2, 2]));
+    await runQuietly(updates([0, 2], [0, 1]));
+    for (let i = 0; i < 2; i++) await runQuietly('trees append list --leaf 0');
+    await runQuietly('trees append list --leaf 1 --allow-duplicates');
+    await runQuietly('trees update list --index 4 --leaf 2 --allow-duplicates');
+    assert.equal(await contentsOf('list'), '1,3,2,3,2,0,1');
+  });
+
+  it('a repeated idempotency key returns the original, and a new key stores no duplicate', async () => {
+    await create('keyed', [1]);
+    const command = 'trees append keyed --leaf 2 --json --idempotency-key';
+    for (let i = 0; i < 2; i++) assert.equal((await run(`${command} a`)).json().version, 2);
+    await refusal('duplicate_leaf', 'trees append keyed --leaf 2 --idempotency-key b');
+    await refusal('idempotency_conflict', 'trees append keyed --leaf 1 --idempotency-key a');
+    assert.equal(await contentsOf('keyed'), '1,2');
+  });
+
+  it('an append checks again if the tree changes after its check, and succeeds on a tree that always does', async () => {
+    await create('raced', [1]);
+    function appendDespite(leaf: bigint, other: () => bigint) {
+      const racing = createClient({
+        url: gateway.url,
+        apiKey: keys.full,
+        async fetch(url, init) {
+          if (String(url).endsWith('/leaves')) await client.appendLeaves('raced', [other()]);
+          return await fetch(url, init);
+        },
+      });
+      const context = { client: racing, terminal: new Terminal(true), signal: new AbortController().signal };
+      return changeLeaves({ tree: 'raced' }, { append: leaf }, {}, context);
+    }
+    await assert.rejects(appendDespite(2n, () => 2n), { code: 'duplicate_leaf' });
+    assert.equal(await contentsOf('raced'), '1,2');
+    const { size } = await appendDespite(3n, () => 0n);
+    assert.deepEqual((await client.lookupLeaf('raced', 3n)).leaf_indices, [size - 1]);
+  });
+
+  it('a key that may not read leaves checks only the new ones, and the command says so', async () => {
+    await create('blind', [1, 2]);
+    const key = keys.blind;
+    await refusal('duplicate_leaf', `trees import blind --start 2 --leaves ${file('same.txt', '7\n7')}`, { key });
+    const same = file('same.json', '[{"leaf_index":0,"leaf":"7"},{"leaf_index":1,"leaf":"7"}]');
+    await refusal('duplicate_leaf', `trees update blind --updates ${same}`, { key: keys.writer });
+    for (const [command, key] of [
+      [`trees import blind --start 2 --leaves ${file('one.txt', '1')}`, keys.blind],
+      ['trees append blind --leaf 1', keys.blind],
+      ['trees append blind --leaf 1', keys.writer],
+      ['trees remove blind --index 0', keys.blind],
+    ] as const) {
+      assert.match((await run(command, { key })).stderr, /Warning: .*lacks the leaves/);
+    }
+    assert.equal(await contentsOf('blind'), '0,2,1,1,1');
+    await runQuietly('trees import unread --kind lean --leaves one.txt', { key });
+  });
+
+  it('a removal by value clears every index, and one by index says what it has left', async () => {
+    await create('left', [1, 2, 1, 3, 3, 4, 4, 5, 6]);
+    assert.match((await run('trees remove left --leaf 1')).stdout, /^Removed +indices 0, 2\n.*\nMembers +7\n/s);
+    await refusal('leaf_not_found', 'trees remove left --leaf 1');
+    assert.match((await run('trees remove left --index 0,1')).stderr, /no member was removed at index 0,/);
+    await follow((await run('trees remove left --index 3')).stderr);
+    await follow((await run('trees update left --index 6 --leaf 9')).stderr);
+    await runQuietly('trees remove left --index 7');
+    assert.equal(await contentsOf('left'), '0,0,0,0,0,0,9,0,6');
+  });
+
+  it('every command takes a row, and refuses one of another length', async () => {
+    const list = `--leaves ${file('tiers.csv', 'id,tier\n11,1\n12,2\n')}`;
+    await run(`trees import tiers --depth 8 ${list} --hash-columns id,tier`);
+    await runQuietly('trees append tiers --row -', { stdin: '13, 3\n' });
+    await runQuietly('trees update tiers --index 0 --row 0xb,4');
+    await refusal('duplicate_leaf', 'trees append tiers --row 12,2');
+    assert.equal((await run('trees lookup tiers --row 13,3')).json().leaf_index, 2);
+    await run('submit --tree tiers --row 12,2 --no-wait');
+    await run('trees remove tiers --row 12,2');
+    for (const command of [
+      'trees append tiers',
+      'trees update tiers --index 0',
+      'trees remove tiers',
+      'trees lookup tiers',
+      'submit --tree tiers',
+      `submit ${list} --hash-columns id,tier`,
+      `prove ${list} --hash-columns id,tier --out proof --threads 0`,
+    ]) {
+      assert.match(await refusal('invalid_leaf', `${command} --row ${SECRET}`), /zkraft: --row /);
+      assert.match(await refusal('invalid_leaf', `${command} --leaf ${SECRET},1`), /--row/);
+    }
+    await refusal('leaf_not_found', 'submit --tree tiers --row 12,2');
+    assert.match(await refusal('leaf_not_found', 'submit --tree tiers --leaf 13'), /--row/);
+    assert.equal(await contentsOf('tiers'), `${poseidon2([11, 4])},0,${poseidon2([13, 3])}`);
+  });
+
+  it('hashed rows set the row length, which only a sync replaces, and a leaf that is not hashed gets a warning', async () => {
+    const rowLengthOf = async (name: string) => (await client.getTree(name)).row_length;
+    const list = `--leaves ${file('pairs.csv', 'id,tier\n11,1\n')} --hash-columns`;
+    const leaf = String(poseidon2([11, 1]));
+    for (const [name, first, command] of [
+      ['appended', 5, 'trees append appended --row 11,1'],
+      ['continued', 5, `trees import continued --start 1 ${list} id,tier`],
+      ['synced', leaf, `trees import synced --sync ${list} id,tier`],
+      ['rows', leaf, `trees import rows ${list} id,tier`],
+    ] as const) {
+      await create(name, [first]);
+      await runQuietly(command);
+      assert.equal(await rowLengthOf(name), 2, name);
+    }
+    await refusal('invalid_leaf', `trees import rows ${list} id`);
+    await runQuietly(`trees import rows ${list} id --sync --yes`);
+    assert.equal(await rowLengthOf('rows'), 1);
+    for (const command of ['append rows --leaf 6', 'update rows --index 1 --leaf 7', `import rows --start 2 --leaves ${file('raw.txt', '8')}`]) {
+      assert.match((await run(`trees ${command}`)).stderr, /Warning: the tree holds hashes of rows/);
+    }
+    await runQuietly('trees update rows --index 1 --leaf 0');
+  });
+});
