@@ -9,8 +9,8 @@ import {
   type ErrorCode,
   fileHead,
   hashLeaf,
-  POSEIDON_INPUTS_MAX,
   hasWrongChecksum,
+  POSEIDON_INPUTS_MAX,
   parseElement,
   SPARSE_DEPTH_MAX,
   sha256Hex,
@@ -99,7 +99,12 @@ export const readKey = async (flag: string, context: InputContext): Promise<bigi
   await parseKey(flag === '-' ? await readStdin('key', context) : flag, '--key', context);
 
 /** Parses the key of a sparse tree or a value of a row, and warns if it is an address with a wrong checksum. */
-export async function parseKey(text: string, name: string, { terminal }: InputContext, code: ErrorCode = 'invalid_entry'): Promise<bigint> {
+export async function parseKey(
+  text: string,
+  name: string,
+  { terminal }: InputContext,
+  code: ErrorCode = 'invalid_entry',
+): Promise<bigint> {
   if (await hasWrongChecksum(text)) terminal.warn(`an address may be mistyped: ${name} has a wrong EIP-55 checksum.`);
   return parseElement(text, name, code);
 }

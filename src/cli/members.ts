@@ -46,7 +46,8 @@ export async function withMember<T>(
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (error.code !== 'leaf_not_found') throw thrown;
-    const tree = argv.tree === undefined ? undefined : await client.getTree(argv.tree, { signal }).catch(() => undefined);
+    const tree =
+      argv.tree === undefined ? undefined : await client.getTree(argv.tree, { signal }).catch(() => undefined);
     const expected = tree?.row_length ?? null;
     if (rowLength !== undefined) checkRowLength(expected, rowLength, '--row');
     const field = rowLength === undefined ? '--leaf' : '--row';
@@ -101,10 +102,15 @@ export async function changeLeaves(
     // The version makes the check and the change atomic. With an idempotency key, it would make a repeated request differ.
     const isUnconditional = (options.expected_version ?? options.expected_root ?? options.idempotencyKey) === undefined;
     if (readsTree && isUnconditional && conflicts < CONFLICTS_MAX) {
-      return (await send(before.version).catch(ignoring('tree_version_conflict'))) ?? (await sendChecked(conflicts + 1));
+      return (
+        (await send(before.version).catch(ignoring('tree_version_conflict'))) ?? (await sendChecked(conflicts + 1))
+      );
     }
     const changed = await send();
-    if (!readsTree) terminal.warn('the API key lacks the leaves scope, so the tree was not checked for duplicates of the new leaves.');
+    if (!readsTree)
+      terminal.warn(
+        'the API key lacks the leaves scope, so the tree was not checked for duplicates of the new leaves.',
+      );
     return changed;
   }
 
@@ -116,7 +122,7 @@ export async function changeLeaves(
   if (tree.row_length && options.row_length === undefined && addsLeaf) {
     terminal.warn(
       `the tree holds hashes of rows of ${plural(tree.row_length, 'value')}, but the change stored a leaf without hashing. ` +
-        'Unless that leaf is such a hash, remove it with zkraft trees remove --leaf, and give its row with --row.',
+        `Unless that leaf is such a hash, remove it with zkraft trees remove ${argv.tree} --leaf LEAF, and give its row with --row.`,
     );
   }
   return tree;
@@ -165,7 +171,9 @@ export async function warnOfRemaining(tree: Tree, updates: readonly Update[], co
   const written = new Set([zero, ...result.values()]);
   try {
     const old = await readLeaves({ ...tree, version: tree.version - 1 }, [...result.keys()], context);
-    const empty = [...old].filter(([index, leaf]) => leaf === zero && result.get(index) === zero).map(([index]) => index);
+    const empty = [...old]
+      .filter(([index, leaf]) => leaf === zero && result.get(index) === zero)
+      .map(([index]) => index);
     if (empty.length > 0) {
       terminal.warn(
         `no member was removed at ${indicesText(empty)}, where the tree already had the zero value. To remove a member by its value, use --leaf or --row.`,

@@ -37,7 +37,14 @@ import {
 } from '../common/inputs/core.ts';
 import type { NewTree, Tree } from './api-types.ts';
 import { callOptions } from './transport.ts';
-import { CHANGE_ROWS, type CompareOptions, type Duplicate, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
+import {
+  CHANGE_ROWS,
+  type CompareOptions,
+  type Duplicate,
+  diffEntries,
+  diffLeaves,
+  duplicateFinder,
+} from './tree-diff.ts';
 import type {
   CallOptions,
   ChangeOptions,
@@ -108,7 +115,11 @@ export async function importLeaves(
   const comparing = { ...call, onCompare: options.onCompare };
   const rowLength = leaves?.rowLength;
   if (rowLength !== undefined && !options.sync) {
-    checkRowLength((existing ?? (destination as NewTree)).row_length ?? null, rowLength, wording.option('hash-columns'));
+    checkRowLength(
+      (existing ?? (destination as NewTree)).row_length ?? null,
+      rowLength,
+      wording.option('hash-columns'),
+    );
   }
   // A sync replaces the tree's leaves, so only those of the source can be duplicates.
   const base = options.sync ? undefined : existing;
@@ -139,7 +150,8 @@ export async function importLeaves(
     return added > 0 && warnings.length > 0 ? { ...result, warning: warnings.join(' Also, ') } : result;
   }
 
-  if (options.sync && leaves) return withWarning(await syncLeaves(target, tree, leaves, count as number, root, options));
+  if (options.sync && leaves)
+    return withWarning(await syncLeaves(target, tree, leaves, count as number, root, options));
   onProgress?.({ imported: 0, count, tree });
   let appended = 0;
   let skipped = 0;

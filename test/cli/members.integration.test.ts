@@ -44,7 +44,8 @@ describe('the members of a stored tree', () => {
   const call = (command: string, { key = keys.full, stdin = '' } = {}) =>
     callCli(command.split(' '), { ZKRAFT_URL: gateway.url, ZKRAFT_API_KEY: key }, dir, stdin);
   const run = (...args: Parameters<typeof call>) => call(...args).then(succeeded);
-  const runQuietly = async (...args: Parameters<typeof call>) => assert.doesNotMatch((await run(...args)).stderr, /Warning/);
+  const runQuietly = async (...args: Parameters<typeof call>) =>
+    assert.doesNotMatch((await run(...args)).stderr, /Warning/);
   /** Returns the message of a command that must fail with `code`. */
   async function refusal(code: string, ...args: Parameters<typeof call>): Promise<string> {
     const result = await call(...args);
@@ -78,7 +79,9 @@ describe('the members of a stored tree', () => {
   it('the first command that a refused import prints adds the new rows, and loses none', async () => {
     await create('grown', [1, 2, 3, 4]);
     await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('new.txt', '5\n6')}`));
-    await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('next.txt', '7')} --start 4`));
+    await follow(
+      await refusal('tree_version_conflict', `trees import grown --leaves ${file('next.txt', '7')} --start 4`),
+    );
     await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('old.txt', '1\n2')}`));
     assert.equal(await contentsOf('grown'), '1,2,3,4,5,6,7');
     await client.importEntries({ name: 'denied' }, [{ key: 1n }, { key: 2n }]);
@@ -92,7 +95,10 @@ describe('the members of a stored tree', () => {
       `trees update list --updates ${file('updates.json', JSON.stringify(pairs.map(([at, leaf]) => ({ leaf_index: at, leaf: String(leaf) }))))}`;
     assert.match(await refusal('duplicate_leaf', `trees append list --leaf ${SECRET}`), /index 0.*index 4/);
     assert.match(await refusal('duplicate_leaf', `trees update list --index 1 --leaf ${SECRET}`), /index 0.*index 1/);
-    assert.match(await refusal('duplicate_leaf', updates([0, 8], [1, 8])), /updates\[1\].*updates\[0\].*index 0.*index 1/);
+    assert.match(
+      await refusal('duplicate_leaf', updates([0, 8], [1, 8])),
+      /updates\[1\].*updates\[0\].*index 0.*index 1/,
+    );
     await refusal('duplicate_leaf', updates([0, 8], [1, 3]));
     assert.equal((await client.getTree('list')).version, 1);
     await runQuietly('trees update list --index 3 --leaf 3');
@@ -127,7 +133,10 @@ describe('the members of a stored tree', () => {
       const context = { client: racing, terminal: new Terminal(true), signal: new AbortController().signal };
       return changeLeaves({ tree: 'raced' }, { append: leaf }, {}, context);
     }
-    await assert.rejects(appendDespite(2n, () => 2n), { code: 'duplicate_leaf' });
+    await assert.rejects(
+      appendDespite(2n, () => 2n),
+      { code: 'duplicate_leaf' },
+    );
     assert.equal(await contentsOf('raced'), '1,2');
     const { size } = await appendDespite(3n, () => 0n);
     assert.deepEqual((await client.lookupLeaf('raced', 3n)).leaf_indices, [size - 1]);
@@ -205,7 +214,11 @@ describe('the members of a stored tree', () => {
     await refusal('invalid_leaf', `trees import rows ${list} id`);
     await runQuietly(`trees import rows ${list} id --sync --yes`);
     assert.equal(await rowLengthOf('rows'), 1);
-    for (const command of ['append rows --leaf 6', 'update rows --index 1 --leaf 7', `import rows --start 2 --leaves ${file('raw.txt', '8')}`]) {
+    for (const command of [
+      'append rows --leaf 6',
+      'update rows --index 1 --leaf 7',
+      `import rows --start 2 --leaves ${file('raw.txt', '8')}`,
+    ]) {
       assert.match((await run(`trees ${command}`)).stderr, /Warning: the tree holds hashes of rows/);
     }
     await runQuietly('trees update rows --index 1 --leaf 0');

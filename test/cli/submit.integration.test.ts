@@ -46,7 +46,18 @@ test('zkraft submit rejects conflicting or inapplicable flags with exit code 2',
 
 test('no error quotes a malformed or misplaced leaf', async () => {
   for (const leaf of ['987654', '987654'.repeat(12), '0x987654ab', 'ab987654']) {
-    for (const flags of ['--leaf Lz', '--leaf -L', '--leaf 1 L L', '--leaf L --leaf L', '--leafL', '--index L00000', '--leaf L,L', '--row L,Lz', '--row -L,L', '--row L L']) {
+    for (const flags of [
+      '--leaf Lz',
+      '--leaf -L',
+      '--leaf 1 L L',
+      '--leaf L --leaf L',
+      '--leafL',
+      '--index L00000',
+      '--leaf L,L',
+      '--row L,Lz',
+      '--row -L,L',
+      '--row L L',
+    ]) {
       const args = `submit --url http://127.0.0.1:1 --tree t ${flags.replaceAll('L', leaf)}`;
       const { code, stderr } = await callCli(args.split(' '));
       assert.doesNotMatch(stderr, /\d{4}/);

@@ -279,23 +279,32 @@ describe('importing a changed list', () => {
     // This fixes the modulus of the fingerprints, so that the leaves 1, 1 + modulus and 1 + 2 * modulus collide.
     t.mock.method(Math, 'random', () => 0);
     const modulus = 2n ** 53n - 111n;
-    const list = fc.array(fc.constantFrom(0n, 9n, 1n, 1n + modulus, 1n + 2n * modulus, 2n, 3n, 4n, 5n), { maxLength: 5 });
-    const kinds = fc.constantFrom<Kind>('fixed', 'lean');
-    const property = fc.asyncProperty(kinds, list, list, fc.nat(), fc.boolean(), async (kind, old, added, at, isStream) => {
-      const { tree_id: id, zero_value: zero } = await create(kind, old);
-      const all = [...old, ...added];
-      const start = at % (old.length + 1);
-      const source = isStream ? all.slice(start).values() : all.slice(start);
-      const importing = client.importLeaves(id, source, { start, appendLeavesMax: 2 });
-      const index = all.findIndex((leaf, i) => i >= old.length && leaf !== BigInt(zero) && all.indexOf(leaf) < i);
-      if (index < 0) return assert.equal((await importing).tree.root, await referenceRoot(kind, all));
-      await assert.rejects(importing, {
-        code: 'duplicate_leaf',
-        field: `leaves[${index - start}]`,
-        message: new RegExp(`index ${all.indexOf(all[index] as bigint)}\\b.* index ${index}\\b`),
-      });
-      assert.ok((await client.getTree(id)).size <= (isStream ? index : old.length));
+    const list = fc.array(fc.constantFrom(0n, 9n, 1n, 1n + modulus, 1n + 2n * modulus, 2n, 3n, 4n, 5n), {
+      maxLength: 5,
     });
+    const kinds = fc.constantFrom<Kind>('fixed', 'lean');
+    const property = fc.asyncProperty(
+      kinds,
+      list,
+      list,
+      fc.nat(),
+      fc.boolean(),
+      async (kind, old, added, at, isStream) => {
+        const { tree_id: id, zero_value: zero } = await create(kind, old);
+        const all = [...old, ...added];
+        const start = at % (old.length + 1);
+        const source = isStream ? all.slice(start).values() : all.slice(start);
+        const importing = client.importLeaves(id, source, { start, appendLeavesMax: 2 });
+        const index = all.findIndex((leaf, i) => i >= old.length && leaf !== BigInt(zero) && all.indexOf(leaf) < i);
+        if (index < 0) return assert.equal((await importing).tree.root, await referenceRoot(kind, all));
+        await assert.rejects(importing, {
+          code: 'duplicate_leaf',
+          field: `leaves[${index - start}]`,
+          message: new RegExp(`index ${all.indexOf(all[index] as bigint)}\\b.* index ${index}\\b`),
+        });
+        assert.ok((await client.getTree(id)).size <= (isStream ? index : old.length));
+      },
+    );
     const colliding = [1n + modulus, 2n, 1n + 2n * modulus];
     const examples = [false, true].flatMap((isStream): [Kind, bigint[], bigint[], number, boolean][] => [
       ['lean', [1n], colliding, 1, isStream],

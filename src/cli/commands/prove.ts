@@ -110,6 +110,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .hide('backend')
     .hide('timeout')
     .hide('bundle')
+    .hide('debug')
     .hide('restart')
     .hide('allow-insecure-key')
     .example(

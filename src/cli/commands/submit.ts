@@ -12,10 +12,10 @@ import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../co
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
-import { withMember } from '../members.ts';
 import { RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
+import { withMember } from '../members.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 

@@ -74,7 +74,10 @@ const ROOT_OPTION = {
   conflicts: 'tree-version',
 };
 const LEAF_OPTION = stringOption('Leaf value. Omit it to read standard input, which other users cannot see');
-const DUPLICATES_OPTION = { type: 'boolean', describe: 'Store a leaf even if the tree would then have it twice' } as const;
+const DUPLICATES_OPTION = {
+  type: 'boolean',
+  describe: 'Store a leaf even if the tree would then have it twice',
+} as const;
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 const CIRCUITS_OPTION = stringOption('Comma-separated digests of the circuit versions that transition proofs may use');
 const CHANGE_OPTIONS = {
@@ -154,7 +157,17 @@ const ls = gatewayCommand(
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
   async ({ limit, cursor }, { client, terminal, signal }) => {
     const { trees, next_cursor } = await client.trees({ limit, cursor, signal });
-    const rows = trees.map((t) => [t.tree_id, t.name, t.kind, t.depth, t.size, t.member_count, t.row_length, t.version, t.storage_bytes]);
+    const rows = trees.map((t) => [
+      t.tree_id,
+      t.name,
+      t.kind,
+      t.depth,
+      t.size,
+      t.member_count,
+      t.row_length,
+      t.version,
+      t.storage_bytes,
+    ]);
     terminal.page(
       { success: true, trees, next_cursor },
       table(['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'MEMBERS', 'ROW LENGTH', 'VERSION', 'BYTES'], rows),
@@ -196,6 +209,7 @@ const importFile = gatewayCommand(
       .showHidden('help-all', 'Show help including advanced options')
       .hide('append-size')
       .hide('merge')
+      .hide('allow-duplicates')
       .conflicts('entries', ['start', 'append-size', 'allow-duplicates'])
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
@@ -299,7 +313,10 @@ function changeLines(changes: SyncChanges): string[] {
 async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
   const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
   if (!process.stdin.isTTY)
-    throw usageError(`${text}\nTo confirm it, run:\n  ${importCommand(args, 'sync')} --yes\nNothing was changed`, 'yes');
+    throw usageError(
+      `${text}\nTo confirm it, run:\n  ${importCommand(args, 'sync')} --yes\nNothing was changed`,
+      'yes',
+    );
   return await confirm(`${text}\nApply these changes?`, context);
 }
 
@@ -372,7 +389,8 @@ const update = gatewayCommand(
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
     }
-    const member = index === undefined ? undefined : { at: parseIndex(index, 'index'), ...(await readMember(argv, context)) };
+    const member =
+      index === undefined ? undefined : { at: parseIndex(index, 'index'), ...(await readMember(argv, context)) };
     if (member) rows.push({ leaf_index: member.at, leaf: member.leaf });
     if (rows.some((row) => 'leaf' in row)) {
       const updates = rows as Update[];
@@ -397,7 +415,10 @@ const remove = gatewayCommand(
   'Remove a member, clear indices, or delete entries',
   (yargs) =>
     treeArgument(yargs)
-      .option('leaf', { ...stringOption('Leaf to remove from every index; - reads standard input'), conflicts: ['index', 'key'] })
+      .option('leaf', {
+        ...stringOption('Leaf to remove from every index; - reads standard input'),
+        conflicts: ['index', 'key'],
+      })
       .option('row', rowOption('index', 'key'))
       .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
       .option('key', keyOption(`Up to ${UPDATES_MAX} keys, with commas between them`, 'index'))
