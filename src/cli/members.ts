@@ -146,7 +146,8 @@ async function checkDuplicates(tree: Snapshot, updates: readonly Update[], conte
     const kept = before.filter((index) => (result.get(index) ?? leaf) === leaf);
     const after = [...new Set([...kept, ...indices])];
     if (after.length <= Math.max(1, before.length)) continue;
-    const [first, second] = [after[0], after.at(-1)] as [number, number];
+    const first = after[0] as number;
+    const second = after.at(-1) as number;
     const nameOf = (index: number) =>
       updates.length === 1 ? 'the leaf' : `updates[${updates.findLastIndex((update) => update.leaf_index === index)}]`;
     const place = Number.isFinite(second) ? `index ${second}` : 'the end of the tree';

@@ -295,6 +295,9 @@ describe('zkraft prove --items', () => {
     const proveLeaf = (leaf: string) => callCli(args.toSpliced(args.indexOf('--items'), 2, '--leaf', leaf));
     assert.match((await proveLeaf('12')).stdout, /leaf_not_found/);
     assert.equal((await proveLeaf('0x21')).code, 0);
+    const rows = jobArgs('row', [], files.file('rows.csv', 'id,tier\n11,1\n22,2\n'));
+    const byRow = rows.toSpliced(rows.indexOf('--items'), 2, '--hash-columns', 'id,tier', '--row', '22,2');
+    assert.equal((await callCli(byRow)).code, 0);
   });
 
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {
