@@ -40,5 +40,7 @@ export const formatSize = ({ kind, size }: Tree): string =>
 
 export const shortId = (id: string): string => id.slice(0, 8);
 
+export const treeName = ({ name, tree_id: treeId }: Tree): string => name ?? shortId(treeId);
+
 /** Converts an API name such as `in_progress` to a label. */
 export const labelOf = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1).replaceAll('_', ' ');

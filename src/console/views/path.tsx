@@ -1,13 +1,15 @@
-/** The lookup of a leaf by its index or value, or of a key in a sparse tree, with a drawing of its Merkle path. */
-import { type FormEvent, useState } from 'react';
+/** The lookup of a leaf by its index, value or row, or of a key in a sparse tree, with a drawing of its Merkle path. */
+import { type FormEvent, useRef, useState } from 'react';
+import { flushSync } from 'react-dom';
 import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
 import { TREE_LEAVES_MAX } from '../../common/core/index.ts';
 import { type Access, type Action, useAccess, useReading } from '../api.ts';
-import { Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
+import { Button, Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, contentsOf, plural } from '../format.ts';
 import { ActionButton, Field, Select, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
+import { formatPositions, parseRow, type Removal, RemovalDialog, rowHint } from './members.tsx';
 
 export const PUBLIC_KEY_NOTE = 'The key and its value are public in the proof.';
 
@@ -41,9 +43,9 @@ export const RootField = () => (
   />
 );
 
-/** A leaf index, or a string with the value of a leaf or a key, and the version in which to find it. */
+/** A leaf index, a string with the value of a leaf or a key, or a row, and the version in which to find it. */
 interface Query {
-  readonly target: number | string;
+  readonly target: number | string | { row: string[] };
   readonly version?: number | undefined;
   readonly root?: string | undefined;
 }
@@ -52,22 +54,41 @@ const ELEMENT_FORMAT = 'Decimal, or hexadecimal with 0x';
 
 function Lookup({ tree }: { tree: Tree }) {
   const isSparse = tree.kind === 'sparse';
-  const [by, setBy] = useState(isSparse ? 'value' : 'index');
-  const [query, setQuery] = useState<Query | undefined>(isSparse ? undefined : { target: 0 });
+  const [by, setBy] = useState(isSparse ? 'value' : tree.row_length ? 'row' : 'index');
+  const [query, setQuery] = useState<Query | undefined>(by === 'index' ? { target: 0 } : undefined);
+  const [removing, setRemoving] = useState<TreePath>();
+  const [removal, setRemoval] = useState<Removal>();
+  const lookUp = useRef<HTMLButtonElement>(null);
   if (!isSparse && tree.size === 0) return <Empty icon="trees" title="The tree has no leaves" />;
+  function show(next: Query | undefined, result?: Removal): void {
+    setQuery(next);
+    setRemoving(undefined);
+    setRemoval(result);
+  }
+  function onRemoved(result: Removal): void {
+    // Drop the lookup before the view is refreshed, which would repeat it. Its button had the focus before the dialog.
+    flushSync(() => show(undefined, result));
+    lookUp.current?.focus();
+  }
   function choose(event: FormEvent<HTMLFormElement>): void {
     const field = takeFields(event);
-    const target = by === 'index' ? Number(field('index')) : (field('value') ?? '');
+    const text = field(by) ?? '';
+    const target = by === 'index' ? Number(text) : by === 'row' ? { row: parseRow(text) } : text;
     const version = field('version');
-    setQuery({ target, version: version === undefined ? undefined : Number(version), root: field('root') });
+    show({ target, version: version === undefined ? undefined : Number(version), root: field('root') });
   }
   return (
     <>
       {/* An edit removes the answer, so that it cannot be mistaken for the answer about another leaf or key. */}
-      <form className="form" onSubmit={choose} onChange={() => setQuery(undefined)}>
+      <form className="form" onSubmit={choose} onChange={() => show(undefined)}>
         {!isSparse && (
           <div className="filters">
-            <Select label="Find by" value={by} options={{ index: 'Index', value: 'Value' }} onChange={setBy} />
+            <Select
+              label="Find by"
+              value={by}
+              options={{ index: 'Index', value: 'Value', row: 'Row' }}
+              onChange={setBy}
+            />
             {/* The maximum keeps a leaf that is pasted here out of the request's URL. */}
             {by === 'index' && (
               <Field
@@ -85,28 +106,37 @@ function Lookup({ tree }: { tree: Tree }) {
         {by === 'value' && (
           <Field label={isSparse ? 'Key' : 'Leaf value'} name="value" required placeholder={ELEMENT_FORMAT} />
         )}
+        {by === 'row' && <Field label="Row" name="row" required hint={rowHint(tree)} />}
         <RootField />
         <div className="filters">
           <Field label="Version" name="version" type="number" min={0} max={tree.version} placeholder="Current" />
-          <button type="submit" className="button">
+          <button ref={lookUp} type="submit" className="button">
             Look up
           </button>
         </div>
       </form>
-      {query && <Path tree={tree} {...query} />}
+      {query && <Path tree={tree} onRemove={setRemoving} {...query} />}
+      {removing && <RemovalDialog {...{ tree, onRemoved }} path={removing} onClose={() => setRemoving(undefined)} />}
+      {removal && (
+        <Notice tone="good" title={`Removed in version ${removal.version}`}>
+          The member was at {formatPositions(removal.removed_indices)}.
+        </Notice>
+      )}
     </>
   );
 }
 
-function Path({ tree, target, version, root }: Query & { tree: Tree }) {
-  const isProvable = canProve(tree, useAccess().can);
+function Path({ tree, target, version, root, onRemove }: Query & { tree: Tree; onRemove(path: TreePath): void }) {
+  const { can } = useAccess();
+  const isProvable = canProve(tree, can);
+  const isRemovable = can('trees') && version === undefined && root === undefined;
   const { tree_id: treeId } = tree;
   const reading = useReading<TreePath | SparsePath>(
     ['path', treeId, version ?? tree.version, root, target],
     (client, call) => {
       const options = { version, root, ...call };
       if (typeof target === 'number') return client.treePath(treeId, target, options);
-      return tree.kind === 'sparse'
+      return tree.kind === 'sparse' && typeof target === 'string'
         ? client.lookupKey(treeId, target, options)
         : client.lookupLeaf(treeId, target, options);
     },
@@ -121,14 +151,18 @@ function Path({ tree, target, version, root }: Query & { tree: Tree }) {
         const request = { tree_id: treeId, root: path.root, ...subject };
         const prove: Action = async ({ client, signal }) =>
           taskPath((await client.submitMerkleTask(request, { signal })).task_id);
+        const isEmpty = path.kind !== 'sparse' && path.leaf === path.zero_value;
         return (
           <>
-            {path.kind === 'sparse' ? <KeyAnswer path={path} /> : <LeafDrawing {...path} />}
+            {path.kind === 'sparse' ? <KeyAnswer path={path} /> : <LeafAnswer {...path} />}
             <div className="actions">
-              {isProvable && <ActionButton action={prove}>Prove {claim}</ActionButton>}
+              {isProvable && !isEmpty && <ActionButton action={prove}>Prove {claim}</ActionButton>}
               <ActionButton icon="download" action={() => saveFile('path.json', formatJson(path))}>
                 path.json
               </ActionButton>
+              {isRemovable && path.kind !== 'sparse' && !isEmpty && (
+                <Button onClick={() => onRemove(path)}>Remove member</Button>
+              )}
             </div>
             {isProvable && path.kind === 'sparse' && <p className="muted">{PUBLIC_KEY_NOTE}</p>}
           </>
@@ -138,14 +172,33 @@ function Path({ tree, target, version, root }: Query & { tree: Tree }) {
   );
 }
 
-function LeafDrawing({ root, leaf, leaf_index: leafIndex, siblings, path_indices: pathIndices, index }: TreePath) {
+function LeafAnswer(path: TreePath) {
+  const {
+    root,
+    version,
+    leaf,
+    leaf_index: leafIndex,
+    leaf_indices: positions,
+    siblings,
+    path_indices: pathIndices,
+    index,
+  } = path;
   const steps = siblings.map((sibling, level) => ({
     sibling,
     isLeft: pathIndices[level] === 1,
     // The path of a lean tree omits absent siblings, so its steps do not correspond to levels.
     label: index === undefined ? `level ${level}` : '',
   }));
-  return <Drawing root={root} steps={steps} end={{ name: `leaf ${leafIndex}`, value: leaf }} />;
+  return (
+    <>
+      {positions && (
+        <Notice tone="good" title={`A member in version ${version}`}>
+          It is at {formatPositions(positions)}.{positions.length > 1 && ' The path is that of the first.'}
+        </Notice>
+      )}
+      <Drawing root={root} steps={steps} end={{ name: `leaf ${leafIndex}`, value: leaf }} />
+    </>
+  );
 }
 
 function KeyAnswer({ path }: { path: SparsePath }) {

@@ -30,10 +30,10 @@ import {
 } from '../components.tsx';
 import { formatCount, formatDecimal, formatElapsed, formatMs, labelOf, plural, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Form } from '../forms.tsx';
-import { circuitPath, taskPath, treePath } from '../location.ts';
+import { circuitPath, taskPath } from '../location.ts';
 import { BulkDialog } from './bulk.tsx';
 import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
-import { isFinished, isResubmittable, TASK_COLUMNS } from './tasks.tsx';
+import { isFinished, isResubmittable, TASK_COLUMNS, useTreeLinks } from './tasks.tsx';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
@@ -155,46 +155,46 @@ function TaskNotice(task: TaskOrBatch) {
   );
 }
 
+function describeLink(link: TransitionLink): string {
+  if (link.type === 'append')
+    return `Append ${plural(link.leaves.length, 'leaf', 'leaves')} at index ${formatCount(link.start)}`;
+  const isRemoval = link.updates.every(({ leaf }) => leaf === '0');
+  return `${isRemoval ? 'Remove' : 'Update'} ${plural(link.updates.length, 'leaf', 'leaves')}`;
+}
+
 const linkFacts = (link: TransitionLink) => ({
-  Change:
-    link.type === 'append'
-      ? `Append ${plural(link.leaves.length, 'leaf', 'leaves')} at index ${formatCount(link.start)}`
-      : `Update ${plural(link.updates.length, 'leaf', 'leaves')}`,
+  Change: describeLink(link),
   'Old root': <Value value={link.old_root} label="old root" />,
   'New root': <Value value={link.new_root} label="new root" />,
 });
 
-const TaskFacts = (task: TaskOrBatch) => (
-  <Facts
-    facts={{
-      ID: <Value value={task.task_id} label="ID" />,
-      Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
-      'Circuit version': <Value value={task.circuit_version} label="circuit version" />,
-      Tree: (task.tree_id ? [{ tree_id: task.tree_id, version: task.version }] : task.trees)?.map((tree) => (
-        <div key={`${tree.tree_id} ${tree.version}`}>
-          <Link href={treePath(tree.tree_id)}>
-            <code>{shortId(tree.tree_id)}</code>
-          </Link>
-          , version {tree.version}
-        </div>
-      )),
-      'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
-      ...(task.link && linkFacts(task.link)),
-      Metadata:
-        task.metadata &&
-        Object.entries(task.metadata).map(([key, value]) => (
-          <div key={key}>
-            <Link href={`/tasks?${new URLSearchParams({ metadata: `${key}=${value}` })}`}>{`${key}=${value}`}</Link>
-          </div>
-        )),
-      'Resubmitted from': task.resubmitted_from && <TaskLink task_id={task.resubmitted_from} />,
-      Worker: task.worker_id,
-      Submitted: <Time at={task.created_at} />,
-      'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.created_at, task.started_at),
-      Duration: formatElapsed(task.created_at, task.completed_at),
-    }}
-  />
-);
+function TaskFacts(task: TaskOrBatch) {
+  const treeLinks = useTreeLinks([task]);
+  return (
+    <Facts
+      facts={{
+        ID: <Value value={task.task_id} label="ID" />,
+        Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
+        'Circuit version': <Value value={task.circuit_version} label="circuit version" />,
+        Tree: treeLinks(task),
+        'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
+        ...(task.link && linkFacts(task.link)),
+        Metadata:
+          task.metadata &&
+          Object.entries(task.metadata).map(([key, value]) => (
+            <div key={key}>
+              <Link href={`/tasks?${new URLSearchParams({ metadata: `${key}=${value}` })}`}>{`${key}=${value}`}</Link>
+            </div>
+          )),
+        'Resubmitted from': task.resubmitted_from && <TaskLink task_id={task.resubmitted_from} />,
+        Worker: task.worker_id,
+        Submitted: <Time at={task.created_at} />,
+        'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.created_at, task.started_at),
+        Duration: formatElapsed(task.created_at, task.completed_at),
+      }}
+    />
+  );
+}
 
 const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: string, tone: Tone]>> = {
   assigned: ['assigned', 'queued'],

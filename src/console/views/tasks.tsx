@@ -1,5 +1,5 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
-import { useState } from 'react';
+import { type ReactNode, useState } from 'react';
 import { Link, useSearchParams } from 'wouter';
 import type { Metadata, Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
 import { POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
@@ -17,9 +17,9 @@ import {
   TaskLink,
   Time,
 } from '../components.tsx';
-import { formatCount, formatElapsed, plural } from '../format.ts';
+import { abbreviate, formatCount, formatElapsed, plural, shortId } from '../format.ts';
 import { ErrorToast, Field, Select } from '../forms.tsx';
-import { navigate, taskPath } from '../location.ts';
+import { navigate, taskPath, treePath } from '../location.ts';
 import { BulkDialog, type BulkRequest } from './bulk.tsx';
 
 const STATUSES = ['unfinished', 'completed', 'failed', 'cancelled'] as const;
@@ -41,6 +41,52 @@ export const TASK_COLUMNS = {
     cell: (task) => formatElapsed(task.created_at, task.completed_at),
   },
 } satisfies Record<string, Column<TaskSummary>>;
+
+type TreeFields = Pick<TaskSummary, 'tree_id' | 'version' | 'trees'>;
+
+const treesOf = ({ tree_id: treeId, version, trees = [] }: TreeFields) =>
+  treeId ? [{ tree_id: treeId, version }] : trees;
+
+/**
+ * Returns a function that names the stored trees of one of `tasks`. The names come from the list of trees, which has at
+ * most ten pages, and is read again only when the tasks use other trees.
+ */
+export function useTreeLinks(tasks: readonly TreeFields[]): (task: TreeFields) => ReactNode {
+  const ids = [...new Set(tasks.flatMap(treesOf).map((tree) => tree.tree_id))].sort();
+  const { data } = useReading(
+    ['tree names', ids],
+    async (client, call) => {
+      const names: Record<string, string | null> = {};
+      const unlisted = new Set(ids);
+      let cursor: string | undefined;
+      while (unlisted.size > 0) {
+        const page = await client.trees({ limit: 100, cursor, ...call });
+        for (const { tree_id: treeId, name } of page.trees) {
+          names[treeId] = name;
+          unlisted.delete(treeId);
+        }
+        cursor = page.next_cursor;
+        if (cursor === undefined) break;
+      }
+      return { names, deleted: [...unlisted] };
+    },
+    false,
+  );
+  function linkOf({ tree_id: treeId, version }: ReturnType<typeof treesOf>[number]) {
+    const id = <code title={treeId}>{shortId(treeId)}</code>;
+    const isDeleted = data?.deleted.includes(treeId);
+    return (
+      <div key={`${treeId} ${version}`}>
+        {isDeleted ? id : <Link href={treePath(treeId)}>{data?.names[treeId] ?? id}</Link>}{' '}
+        <span className="muted">
+          v{version}
+          {isDeleted && ', deleted'}
+        </span>
+      </div>
+    );
+  }
+  return (task) => (treesOf(task).length > 0 ? treesOf(task).map(linkOf) : undefined);
+}
 
 /** Returns the progress of a batch, the error and successor of a task, or else the metadata. */
 function detailsOf({ progress, error, status, metadata, resubmitted_as: successors }: Submission) {
@@ -203,7 +249,7 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
         {({ submissions, next_cursor: nextCursor }, isFirst) => (
           <>
             {mayChange && submissions.length > 0 && toolbar(submissions)}
-            <Table<Submission>
+            <SubmissionTable
               empty={
                 isFirst && !isFiltered ? (
                   <Empty icon="tasks" title="No tasks yet">
@@ -215,28 +261,47 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
                 )
               }
               rows={submissions}
-              keyOf={({ task_id: taskId }) => taskId}
-              columns={[
-                {
-                  title: 'Task',
-                  cell: (row) => (
-                    <span className="check">
-                      {checkbox(`Select ${row.task_id}`, [row])}
-                      <TaskLink task_id={row.task_id} />
-                    </span>
-                  ),
-                },
-                TASK_COLUMNS.status,
-                { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
-                { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
-                TASK_COLUMNS.details,
-                TASK_COLUMNS.duration,
-              ]}
+              checkboxOf={(row) => checkbox(`Select ${row.task_id}`, [row])}
             />
           </>
         )}
       </Paged>
       {request && <BulkDialog {...request} onClose={close} />}
     </>
+  );
+}
+
+function SubmissionTable(props: {
+  rows: readonly Submission[];
+  empty: ReactNode;
+  checkboxOf(row: Submission): ReactNode;
+}) {
+  const { rows, empty, checkboxOf } = props;
+  const treeLinks = useTreeLinks(rows);
+  // A task that brought its own leaves or path has only a root.
+  const rootOf = ({ merkle_root: root }: Submission) =>
+    root && <code title={`Root ${root}`}>{abbreviate(root, 4)}</code>;
+  return (
+    <Table
+      {...{ rows, empty }}
+      keyOf={({ task_id: taskId }) => taskId}
+      columns={[
+        {
+          title: 'Task',
+          cell: (row) => (
+            <span className="check">
+              {checkboxOf(row)}
+              <TaskLink task_id={row.task_id} />
+            </span>
+          ),
+        },
+        TASK_COLUMNS.status,
+        { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
+        { title: 'Tree', cell: (row) => treeLinks(row) ?? rootOf(row) },
+        { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+        TASK_COLUMNS.details,
+        TASK_COLUMNS.duration,
+      ]}
+    />
   );
 }

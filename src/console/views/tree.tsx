@@ -6,9 +6,10 @@ import { readBatchItems } from '../../common/inputs/items.ts';
 import { type ActionContext, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { rowFileOf } from '../files.ts';
-import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId } from '../format.ts';
+import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId, treeName } from '../format.ts';
 import { DialogButton, Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
+import { parseRow, rowHint } from './members.tsx';
 import { canProve, PathCard, PUBLIC_KEY_NOTE, RootField } from './path.tsx';
 import { AddForm } from './tree-import.tsx';
 
@@ -34,8 +35,9 @@ export function TreeView({ treeId }: { treeId: string }) {
                     ID: <Value value={tree.tree_id} label="ID" />,
                     Root: tree.root ? <Value value={tree.root} label="root" /> : undefined,
                     Kind: `${tree.kind}, depth ${tree.depth}`,
-                    [labelOf(contentsOf(tree.kind))]:
-                      `${formatCount(tree.size)}${tree.public_leaves ? ' (public)' : ''}`,
+                    Members: tree.member_count === undefined ? undefined : formatCount(tree.member_count),
+                    [labelOf(contentsOf(tree.kind))]: describeSize(tree),
+                    'Row length': tree.row_length ? plural(tree.row_length, 'value') : undefined,
                     Version: tree.sync_base === undefined ? tree.version : `${tree.version} (partly synced)`,
                     Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
                     'Zero value':
@@ -53,6 +55,11 @@ export function TreeView({ treeId }: { treeId: string }) {
       </Loaded>
     </Page>
   );
+}
+
+function describeSize({ size, member_count: members = size, public_leaves: isPublic }: Tree): string {
+  const notes = [members < size && `${formatCount(size - members)} removed`, isPublic && 'public'].filter(Boolean);
+  return `${formatCount(size)}${notes.length > 0 ? ` (${notes.join(', ')})` : ''}`;
 }
 
 /** Parses leaf indices such as `0-99, 250`. */
@@ -95,8 +102,7 @@ function TreeActions({ tree }: { tree: Tree }) {
                 onSubmit={({ client, signal }) => client.deleteTree(treeId, { signal }).then(() => '/trees')}
               >
                 <p>
-                  This deletes {formatSize(tree)} and the root history of <b>{tree.name ?? shortId(treeId)}</b>. It
-                  cannot be undone.
+                  This deletes {formatSize(tree)} and the root history of <b>{treeName(tree)}</b>. It cannot be undone.
                 </p>
               </Form>
             )}
@@ -115,15 +121,17 @@ function TreeActions({ tree }: { tree: Tree }) {
   );
 }
 
-function BatchForm({ tree_id: treeId, kind, size }: Tree) {
+function BatchForm(tree: Tree) {
+  const { tree_id: treeId, kind, size } = tree;
   const canRead = useAccess().can('leaves');
   const isSparse = kind === 'sparse';
-  const [by, setBy] = useState(isSparse ? 'key' : 'index');
+  const [by, setBy] = useState(isSparse ? 'key' : canRead && tree.row_length ? 'row' : 'index');
   const [file, setFile] = useState<File>();
   async function selectionOf(field: FieldValue) {
     const bound = { external_hash: field('external_hash') ?? '0' };
     const selected = field('selected') ?? '';
     if (by === 'index') return { leaf_indices: parseIndices(selected), ...bound };
+    if (by === 'row') return { items: selected.split(/\s*\n\s*/).map((line) => ({ row: parseRow(line), ...bound })) };
     if (by !== 'file') return { items: (selected.match(/[^\s,]+/g) ?? []).map((value) => ({ [by]: value, ...bound })) };
     if (file === undefined) throw new ZkraftError('invalid_request', 'choose a file of items');
     return { items: await readBatchItems(rowFileOf(file), BATCH_ITEMS_MAX) };
@@ -135,8 +143,8 @@ function BatchForm({ tree_id: treeId, kind, size }: Tree) {
   const limit = `Up to ${formatCount(BATCH_ITEMS_MAX)}`;
   const ways: Record<string, string> = isSparse
     ? { key: 'Key' }
-    : { index: 'Index', ...(canRead && { leaf: 'Value' }) };
-  const leafColumns = canRead ? 'either leaf or leaf_index' : 'leaf_index';
+    : { index: 'Index', ...(canRead && { leaf: 'Value', row: 'Row' }) };
+  const leafColumns = canRead ? 'one of leaf, leaf_index and row (a JSON array)' : 'leaf_index';
   return (
     <Form submitLabel="Submit batch" onSubmit={prove}>
       <Select
@@ -144,7 +152,7 @@ function BatchForm({ tree_id: treeId, kind, size }: Tree) {
         value={by}
         options={{ ...ways, file: 'File of items' }}
         onChange={setBy}
-        hint={!canRead && 'Selecting by value requires an API key with the leaves scope.'}
+        hint={!canRead && 'Selecting by value or by row requires an API key with the leaves scope.'}
       />
       {by === 'index' && (
         <Field
@@ -157,6 +165,15 @@ function BatchForm({ tree_id: treeId, kind, size }: Tree) {
       )}
       {by === 'leaf' && (
         <TextArea label="Leaf values" name="selected" rows={5} required hint={`${limit} leaves, one per line.`} />
+      )}
+      {by === 'row' && (
+        <TextArea
+          label="Rows"
+          name="selected"
+          rows={5}
+          required
+          hint={`${limit} rows, one per line. ${rowHint(tree)}`}
+        />
       )}
       {by === 'key' && (
         <TextArea
@@ -183,13 +200,15 @@ function BatchForm({ tree_id: treeId, kind, size }: Tree) {
 }
 
 /** Describes the change that created a version, as a link to its transition chain if it has one. */
-function describeChange({ change, transition_task_id: transitionTaskId }: TreeVersion) {
+function describeChange({ change, row_length: rowLength, transition_task_id: transitionTaskId }: TreeVersion) {
   if (change.type === 'create') return 'Created';
   if (change.type === 'rollback') return `Rolled back to v${change.to_version}`;
-  if (change.count === 0) return 'Moved the cursor';
+  // Such a version sets the cursor or the row length.
+  if (change.count === 0) return rowLength === null ? 'Moved the cursor' : 'Changed no leaf';
   if (change.type === 'truncate') return `Dropped the last ${formatCount(change.count)}`;
   if (change.type === 'entries') return `Set or deleted ${plural(change.count, 'key')}`;
-  const text = `${change.type === 'append' ? 'Appended' : 'Updated'} ${formatCount(change.count)}`;
+  const verb = change.type === 'append' ? 'Appended' : change.removed === undefined ? 'Updated' : 'Removed';
+  const text = `${verb} ${formatCount(change.removed ?? change.count)}`;
   return transitionTaskId ? <Link href={taskPath(transitionTaskId)}>{text}</Link> : text;
 }
 

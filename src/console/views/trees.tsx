@@ -3,7 +3,7 @@ import { useState } from 'react';
 import { Link } from 'wouter';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
 import { Button, Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
-import { formatBytes, formatSize, shortId } from '../format.ts';
+import { formatBytes, formatSize, plural, treeName } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
 import { FILE_FORMATS } from './file-picker.tsx';
@@ -31,17 +31,23 @@ export function TreesView() {
               rows={trees}
               keyOf={({ tree_id: treeId }) => treeId}
               columns={[
+                { title: 'Tree', cell: (tree) => <Link href={treePath(tree.tree_id)}>{treeName(tree)}</Link> },
                 {
-                  title: 'Tree',
-                  cell: ({ tree_id: treeId, name }) => <Link href={treePath(treeId)}>{name ?? shortId(treeId)}</Link>,
+                  title: 'Kind',
+                  cell: ({ kind, depth, row_length: length }) =>
+                    `${kind}, depth ${depth}${length ? `, rows of ${length}` : ''}`,
                 },
-                { title: 'Kind', cell: ({ kind, depth }) => `${kind}, depth ${depth}` },
                 {
                   title: 'Root',
                   className: 'minor',
                   cell: ({ root }) => root && <Value value={root} label="root" />,
                 },
-                { title: 'Size', className: 'number', cell: formatSize },
+                {
+                  title: 'Contents',
+                  className: 'number',
+                  cell: (tree) =>
+                    tree.member_count === undefined ? formatSize(tree) : plural(tree.member_count, 'member'),
+                },
                 { title: 'Version', className: 'number', cell: ({ version }) => version },
                 {
                   title: 'Storage',
