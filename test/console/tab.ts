@@ -40,6 +40,7 @@ const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
   tree: [['phone', 'dark']],
   task: [['desktop', 'dark']],
   'present-key': [['phone', 'light']],
+  'member-by-row': [['phone', 'light']],
   selection: [['phone', 'dark']],
   overview: [['phone', 'light']],
 };

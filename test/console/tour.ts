@@ -141,6 +141,7 @@ const cancelAndResubmit: Step = async (tab) => {
   await seeStatus(tab, 'Cancelled');
   await tab.click('Resubmit');
   await tab.see('Resubmitted from');
+  await tab.card('Details').getByRole('link', { name: 'members' }).waitFor();
   await tab.page.goBack();
   await tab.follow('Open the successor');
   await seeStatus(tab, 'Pending');
@@ -506,6 +507,7 @@ const proveByValue: Step = async (tab, { client, depth }) => {
   const shownTaskId = () => page.url().split('/').at(-1) as string;
 
   await tab.visit(`/trees/${treeId}`);
+  await tab.see('Removed 1', tab.card('Root history'));
   await tab.choose('Find by', 'Value');
   await page.getByLabel('Leaf value').fill(member);
   await tab.click('Look up');
@@ -513,6 +515,8 @@ const proveByValue: Step = async (tab, { client, depth }) => {
   assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
   await page.getByLabel('Root', { exact: true }).fill(root);
   await tab.click('Look up');
+  await tab.see('It is at index 1.');
+  assert.equal(await tab.button('Remove member').count(), 0);
   await tab.inspect('leaf-by-value');
   await tab.click('Prove leaf 1');
   await seeStatus(tab, 'Completed');
@@ -541,10 +545,92 @@ const proveByValue: Step = async (tab, { client, depth }) => {
   await page.reload();
   await tab.see('The leaves are hidden');
   await tab.click('Prove a batch');
-  await tab.see('Selecting by value requires');
+  await tab.see('Selecting by value or by row requires');
   assert.deepEqual(await page.getByLabel('Select by').locator('option').allTextContents(), ['Index', 'File of items']);
   await page.unrouteAll();
   await page.reload();
+};
+
+const useRows: Step = async (tab, { client, depth }) => {
+  const { page } = tab;
+  const wallet = '987654321987654323';
+  const lookup = tab.card('Leaf path');
+  const urls: string[] = [];
+  page.on('request', (request) => urls.push(request.url(), page.url()));
+  async function hashColumns(): Promise<void> {
+    await tab.choose('Hash input 1', 'Column wallet');
+    await tab.choose('Hash input 2', 'Column tier');
+  }
+
+  await tab.follow('Trees');
+  await tab.drop('Drop a file to create a tree', 'tiers.csv', `wallet,tier\n11,1\n${`${wallet},2\n`.repeat(12)}`);
+  await tab.choose('Leaf', 'Poseidon hash of columns');
+  await hashColumns();
+  await tab.click('Create tree');
+  await tab.see(/line 4.* repeats .*line 3.* choose "Add them again"/);
+  await tab.choose('Duplicates of earlier leaves', 'Add them again');
+  await tab.click('Create tree');
+  await tab.see('2 values', tab.card('Details'));
+
+  // A tree of rows offers to hash a file, and warns if the user declines.
+  await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'more.csv', 'wallet,tier\n12,3\n');
+  await hashColumns();
+  await tab.click('Add leaves');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await tab.see('Appended 1');
+  await tab.click('Add leaves');
+  await tab.drop('Drop or choose a file of leaves', 'plain.txt', '13\n');
+  await tab.choose('Leaf', 'The value of each row');
+  await tab.click('Add leaves');
+  await tab.see('stored without hashing');
+  await tab.inspect('import-warning');
+  await tab.click('Done');
+
+  await lookup.getByLabel('Row', { exact: true }).fill(`${wallet}, 2`);
+  await tab.click('Look up');
+  const positions = /12 positions: 1, 2, .*, 10 and 2 more/;
+  await tab.see(positions, lookup);
+  await tab.inspect('member-by-row');
+  await tab.click('Remove member');
+  await tab.inspect('remove-member');
+  assert.equal((await client.getTree('tiers')).member_count, 15);
+  await tab.click('Remove member');
+  await tab.see(positions, lookup.getByRole('status').filter({ hasText: 'Removed' }));
+  assert.equal(await tab.focused(), 'Look up');
+  const leaves = [poseidon2([11, 1]), ...new Array(12).fill(0n), poseidon2([12, 3]), 13n];
+  const removal = tab.card('Root history').getByRole('row').filter({ hasText: 'Removed 12' });
+  await removal.getByTitle(String(new IMT(poseidon2, depth, 0n, 2, leaves).root)).waitFor();
+  assert.match(await tab.card('Details').innerText(), /Members\s+3\s+Leaves\s+15 \(12 removed\)/);
+  await tab.inspect('removed-member');
+  const stored = await page.evaluate('JSON.stringify([localStorage, sessionStorage, history.state, document.cookie])');
+  assert.doesNotMatch(`${urls} ${stored}`, new RegExp(`${wallet}|${poseidon2([wallet, 2])}`));
+
+  await tab.click('Prove a batch');
+  await page.getByLabel('Rows').fill('12\t3\n\n11,1\n');
+  await tab.inspect('prove-rows');
+  await tab.click('Submit batch');
+  await tab.see('2 of 2 proved');
+  const indices: unknown[] = [];
+  for await (const item of client.batchResults(page.url().split('/').at(-1) as string)) indices.push(item.leaf_index);
+  assert.deepEqual(indices, [13, 0]);
+
+  await tab.follow('Trees');
+  await tab.see('3 members', page.getByRole('row').filter({ hasText: 'tiers' }));
+  const { tree_id: treeId } = await client.getTree('tiers');
+  await client.deleteTree(treeId);
+  const requestCount = urls.length;
+  // With one tree on each page of the list, the older tree's name is not on the first.
+  await client.createTree({ name: 'newer', depth });
+  await page.route(/\/trees\?/, (route) =>
+    route.continue({ url: route.request().url().replace('limit=100', 'limit=1') }),
+  );
+  await tab.follow('Tasks');
+  await tab.see(`${treeId.slice(0, 8)} v4, deleted`);
+  await page.getByRole('cell').getByRole('link', { name: 'members' }).first().waitFor();
+  assert.doesNotMatch(urls.slice(requestCount).join(), /v1\/trees\//);
+  await tab.inspect('tasks-with-trees');
+  await page.unrouteAll();
 };
 
 const resumeImport: Step = async (tab, { client, depth }) => {
@@ -727,6 +813,7 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
   'an exception in a view is reported, and the other views still work': surviveException,
   'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
   'members are proved by value for an earlier root, without entering a URL': proveByValue,
+  'a member is found, removed and proved by its row, which enters no URL or storage': useRows,
   'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
   'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
   'markup in names and error messages is shown as text': showMarkup,

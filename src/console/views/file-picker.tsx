@@ -80,9 +80,12 @@ async function previewOf(file: File): Promise<Preview> {
 
 /**
  * Returns the fields, the chosen file, what it says about its tree, and functions that open it as leaves and as entries.
- * `kind` is the kind of the tree, if it is known.
+ * `kind` is the kind of the tree, if it is known. If the tree `hasRows`, columns are hashed unless the user chooses otherwise.
  */
-export function useFilePicker(kind: string | undefined, dropped?: File) {
+export function useFilePicker(
+  kind: string | undefined,
+  { dropped, hasRows }: { dropped?: File | undefined; hasRows?: boolean },
+) {
   const [file, setFile] = useState(dropped);
   const [read, setRead] = useState<{ file: File; preview?: Preview; error?: ZkraftError }>();
   const [chosen, setChosen] = useState<Options>({});
@@ -104,7 +107,9 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
   const { preview, error } = (read?.file === file && read) || {};
   const isSparse = kind === 'sparse';
   const [keyColumn, valueColumn] = preview && preview.samples.length > 1 ? entryColumnsOf(preview.table) : [];
-  const options = { keyColumn, valueColumn, wording: FORM_WORDING, ...chosen };
+  const isExport = preview?.exported.root !== undefined;
+  const hashColumns = hasRows && !isExport ? [] : undefined;
+  const options: Options = { keyColumn, valueColumn, hashColumns, wording: FORM_WORDING, ...chosen };
   const onChange = (changed: Options): void => setChosen({ ...chosen, ...changed });
   const samples = preview?.samples ?? [];
   const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
@@ -137,7 +142,7 @@ export function useFilePicker(kind: string | undefined, dropped?: File) {
           {preview.warning}
         </Notice>
       )}
-      {isSparse || preview?.exported.root === undefined ? (
+      {isSparse || !isExport ? (
         preview && (
           <>
             <Table

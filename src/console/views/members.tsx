@@ -3,7 +3,7 @@ import type { Tree, TreePath } from '../../client/index.ts';
 import { abbreviate, formatCount, plural, treeName } from '../format.ts';
 import { Dialog, Form } from '../forms.tsx';
 
-const POSITIONS_SHOWN = 20;
+const POSITIONS_SHOWN = 10;
 
 /** Splits a row that was typed, or pasted from a file or a spreadsheet. An empty value stays, so that it is rejected. */
 export const parseRow = (text: string): string[] => text.trim().split(/\s*,\s*|\s+/);

@@ -1,7 +1,7 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { type ReactNode, useState } from 'react';
 import { Link, useSearchParams } from 'wouter';
-import type { Metadata, Submission, SubmissionsQuery, TaskSummary } from '../../client/index.ts';
+import type { Metadata, Submission, SubmissionsQuery, TaskSummary, UsedTree } from '../../client/index.ts';
 import { POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
 import {
   Bar,
@@ -44,7 +44,7 @@ export const TASK_COLUMNS = {
 
 type TreeFields = Pick<TaskSummary, 'tree_id' | 'version' | 'trees'>;
 
-const treesOf = ({ tree_id: treeId, version, trees = [] }: TreeFields) =>
+const treesOf = ({ tree_id: treeId, version = 0, trees = [] }: TreeFields): readonly UsedTree[] =>
   treeId ? [{ tree_id: treeId, version }] : trees;
 
 /**
@@ -72,7 +72,7 @@ export function useTreeLinks(tasks: readonly TreeFields[]): (task: TreeFields) =
     },
     false,
   );
-  function linkOf({ tree_id: treeId, version }: ReturnType<typeof treesOf>[number]) {
+  function linkOf({ tree_id: treeId, version }: UsedTree) {
     const id = <code title={treeId}>{shortId(treeId)}</code>;
     const isDeleted = data?.deleted.includes(treeId);
     return (

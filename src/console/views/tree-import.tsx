@@ -6,7 +6,7 @@ import { useState } from 'react';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/inputs/core.ts';
 import { type ActionContext, useAccess, useCircuits } from '../api.ts';
-import { Notice } from '../components.tsx';
+import { Button, Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
 import { treePath } from '../location.ts';
@@ -35,7 +35,7 @@ async function importFile(
   field: FieldValue,
   destination: string | NewTree,
   { onTree, ...mode }: Pick<ImportOptions, 'merge' | 'allowDuplicates'> & { onTree?: (tree: Tree) => void },
-): Promise<Tree> {
+): Promise<{ tree: Tree; warning?: string }> {
   const contents = contentsOf(kind);
   if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
   const { min, max, perFileByte } = APPEND_LEAVES;
@@ -60,15 +60,13 @@ async function importFile(
       });
     },
   } satisfies ImportOptions;
-  const importing =
-    kind === 'sparse'
-      ? client.importEntries(destination, entries, options)
-      : client.importLeaves(destination, leaves, {
-          ...options,
-          start: Number(field('start') ?? 0),
-          appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
-        });
-  return (await importing).tree;
+  return await (kind === 'sparse'
+    ? client.importEntries(destination, entries, options)
+    : client.importLeaves(destination, leaves, {
+        ...options,
+        start: Number(field('start') ?? 0),
+        appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
+      }));
 }
 
 /** Returns the field that says whether an import may store a duplicate, and its value. */
@@ -87,7 +85,7 @@ function useDuplicates() {
 
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [chosenKind, setKind] = useState<Tree['kind']>();
-  const picker = useFilePicker(chosenKind, dropped);
+  const picker = useFilePicker(chosenKind, { dropped });
   const { file, exported } = picker;
   const { select, allowDuplicates } = useDuplicates();
   const [depthText, setDepthText] = useState<string>();
@@ -117,7 +115,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
     try {
       const destination = created?.tree_id ?? { name, ...shape };
       const onTree = (tree: Tree) => (started = tree);
-      const tree = await importFile(context, picker, kind, field, destination, { onTree, allowDuplicates });
+      const { tree } = await importFile(context, picker, kind, field, destination, { onTree, allowDuplicates });
       return treePath(tree.tree_id);
     } catch (error) {
       setCreated(started ?? created);
@@ -175,16 +173,32 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
 }
 
 export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
-  const picker = useFilePicker(tree.kind);
+  const picker = useFilePicker(tree.kind, { hasRows: tree.row_length !== null });
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
   const [start] = useState(tree.size);
   const { select, allowDuplicates } = useDuplicates();
+  const [warning, setWarning] = useState<string>();
   async function add(context: ActionContext, field: FieldValue): Promise<void> {
-    await importFile(context, picker, tree.kind, field, tree.tree_id, {
+    const result = await importFile(context, picker, tree.kind, field, tree.tree_id, {
       merge: tree.kind === 'sparse',
       allowDuplicates,
     });
-    onDone();
+    if (result.warning === undefined) onDone();
+    else setWarning(result.warning);
+  }
+  if (warning) {
+    return (
+      <div className="stack">
+        <Notice tone="warning" title="The leaves were added">
+          Note that {warning}
+        </Notice>
+        <div className="actions">
+          <Button autoFocus onClick={onDone}>
+            Done
+          </Button>
+        </div>
+      </div>
+    );
   }
   return (
     <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add}>
