@@ -225,7 +225,7 @@ const filterTasks: Step = async (tab, { client, items }) => {
   await search('order=17');
   await tab.see('No matching tasks');
   await search(`order=${MARKUP}`);
-  await rows.getByRole('link').click();
+  await rows.getByRole('link').first().click();
   await seeStatus(tab, 'Cancelled');
   await tab.see(`order=${MARKUP}`, tab.card('Details'));
   await client.deleteTask(tagged.task_id);
@@ -450,6 +450,8 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.click('Add entries');
   await tab.drop('Drop or choose a file of entries', 'more.txt', `${key}\n`);
   await tab.click('Add entries');
+  await tab.see('separates keys only by their low 3 bits');
+  await tab.click('Done');
   await tab.see('Set or deleted 1 key');
   await lookUp(`0x${BigInt(key).toString(16)}`, '', 'Present in version 2');
   assert.deepEqual(await lookup.getByRole('definition').getByTitle('1', { exact: true }).count(), 1);
@@ -494,6 +496,14 @@ const proveKeys: Step = async (tab, { client }) => {
 
   const stored = await page.evaluate('JSON.stringify([localStorage, sessionStorage, history.state, document.cookie])');
   assert.doesNotMatch(`${urls} ${stored}`, new RegExp(`${key}|${BigInt(key).toString(16)}`));
+
+  await tab.follow('Trees');
+  await tab.drop('Drop a file to create a tree', 'long.txt', `${key}\n`);
+  await tab.choose('Kind', 'Sparse (keys and values)');
+  await tab.click('Create tree');
+  await tab.see('separates keys only by their low 3 bits');
+  await tab.click('Done');
+  await tab.see('Set or deleted 1 key');
 };
 
 const proveByValue: Step = async (tab, { client, depth }) => {

@@ -9,7 +9,7 @@ import { type ActionContext, useAccess, useCircuits } from '../api.ts';
 import { Button, Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
-import { treePath } from '../location.ts';
+import { navigate, treePath } from '../location.ts';
 import { FORM_WORDING, useFilePicker } from './file-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
@@ -83,6 +83,20 @@ function useDuplicates() {
   return { select, allowDuplicates: choice === 'allow' };
 }
 
+/** Takes the place of a form whose import has succeeded with a warning, which closing the dialog would hide. */
+const ImportWarning = ({ warning, onDone }: { warning: string; onDone(): void }) => (
+  <div className="stack">
+    <Notice tone="warning" title="The file was imported">
+      Note that {warning}
+    </Notice>
+    <div className="actions">
+      <Button autoFocus onClick={onDone}>
+        Done
+      </Button>
+    </div>
+  </div>
+);
+
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [chosenKind, setKind] = useState<Tree['kind']>();
   const picker = useFilePicker(chosenKind, { dropped });
@@ -91,6 +105,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [depthText, setDepthText] = useState<string>();
   // The tree of an interrupted import. Submitting the form again resumes the import.
   const [created, setCreated] = useState<Tree>();
+  const [warned, setWarned] = useState<{ warning: string; path: string }>();
   const circuits = useCircuits().data ?? [];
   const kind = chosenKind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean');
   const { min, max, usual, circuitType, note } = DEPTHS[kind === 'sparse' ? kind : 'fixed'];
@@ -102,7 +117,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const usualDepth = generatesKeys || depths.includes(usual) ? usual : (depths.at(-1) ?? usual);
   const depth = depthText ?? String(exported.depth ?? usualDepth);
 
-  async function create(context: ActionContext, field: FieldValue): Promise<string> {
+  async function create(context: ActionContext, field: FieldValue): Promise<string | undefined> {
     const { client, signal } = context;
     const shape = {
       kind,
@@ -115,13 +130,20 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
     try {
       const destination = created?.tree_id ?? { name, ...shape };
       const onTree = (tree: Tree) => (started = tree);
-      const { tree } = await importFile(context, picker, kind, field, destination, { onTree, allowDuplicates });
-      return treePath(tree.tree_id);
+      const { tree, warning } = await importFile(context, picker, kind, field, destination, {
+        onTree,
+        allowDuplicates,
+      });
+      const path = treePath(tree.tree_id);
+      if (warning === undefined) return path;
+      setWarned({ warning, path });
+      return undefined;
     } catch (error) {
       setCreated(started ?? created);
       throw error;
     }
   }
+  if (warned) return <ImportWarning warning={warned.warning} onDone={() => navigate(warned.path)} />;
   return (
     <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create}>
       {!created && (
@@ -186,20 +208,7 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
     if (result.warning === undefined) onDone();
     else setWarning(result.warning);
   }
-  if (warning) {
-    return (
-      <div className="stack">
-        <Notice tone="warning" title="The leaves were added">
-          Note that {warning}
-        </Notice>
-        <div className="actions">
-          <Button autoFocus onClick={onDone}>
-            Done
-          </Button>
-        </div>
-      </div>
-    );
-  }
+  if (warning) return <ImportWarning {...{ warning, onDone }} />;
   return (
     <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add}>
       {picker.fields}
