@@ -70,8 +70,15 @@ export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column
     if (!shown.includes(flag)) flags.hide(flag);
   }
   return flags.check((argv) => {
+    const isListOfMembers = (argv.column ?? argv['hash-columns']) !== undefined;
+    if (argv.items !== undefined && argv['external-hash'] !== undefined && !isListOfMembers) {
+      const remedy = 'omit --external-hash, or select the members with --column or --hash-columns';
+      throw usageError('each item of --items has its own external hash', 'external-hash', remedy);
+    }
     const isForEntries = (flag: string) => argv.entries !== undefined && ['format', 'resulting-root'].includes(flag);
-    const flag = Object.keys(FILE_OPTIONS).find((name) => argv[name] !== undefined && !isForEntries(name));
+    const isForItems = (flag: string) => argv.items !== undefined && ['column', 'hash-columns'].includes(flag);
+    const needsLeaves = (flag: string) => !isForEntries(flag) && !isForItems(flag);
+    const flag = Object.keys(FILE_OPTIONS).find((name) => argv[name] !== undefined && needsLeaves(name));
     if (flag === undefined || argv.leaves !== undefined) return true;
     const hint =
       argv.entries === undefined ? '' : '; select the columns of --entries with --key-column and --value-column';
@@ -99,6 +106,12 @@ export const resultingRootOf = ({ 'resulting-root': root }: LeafArgs): bigint | 
 export const leafPathOf = (path: string): string =>
   path === SAMPLE_LEAVES && !existsSync(path) ? resolve(PACKAGE_ROOT, path) : resolve(path);
 
+/** Returns the columns that select the members in `--leaves` or `--items`. */
+export const memberColumnsOf = (argv: LeafArgs) => ({
+  column: argv.column,
+  hashColumns: argv['hash-columns']?.split(',').map((name) => name.trim()),
+});
+
 /** Returns the file that the flags select. Opening it prints any warning about the file. */
 export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
   async function open(start?: number) {
@@ -106,8 +119,7 @@ export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead):
     const leaves = await new LeafFile(leafPathOf(argv.leaves ?? ''), {
       name: `--leaves ${argv.leaves}`,
       format: argv.format,
-      column: argv.column,
-      hashColumns: argv['hash-columns']?.split(',').map((name) => name.trim()),
+      ...memberColumnsOf(argv),
       indexColumn: argv['index-column'],
       firstIndex: argv['first-index'] === undefined ? undefined : parseIndex(argv['first-index'], 'first-index'),
       fileOrder: argv['file-order'],

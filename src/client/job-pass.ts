@@ -3,11 +3,12 @@
  * number of them in progress and writes their results in row order.
  *
  * A batch's idempotency key consists of the job's ID, the pass, and the batch's offset and size. A resumed job
- * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches.
+ * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches. It does so
+ * only if the request is the same, so a corrected row never receives the result of its old values.
  */
 import { pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
-import type { Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
-import type { JobDirectory, JobPass, JobResult } from './job-files.ts';
+import type { Batch as BatchTask, Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
+import { CANCELLED, type JobDirectory, type JobPass, type JobResult } from './job-files.ts';
 import type { Rows } from './job-rows.ts';
 import { cancelled } from './transport.ts';
 import type { CallOptions, Client, ResultsOptions, SubmittedTask, WriteOptions } from './types.ts';
@@ -36,6 +37,9 @@ const ITEM_FIELD = /\b(inputs|paths|expected_public_signals|items)\[\d+\]/g;
 const TEMPLATE_FIELDS: Readonly<Record<string, string>> = { inputs: 'input', items: 'item' };
 
 const TEMPLATE_ADVICE = 'check the template, the columns and the trees';
+
+/** The result of a row that is left out of its batch. The next pass proves it. */
+const POSTPONED: JobResult = { code: CANCELLED, error: 'the job postponed this row; run it again' };
 
 export type SharedFields = Pick<ProveBody, 'priority' | 'circuit_version' | 'metadata'>;
 
@@ -77,7 +81,7 @@ export interface Pipeline<Item> {
     shared: SharedFields & { fresh: true },
     call: WriteOptions,
   ) => Promise<SubmittedTask>;
-  readonly report: ((proved: number, failed: number, waitingReason?: string) => void) | undefined;
+  readonly report: ((counts: Record<'proved' | 'kept' | 'failed', number>, waitingReason?: string) => void) | undefined;
   readonly warn: (message: string) => void;
 }
 
@@ -91,7 +95,9 @@ interface Batch {
   readonly offset: number;
   /** Task ID of the batch, or undefined if the gateway rejected every row of the batch. */
   readonly taskId: string | undefined;
-  /** For each row, its failure if the gateway rejected it. */
+  /** Number of proofs that the batch already had when this run found it, and that no earlier run has written. */
+  readonly kept: number;
+  /** For each row, its failure if it is not in the batch, as when the gateway rejected it. */
   readonly rejections: readonly (JobResult | undefined)[];
   /** The error of the first row that the gateway rejected. */
   readonly error: ZkraftError | undefined;
@@ -151,14 +157,14 @@ class BatchSubmitter<Item> {
   /** Whether an earlier run may have submitted the next batch. That is ruled out once the gateway has created one. */
   isRepeating: boolean;
   readonly #pipeline: Pipeline<Item>;
-  readonly #passName: string;
+  readonly #pass: JobPass;
   /** Submissions do not use the caller's signal: an aborted job needs their responses to cancel the batches. */
   readonly #stop = new AbortController();
   readonly #call = { signal: this.#stop.signal, retriesMax: Number.POSITIVE_INFINITY };
 
-  constructor(pipeline: Pipeline<Item>, passName: string) {
+  constructor(pipeline: Pipeline<Item>, pass: JobPass) {
     this.#pipeline = pipeline;
-    this.#passName = passName;
+    this.#pass = pass;
     this.isRepeating = circuitOf(pipeline.job) !== undefined;
   }
 
@@ -167,28 +173,54 @@ class BatchSubmitter<Item> {
    * such rows, so the second request succeeds. A resumed job repeats the same steps, unless a tree version has expired.
    */
   async submit({ offset, items }: RowSlice<Item>): Promise<Batch> {
-    const rejections = new Array<JobResult | undefined>(items.length).fill(undefined);
+    const { job } = this.#pipeline;
+    const pass = this.#pass;
+    const { isRepeating } = this;
+    // Adding a corrected row to its batch would make that a new batch, and the other rows would be proved again.
+    const mayBeCorrected = (place: number) => job.corrections > 0 && isRepeating && pass.wasRejected(offset + place);
+    const rejections = items.map((_, place) => (mayBeCorrected(place) ? POSTPONED : undefined));
     let error: ZkraftError | undefined;
-    let places = [...items.keys()];
-    while (places.length > 0) {
-      const idempotencyKey = `${this.#pipeline.job.pins.job_id}-${this.#passName}-${offset}-${places.length}`;
+    let suffix = '';
+    for (;;) {
+      const places = [...items.keys()].filter((place) => rejections[place] === undefined);
+      if (places.length === 0) return { offset, taskId: undefined, kept: 0, rejections, error };
+      const idempotencyKey = `${job.pins.job_id}-${pass.name}-${offset}-${places.length}${suffix}`;
       const remaining = places.map((place) => items[place] as Item);
       try {
-        return { offset, taskId: await this.#sendPinned(remaining, idempotencyKey), rejections, error };
+        const { task_id: taskId, created } = await this.#sendPinned(remaining, idempotencyKey);
+        const kept = isRepeating && !created ? await this.#keptOf(taskId, suffix ? 0 : pass.provedFrom(offset)) : 0;
+        return { offset, taskId, kept, rejections, error };
       } catch (thrown) {
         const rejection = ZkraftError.from(thrown);
+        const holdsOldValues = rejection.code === 'idempotency_conflict' && job.corrections > 0 && suffix === '';
+        if (holdsOldValues) {
+          // The batch that replaces it needs only the rows whose results are not written.
+          suffix = `-corrected-${job.corrections}`;
+          rejections.fill(POSTPONED, 0, Math.max(0, pass.done - offset));
+          continue;
+        }
         const failures = failuresOf(rejection);
-        const accepted = places.filter((_, position) => !failures.has(position));
-        if (accepted.length === places.length) throw thrown;
-        for (const [position, place] of places.entries()) rejections[place] = failures.get(position);
-        places = accepted;
+        const rejected = new Map<number, JobResult>();
+        for (const [position, place] of places.entries()) {
+          const failure = failures.get(position);
+          rejections[place] = failure;
+          if (failure !== undefined) rejected.set(offset + place, failure);
+        }
+        if (rejected.size === 0) throw thrown;
         const { code, message, field } = rejection;
         const first = new ZkraftError(code, inTemplateTerms(message), { field: field && inTemplateTerms(field) });
         if (this.#hasLostTree(first)) throw first;
         error ??= first;
+        await pass.reject(rejected);
       }
     }
-    return { offset, taskId: undefined, rejections, error };
+  }
+
+  /** Returns the number of proofs of an existing batch, less the `written` ones. */
+  async #keptOf(taskId: string, written: number): Promise<number> {
+    if (this.#pipeline.signal?.aborted) return 0;
+    const { counts } = await this.#pipeline.client.getTask<BatchTask>(taskId, this.#call);
+    return Math.max(0, counts.completed - written);
   }
 
   async cancel({ taskId }: Batch): Promise<void> {
@@ -206,13 +238,14 @@ class BatchSubmitter<Item> {
     return code === 'tree_not_found';
   }
 
-  /** Submits a batch for the job's circuit version, and returns its task ID. The first batch determines that version. */
-  async #sendPinned(items: Item[], idempotencyKey: string): Promise<string> {
+  /** Submits a batch for the job's circuit version. The first batch determines that version. */
+  async #sendPinned(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
     const { client, job, request } = this.#pipeline;
-    const { task_id: taskId, created } = await this.#send(items, idempotencyKey);
+    const submitted = await this.#send(items, idempotencyKey);
+    const { task_id: taskId, created } = submitted;
     if (created) this.isRepeating = false;
     const pinned = circuitOf(job);
-    if (pinned && idempotencyKey !== job.pins.unversioned_batch) return taskId;
+    if (pinned && idempotencyKey !== job.pins.unversioned_batch) return submitted;
     const { circuit_id, circuit_version } = await client.getTask<TaskOrBatch>(taskId, this.#call);
     if (pinned === undefined) {
       const described = await client.getCircuit(circuit_id, circuit_version, this.#call);
@@ -228,7 +261,7 @@ class BatchSubmitter<Item> {
       await client.cancelTask(taskId, this.#call).catch(() => {});
       return await this.#sendPinned(items, `${idempotencyKey}-pinned`);
     }
-    return taskId;
+    return submitted;
   }
 
   #send(items: Item[], idempotencyKey: string): Promise<SubmittedTask> {
@@ -261,12 +294,14 @@ class BatchWindow<Item> {
   /** The times at which the recent batches ended. */
   #endsMs: number[] = [];
   #reported = 0;
+  /** Number of proofs from earlier runs, including those of the batch that is being collected. */
+  #kept = 0;
   #failed = 0;
 
   constructor(pipeline: Pipeline<Item>, pass: JobPass) {
     this.#pipeline = pipeline;
     this.#pass = pass;
-    this.#submitter = new BatchSubmitter(pipeline, pass.name);
+    this.#submitter = new BatchSubmitter(pipeline, pass);
     this.#slices = slicesOf(pipeline, pass);
   }
 
@@ -337,16 +372,20 @@ class BatchWindow<Item> {
   }
 
   /** Writes those results of a batch that no earlier run has written. */
-  async #collect({ offset, taskId, rejections }: Batch): Promise<void> {
+  async #collect({ offset, taskId, kept, rejections }: Batch): Promise<void> {
     const { job, batchesMax } = this.#pipeline;
     const written = Math.max(0, this.#pass.done - offset);
     const received = rejections.slice(0, written).filter((rejection) => rejection === undefined).length;
-    const results = taskId === undefined ? undefined : this.#resultsOf(taskId, received);
+    const results = taskId === undefined ? undefined : this.#resultsOf(taskId, received, this.#pass.provedFrom(offset));
+    const keptUntil = job.proved + kept;
+    this.#kept = keptUntil - job.provedNow;
     try {
       for (const rejection of rejections.slice(written)) {
         const result = rejection ?? (await results?.next())?.value;
-        this.#pass.append(result ?? { code: 'task_not_found', error: `batch ${taskId} has no result for this row` });
-        if (result?.proof === undefined) this.#failed += 1;
+        const missing = { code: 'task_not_found', error: `batch ${taskId} has no result for this row` };
+        this.#pass.append(result ?? missing, job.proved < keptUntil);
+        const isPostponed = result?.code === CANCELLED && this.#pass.retriesCancelled;
+        if (result?.proof === undefined && !isPostponed) this.#failed += 1;
         this.#report(job.proved);
       }
     } finally {
@@ -357,10 +396,10 @@ class BatchWindow<Item> {
     this.#endsMs = [...this.#endsMs.slice(-batchesMax).filter((endMs) => nowMs - endMs < RECENT_MS), nowMs];
   }
 
-  /** Yields the results of a batch from position `first`. */
-  async *#resultsOf(taskId: string, first: number): AsyncGenerator<JobResult, undefined> {
+  /** Yields the results of a batch from position `first`. The earlier positions have at most `written` proofs. */
+  async *#resultsOf(taskId: string, first: number, written: number): AsyncGenerator<JobResult, undefined> {
     const { client, job, signal, report } = this.#pipeline;
-    const provedBefore = job.proved - first;
+    const provedBefore = job.proved - Math.min(first, written);
     // The gateway chooses the order of a batch's proofs, so the first row's result can be the last to arrive.
     const onUpdate: ResultsOptions['onUpdate'] = ({ counts, waiting_reason }) =>
       this.#report(provedBefore + counts.completed, waiting_reason);
@@ -370,12 +409,14 @@ class BatchWindow<Item> {
     for await (const result of client.batchResults(taskId, options)) {
       if (result.position !== next) return;
       next += 1;
-      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result };
+      const code = result.status === 'cancelled' ? CANCELLED : result.code;
+      yield { taskId: result.task_id, publicSignals: result.public_signals, ...result, code } as JobResult;
     }
   }
 
   #report(proved: number, waitingReason?: string): void {
     this.#reported = Math.max(this.#reported, proved);
-    this.#pipeline.report?.(this.#reported, this.#failed, waitingReason);
+    const kept = Math.min(this.#kept, this.#reported);
+    this.#pipeline.report?.({ proved: this.#reported, kept, failed: this.#failed }, waitingReason);
   }
 }

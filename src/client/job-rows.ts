@@ -5,7 +5,7 @@
  * Rows are private and untrusted: errors quote no value, and no value can become a reference.
  */
 
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { describeJsonError, parseElement, plural, ZkraftError } from '../common/core/index.ts';
 import {
@@ -16,6 +16,7 @@ import {
   type OnWarning,
   openRowFile,
   parseIntegerCell,
+  parseRowCell,
   type Row,
   type RowFile,
   type RowTable,
@@ -24,26 +25,27 @@ import {
   withAddressCheck,
 } from '../common/inputs/index.ts';
 import { diskFailure } from '../common/node/index.ts';
-import type { PathSelector, Tree } from './api-types.ts';
+import type { PathSelector } from './api-types.ts';
+import type { RowIndex } from './job-files.ts';
 import { cancelled } from './transport.ts';
-import { fingerprintOf } from './tree-diff.ts';
 import type { ExpectedSignals, NamedPaths } from './types.ts';
 import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';
 
 const ROWS_MAX = 2 ** 20;
 /** Maximum number of trees that the rows of a job can select. The job reads and pins each of them. */
 const TREES_MAX = 16;
-/** Maximum number of distinct leaves that are counted for one tree. */
-const SELECTED_MAX = 2 * ROWS_MAX;
+const DIGEST_BYTES = 32;
 const ROW = '$row.';
 const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
 
-/** A request for one proof, in which `rowRef` may stand for any value or array, and for any field of a path. */
+/** A request for one proof, in which `rowRef` may stand for any value or array, also in a path. */
 export interface Template {
-  readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: PathSelector[Field] | Reference }>>;
+  readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: OrReference<PathSelector[Field]> }>>;
   readonly input: CircuitInput;
   readonly expected_public_signals?: ExpectedSignals | Reference;
 }
+
+type OrReference<Value> = Reference | (Value extends readonly (infer Item)[] ? readonly (Item | Reference)[] : Value);
 
 /** A template with the values of one row. */
 export interface RowRequest {
@@ -59,15 +61,17 @@ export type RowSource = string | Iterable<object>;
 export const rowRef = (column: string): Reference => new Reference(ROW + column);
 
 /** Rows that have been checked, each of which converts to an `Item`. */
-export interface Rows<Item> {
+export interface Rows<Item> extends RowIndex {
   readonly count: number;
   /** SHA-256 of the values of all rows. */
   readonly digest: string;
+  /** Adds the place of a row to an error about it. */
+  errorAt(row: number, thrown: unknown): ZkraftError;
   /** Yields the rows with the given ascending numbers. Throws `file_invalid` if the file has changed. */
   read(numbers: readonly number[]): AsyncGenerator<{ row: number; item: Item }, void>;
 }
 
-type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'> & Partial<Record<'leaf' | 'key', unknown>>;
+type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'>;
 
 /** What the rows of a job select in one stored tree. */
 export class TreeUse {
@@ -75,45 +79,34 @@ export class TreeUse {
   isChosen = false;
   /** The version that the paths name, `chosen` if none does, and `mixed` if they differ or name a root. */
   version: number | 'chosen' | 'mixed' | undefined;
-  /** Whether the rows name members to prove, and are not the list from which the tree was made. */
-  isSubset = false;
-  readonly #selected = new Set<number>();
   #indexMax = -1;
 
   /** Records a path. Repeating it changes nothing. */
-  add({ version, root, leaf_index: index, leaf, key }: Selector): void {
+  add({ version, root, leaf_index: index }: Selector): void {
     this.isChosen ||= (version ?? root) === undefined;
     const named = root === undefined ? (version ?? 'chosen') : 'mixed';
     this.version = (this.version ?? named) === named ? named : 'mixed';
     this.#indexMax = Math.max(this.#indexMax, index ?? -1);
-    if (this.#selected.size === SELECTED_MAX) this.version = 'mixed';
-    else this.#selected.add(index ?? fingerprintOf(BigInt(String(leaf ?? key ?? 0))));
   }
 
-  /** Returns a warning if the rows do not select exactly as many leaves or keys as that version of the tree has. */
-  compare(name: string, { kind, size }: Pick<Tree, 'kind' | 'size'>): string | undefined {
-    const count = this.#selected.size;
-    const has =
-      kind === 'sparse'
-        ? `ignore this if the job proves that keys are absent: tree ${name} has ${plural(size, 'key')}`
-        : `tree ${name} has ${plural(size, 'leaf', 'leaves')}`;
-    if (count > size || this.#indexMax >= size) {
-      return `${has}, but the job's rows select ${count > size ? count : 'a later one'}. If its import is unfinished, finish it`;
-    }
-    if (count === size) return undefined;
-    const expected = `the job covers only part of the tree${kind === 'sparse' ? '' : ', or if the others were removed'}`;
-    return `${has}, but the job's rows select only ${count}. That is expected if ${expected}. Otherwise remove the others, which can also be proved for this root, for example by repeating the import with --sync`;
+  /** Returns a warning if a row selects an index that this version of the tree, with `size` leaves, does not have. */
+  compare(name: string, size: number): string | undefined {
+    if (this.#indexMax < size) return undefined;
+    return `tree ${name} has ${plural(size, 'leaf', 'leaves')}, but a row selects a later one. Check the indices, which count from 0. If the tree's import is unfinished, finish it`;
   }
 }
 
 const invalid = (field: string, problem: string, remedy?: string) =>
   new ZkraftError('invalid_input', `${field} ${problem}`, { field, remedy });
 
-function hasDollar(value: unknown, depth = 0): boolean {
-  if (typeof value === 'string') return value.startsWith('$');
+function checkNesting(value: unknown, depth = 0): void {
+  if (typeof value !== 'object') return;
   if (depth > NESTING_MAX) throw invalid('a column', `is nested more than ${NESTING_MAX} levels deep`, 'flatten it');
-  return Object.values(value ?? {}).some((item) => hasDollar(item, depth + 1));
+  for (const item of Object.values(value ?? {})) checkNesting(item, depth + 1);
 }
+
+const hasDollar = (value: unknown): boolean =>
+  typeof value === 'string' ? value.startsWith('$') : Object.values(value ?? {}).some(hasDollar);
 
 /**
  * Checks every row of `source` with the converter that `bind` returns for its columns. Rejects with `invalid_input` for
@@ -131,22 +124,49 @@ export async function checkRows<Item>(
     new ZkraftError('file_invalid', `${file.name} ${problem}`, { field, remedy });
   if (table.first === undefined) throw badFile('has no rows');
   const convert = bind(table);
-  const hash = createHash('sha256').update(JSON.stringify(table.columns));
+  const columns = JSON.stringify(table.columns);
+  const whole = createHash('sha256').update(columns);
+  // The digests of single rows stay in memory. They are computed now, because the user may edit the file while the job runs.
+  const pages: { digests: Buffer; lines: Float64Array }[] = [];
   let count = 0;
   for await (const batch of table.batches()) {
     if (signal?.aborted) throw cancelled(signal);
     count += batch.length;
     if (count > ROWS_MAX) throw badFile(`has more than ${ROWS_MAX} rows`, 'split the file');
-    for (const row of batch) {
+    const page = { digests: Buffer.alloc(DIGEST_BYTES * batch.length), lines: new Float64Array(batch.length) };
+    for (const [i, row] of batch.entries()) {
       try {
-        if (hasDollar(row.value)) throw dollarError(table, row);
+        checkNesting(row.value);
         convert(row);
       } catch (thrown) {
         throw rowError(thrown, table, row, field);
       }
+      const text = `${JSON.stringify(row.value)}\n`;
+      whole.update(text);
+      page.digests.write(hash('sha256', text), DIGEST_BYTES * i, 'hex');
+      page.lines[i] = row.line ?? 0;
     }
-    hash.update(batch.map(({ value }) => `${JSON.stringify(value)}\n`).join(''));
+    pages.push(page);
   }
+  const lines = new Float64Array(count);
+  pages.reduce((first, page) => {
+    lines.set(page.lines, first);
+    return first + page.lines.length;
+  }, 0);
+  function digestWithout(omitted: Uint8Array): string {
+    const others = createHash('sha256').update(columns);
+    let row = 0;
+    for (const { digests } of pages) {
+      const copy = Buffer.from(digests);
+      for (let at = 0; at < copy.length; at += DIGEST_BYTES, row++)
+        if (omitted[row]) copy.fill(0, at, at + DIGEST_BYTES);
+      others.update(copy);
+    }
+    return others.digest('hex');
+  }
+  const lineOf = (row: number) => (typeof source === 'string' && lines[row] ? lines[row] : undefined);
+  const errorAt = (number: number, thrown: unknown) =>
+    rowError(thrown, table, { number, line: lineOf(number), value: undefined }, field);
   async function* read(numbers: readonly number[]) {
     let next = 0;
     for await (const batch of table.batches()) {
@@ -158,7 +178,7 @@ export async function checkRows<Item>(
       }
     }
   }
-  return { count, digest: hash.digest('hex'), read };
+  return { count, digest: whole.digest('hex'), digestWithout, lineOf, errorAt, read };
 }
 
 function dollarError(table: RowTable, row: Row): ZkraftError {
@@ -193,7 +213,7 @@ function expectedValue(value: unknown, name: string): unknown {
 }
 
 /**
- * Reads a CSV, JSON Lines or JSON file with the columns `external_hash` and either `leaf_index` or `leaf` into memory,
+ * Reads a CSV, JSON Lines or JSON file with the columns `external_hash` and one of `leaf_index`, `leaf` and `row` into memory,
  * and returns `{ items, digest }`. Rejects with `file_not_found`, `file_invalid` or `invalid_input`.
  */
 export async function readItems(path: string) {
@@ -222,6 +242,7 @@ export function bindTemplate(
     version: parseIntegerCell,
     pad_to: parseIntegerCell,
     tree_id: text,
+    row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : element(value, name)),
   };
   function compile(value: unknown, keys: readonly string[]): Fill {
     const place = keys.join('.');
@@ -250,6 +271,7 @@ export function bindTemplate(
   }
   const fill = compile(exactJson(checkTemplate(template), 'template'), []);
   return (row) => {
+    if (hasDollar(row.value)) throw dollarError(table, row);
     const request = fill(row) as RowRequest;
     for (const path of Object.values(request.paths ?? {})) {
       const use = trees.get(path.tree_id) ?? new TreeUse();

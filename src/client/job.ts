@@ -7,14 +7,14 @@
  */
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../common/core/index.ts';
-import { bindItems, checkSynced, type Row, type RowTable } from '../common/inputs/index.ts';
+import { bindItems, checkSynced, type MemberColumns, type Row, type RowTable } from '../common/inputs/index.ts';
 import { sha256Hex } from '../common/node/index.ts';
 import type { BatchItem, PathSelector, Tree, UsedTree } from './api-types.ts';
-import { JobDirectory, type JobFailure, RESTART } from './job-files.ts';
+import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './job-files.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './job-pass.ts';
 import { bindTemplate, checkRows, type RowRequest, type RowSource, type Template, TreeUse } from './job-rows.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
-import { checkInteger, jsonOf, leafLines, Reference } from './values.ts';
+import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from './values.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one
@@ -42,12 +42,18 @@ export interface RowsJobRequest extends JobRequest {
 }
 
 export type ItemsJobRequest = JobRequest &
-  TreeSource & {
+  TreeSource &
+  MemberColumns & {
     /**
      * The items in any order, or the path of a row file. Each has `external_hash`, and all select in the same way: by
-     * `leaf`, by `leaf_index` or, in a sparse tree, by `key`.
+     * `leaf`, by `row`, by `leaf_index` or, in a sparse tree, by `key`.
+     *
+     * With `column` or `hashColumns`, the file is a list of members, and `external_hash` is optional. If the request has
+     * `leaves`, a column `leaf`, `row` or `leaf_index` takes precedence over those two fields.
      */
     readonly items: string | Iterable<BatchItem>;
+    /** The external hash of all items, if they have none. Default: 0 with `column` or `hashColumns`, and otherwise none. */
+    readonly external_hash?: FieldElement | undefined;
   };
 
 export interface JobOptions {
@@ -62,15 +68,23 @@ export interface JobOptions {
   readonly batchesMax?: number;
   /**
    * Receives the number of proved rows, including proofs that cannot be written until an earlier row has its result.
-   * `failed` counts the rows that this run has failed to prove, and starts again from 0 when it retries them.
+   * `failed` counts the rows that this run has failed to prove, and starts again from 0 when it retries them. It omits
+   * the rows that an interrupted run cancelled.
    * `waitingReason` is the `waiting_reason` of the oldest unfinished batch, if something is holding it up.
    */
   readonly onProgress?: (progress: {
     readonly proved: number;
+    /** Number of those proofs that are from earlier runs. */
+    readonly kept: number;
     readonly total: number;
     readonly failed: number;
     readonly waitingReason?: string | undefined;
   }) => void;
+  /**
+   * Receives each row that fails in this run, once: at once if the gateway rejects it, and otherwise when its result is
+   * written. The gateway sees a row when its batch is submitted, which is at most `batchesMax` batches ahead of the results.
+   */
+  readonly onRowFailed?: (failure: FailedRow) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
 }
@@ -79,19 +93,24 @@ export interface JobSummary {
   readonly total: number;
   /** Number of rows that have a proof, including rows proved in earlier runs. */
   readonly proved: number;
-  /** Number of proofs that this run added to the results. */
+  /** Number of proofs that were generated during this run. */
   readonly provedNow: number;
-  /** Number of proofs that earlier runs had written. */
+  /** Number of proofs from earlier runs: those in `out`, and those that their batches had on the network. */
   readonly kept: number;
   /** Numbers of the rows that failed, from 0. Running the job again retries them. */
   readonly failed: readonly number[];
   /** The first ten distinct reasons for which rows failed. */
   readonly failures: readonly JobFailure[];
+  /**
+   * Whether the next run accepts changes to the failed rows, and keeps the other proofs. It does if at least 16 other rows
+   * remain, or at least two that are half of the job.
+   */
+  readonly isCorrectable: boolean;
   /** Undefined if the gateway accepted no row. */
   readonly circuit: JobCircuit | undefined;
   /**
    * Reasons for which a verifier may reject the proofs, such as a tree or key that changed after the job began, and each
-   * tree that has more or fewer leaves or keys than the rows select.
+   * tree that lacks an index which a row selects.
    */
   readonly warnings: readonly string[];
   /** The directory to which a restart moved the files of the earlier job. */
@@ -123,7 +142,8 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
  *
  * After the gateway has responded once, the job retries indefinitely if the gateway is unavailable or reports a rate
  * limit or the pending task limit. Failed rows do not reject the promise; see `JobSummary.failed`. But if the gateway
- * rejects every row, the promise rejects with the first row's error, and `out` holds no job.
+ * rejects every row, the promise rejects with the first row's error, and `out` holds no job. You may correct failed
+ * rows between runs, if the other rows and the number of rows stay the same.
  *
  * Rejects with `file_exists` if `out` holds a different job or verification key, with `circuit_retired` if the job's circuit version is
  * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a circuit or
@@ -169,29 +189,40 @@ export async function proveRows(
 }
 
 /**
- * Like `proveRows`, but proves leaves or keys of one tree with its built-in circuit. In a stored tree, selecting by `leaf`
- * or `key` needs the `leaves` scope. With `root`, every batch names that root, so the tree may change meanwhile.
+ * Like `proveRows`, but proves leaves or keys of one tree with its built-in circuit. In a stored tree, selecting by `leaf`,
+ * `row` or `key` needs the `leaves` scope. With `root`, every batch names that root, so the tree may change meanwhile.
+ *
+ * @example
+ * await proveItems(client, { tree_id: 'tiers', items: 'members.csv', hashColumns: ['Wallet', 'Tier'], out: './job' });
  */
 export async function proveItems(
   client: Client,
   request: ItemsJobRequest,
   options: JobOptions = {},
 ): Promise<JobSummary> {
-  const { tree_id, version, leaves, depth } = request;
+  const { tree_id, version, leaves, depth, column, hashColumns, external_hash: shared } = request;
+  const externalHash =
+    shared === undefined ? undefined : parseElement(shared, 'external_hash', 'invalid_external_hash');
+  const selection = { column, hashColumns, externalHash };
   const root = request.root === undefined ? undefined : parseElement(request.root, 'root', 'invalid_request');
   const use = new TreeUse();
   function bind(table: RowTable): (row: Row) => BatchItem {
-    const convert = bindItems(table);
+    const convert = bindItems(table, { ...selection, isForLeaves: leaves !== undefined });
     return (row) => {
       const item = convert(row);
       use.add({ version, root, ...item });
-      use.isSubset = 'leaf' in item;
       return item;
     };
   }
   const kind: JobKind<BatchItem> = {
     rows: await checkRows(request.items, 'items', bind, options),
-    identity: [tree_id, root ?? version, depth, leafLines(leaves ?? [], 0)],
+    identity: [
+      tree_id,
+      root ?? version,
+      depth,
+      leafLines(leaves ?? [], 0),
+      ...Object.entries(selection).filter(([, value]) => value !== undefined),
+    ],
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
@@ -206,7 +237,7 @@ export async function proveItems(
 }
 
 async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobRequest, options: JobOptions) {
-  const { signal, batchRows = BATCH_ROWS, batchesMax = BATCHES_MAX, onProgress } = options;
+  const { signal, batchRows = BATCH_ROWS, batchesMax = BATCHES_MAX, onProgress, onRowFailed } = options;
   checkInteger(batchRows, 'batchRows', 1, 1000);
   checkInteger(batchesMax, 'batchesMax', 1, 100);
   const { count: total, digest } = kind.rows;
@@ -225,7 +256,13 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     const id = kind.circuitId([...current.values()]);
     return id === undefined ? undefined : await client.verificationKey(id, request.circuit_version, { signal });
   }
-  const job = await JobDirectory.open(request.out, total, identity, { restart: request.restart ?? false, key });
+  const job = await JobDirectory.open(request.out, total, identity, {
+    restart: request.restart ?? false,
+    key,
+    rows: kind.rows,
+    onRowFailed,
+  });
+  const wasFinished = job.proved === total;
   try {
     const started = circuitOf(job);
     // The request may give only a prefix of the job's version.
@@ -257,7 +294,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     const checkVersions = async (): Promise<void> => {
       const changes = await describeChanges(client, job, request, [...trees.values()], call);
       if (changes === undefined) return;
-      if (job.proved === total && job.provedNow === 0) throw stopped(job, 'job_outdated', changes);
+      if (wasFinished) throw stopped(job, 'job_outdated', changes);
       warn(`the job keeps the versions with which it began, but ${changes}`);
     };
     if (started) {
@@ -268,18 +305,18 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     for (const [name, use] of kind.trees) {
       const tree = current.get(name) as Tree;
       const version = use.version === 'chosen' ? trees.get(tree.tree_id)?.version : use.version;
-      if (typeof version !== 'number' || use.isSubset) continue;
+      if (typeof version !== 'number') continue;
       // If the version is gone, the submissions report it.
       const used =
         version === tree.version
           ? tree
           : await client.treeVersion(tree.tree_id, version, { signal }).catch(() => undefined);
-      const difference = used && use.compare(name, { kind: tree.kind, size: used.size });
-      if (difference) warn(`${difference}. Then ${RESTART}`);
+      const difference = used && use.compare(name, used.size);
+      if (difference) warn(`${difference} and ${RESTART}`);
     }
     const report: Pipeline<Item>['report'] =
-      onProgress && ((proved, failed, waitingReason) => onProgress({ proved, failed, total, waitingReason }));
-    report?.(job.proved, 0);
+      onProgress && ((counts, waitingReason) => onProgress({ total, waitingReason, ...counts }));
+    report?.({ proved: job.proved, kept: job.proved, failed: 0 });
     const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, pin, shared, call);
     await job
       .run((pass) => provePass({ ...kind, client, job, submit, request, batchesMax, signal, report, warn }, pass))
@@ -301,8 +338,8 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
         `these proofs have another key than the previous results. ${exportAdvice(circuit, request.circuit_version)}`,
       );
     }
-    const { proved, provedNow, failed, failures, resultsPath, previousDir } = job;
-    const counts = { total, proved, provedNow, kept: proved - provedNow, failed, failures };
+    const { proved, provedNow, failed, failures, isCorrectable, resultsPath, previousDir } = job;
+    const counts = { total, proved, provedNow, kept: proved - provedNow, failed, failures, isCorrectable };
     return { ...counts, circuit, trees: [...trees.values()], warnings: [...warnings], resultsPath, previousDir };
   } finally {
     job.close();

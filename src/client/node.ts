@@ -3,6 +3,7 @@ import { NODE_FILES } from './circuit-files.ts';
 import { createClientWith } from './client.ts';
 import type { Client, ClientOptions } from './types.ts';
 
+export type { MemberColumns } from '../common/inputs/index.ts';
 export { type ExportOptions, type ExportRequest, exportCircuit, readExport } from './circuit-files.ts';
 export { type FollowOptions, type FollowProgress, followTree } from './follow.ts';
 export * from './index.ts';
@@ -14,7 +15,7 @@ export {
   proveRows,
   type RowsJobRequest,
 } from './job.ts';
-export type { JobFailure, JobResult } from './job-files.ts';
+export type { FailedRow, JobFailure, JobResult } from './job-files.ts';
 export type { JobCircuit } from './job-pass.ts';
 export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job-rows.ts';
 export type {

@@ -22,7 +22,7 @@ const UNCHANGED = -1;
 export type CompareOptions = CallOptions & Pick<ImportOptions, 'onCompare'>;
 type RowChange = keyof SyncChanges['places'];
 
-export const fingerprintOf = (leaf: bigint): number => Number(leaf % FINGERPRINT_MODULUS);
+const fingerprintOf = (leaf: bigint): number => Number(leaf % FINGERPRINT_MODULUS);
 
 function changeCounter() {
   const places: Record<RowChange, string[]> = { added: [], changed: [], moved: [], removed: [] };

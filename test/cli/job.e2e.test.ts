@@ -124,7 +124,7 @@ describe('templates and jobs', () => {
     assert.match(
       stdout,
       new RegExp(
-        `${ROWS - 1} of ${ROWS} rows.*\n.*\n.*version 1, root ${root}\n1 row failed.*\n  Row 7: paths.member.leaf`,
+        `${ROWS - 1} of ${ROWS} rows.*\n.*\n.*version 1, root ${root}\n1 row failed.*\n  Line 9: paths.member.leaf`,
       ),
     );
     assert.equal(code, 1);

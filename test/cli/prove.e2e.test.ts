@@ -288,7 +288,7 @@ describe('zkraft prove --items', () => {
     const args = jobArgs('values', []);
     files.file('values.csv', 'leaf,external_hash\n33,1\n987654,2\n');
     const { stdout } = await callCli(args);
-    assert.match(stdout, /items\[1\]\.leaf is not in --leaves/);
+    assert.match(stdout, /line 3\): items\[1\]\.leaf is not in --leaves/);
     assert.doesNotMatch(stdout, /987654/);
     files.file('values.csv', 'leaf,external_hash\n33,1\n22,2\n');
     assert.equal((await callCli(args)).json().proved, 2);
@@ -298,6 +298,16 @@ describe('zkraft prove --items', () => {
     const rows = jobArgs('row', [], files.file('rows.csv', 'id,tier\n11,1\n22,2\n'));
     const byRow = rows.toSpliced(rows.indexOf('--items'), 2, '--hash-columns', 'id,tier', '--row', '22,2');
     assert.equal((await callCli(byRow)).code, 0);
+  });
+
+  it('zkraft prove --items selects the members of a list by the columns that make its leaves', async () => {
+    const args = jobArgs('members', [], files.pathOf('members.csv'));
+    files.file('members.csv', 'Name,Wallet,Tier\nAda,11,1\nBob,22,2\n');
+    const run = (hash: string) => callCli([...args, '--hash-columns', 'Wallet,Tier', '--external-hash', hash]);
+    const { proved, merkle_root: root } = (await run('7')).json();
+    const [line = ''] = readFileSync(files.pathOf('members/results.jsonl'), 'utf8').split('\n');
+    assert.deepEqual([proved, JSON.parse(line).public_signals], [2, [root, '7']]);
+    assert.match((await run('8')).stdout, /holds a different job/);
   });
 
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {

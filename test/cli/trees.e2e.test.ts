@@ -530,7 +530,7 @@ describe('stored trees', () => {
     assert.match(stderr, /is not for the requested root/);
   });
 
-  it('a killed job resumes at its pinned version, proves no item twice and reports a removed leaf', async () => {
+  it('a killed job resumes at its pinned version, proves no item twice and lets the row of a removed leaf be corrected', async () => {
     const { tree_id: treeId } = await client.createTree({ name: 'job', depth: 4 });
     await client.appendLeaves('job', LEAVES.with(2, '0'));
     const items = file('items.csv', 'leaf_index,external_hash\n9,50\n2,51\n0,52\n9,53\n');
@@ -540,7 +540,7 @@ describe('stored trees', () => {
     await client.removeLeaves('job', [9]);
     await assert.rejects(run(command), {
       code: 1,
-      stdout: /^3 proved now, 0 kept.*\n.*\nTree .*, version 1, root \d+\n1 row failed, .*\n {2}Row 1: /,
+      stdout: /^3 proved now, 0 kept.*\n.*\nTree .*, version 1, root \d+\n1 row failed:\n {2}Line 3: /,
     });
     const lines = readFileSync(join(dir, 'job/results.jsonl'), 'utf8').trimEnd().split('\n');
     const root = await referenceRoot(LEAVES.with(2, '0'));
@@ -549,6 +549,10 @@ describe('stored trees', () => {
       [[root, '50'], undefined, [root, '52'], [root, '53']],
     );
     assert.equal((await client.tasks()).tasks.filter((task) => task.tree_id === treeId).length, 3);
+
+    file('items.csv', 'leaf_index,external_hash\n9,50\n3,51\n0,52\n9,53\n');
+    assert.match((await run(command)).stdout, /^1 proved now, 3 kept/);
+    assert.equal((await client.tasks()).tasks.filter((task) => task.tree_id === treeId).length, 4);
   });
 
   it("a job reports an item as failed if the leaf was appended after the job's tree version", async () => {

@@ -42,6 +42,10 @@ export async function startFakeGateway(t: TestContext) {
     cancelled: [] as number[],
     /** Peak number of submitted batches whose results the client had not yet read completely. */
     unreadMax: 0,
+    /** Number of leading items of a batch that are proved when it is cancelled. Default: all. */
+    provedAtCancel: Number.POSITIVE_INFINITY,
+    /** Called before a submission is answered. */
+    onBatch: undefined as (() => void) | undefined,
     /** Requests for results wait until this many batches exist. */
     holdUntilBatches: 0,
     /** If set, the first item of each batch waits for this reason, and the others are proved. */
@@ -101,10 +105,13 @@ export async function startFakeGateway(t: TestContext) {
       gateway.circuitVersion = gateway.nextCircuitVersion ?? circuitVersion;
       gateway.unreadMax = Math.max(gateway.unreadMax, batches.length - read);
       server.emit('batch');
+      gateway.onBatch?.();
       return send({ task_id: String(index), status: 'pending' }, isNew ? 202 : 200);
     }
     const batch = batches[Number(id)] as Batch;
     if (action === 'cancel') gateway.cancelled.push(Number(id));
+    const isCancelled = gateway.cancelled.includes(Number(id));
+    const proved = isCancelled ? Math.min(gateway.provedAtCancel, batch.items.length) : undefined;
     if (action !== 'results') {
       const task = { task_id: id, status: 'completed', circuit_id: 'merkle-20', attempt: 1, created_at: '' };
       const progress = gateway.waitingReason && {
@@ -113,7 +120,7 @@ export async function startFakeGateway(t: TestContext) {
       };
       return send({
         ...task,
-        counts: { completed: 0 },
+        counts: { completed: proved ?? 0 },
         ...progress,
         merkle_root: String(batch.version),
         circuit_version: batch.circuitVersion,
@@ -125,14 +132,16 @@ export async function startFakeGateway(t: TestContext) {
     const results = batch.items.slice(first, first + 100).map((item, i) => ({
       position: first + i,
       task_id: `${id}.${first + i}`,
-      ...(batch.failing.includes(item.leaf_index)
-        ? { status: 'failed', code: 'prover_crashed', error: 'le processus a été arrêté' }
-        : {
-            status: 'completed',
-            // The placeholder has the size of a real proof.
-            proof: { pi_a: POINT, pi_b: [POINT, POINT], pi_c: POINT },
-            public_signals: [String(batch.version), item.external_hash],
-          }),
+      ...(proved !== undefined && first + i >= proved
+        ? { status: 'cancelled' }
+        : batch.failing.includes(item.leaf_index)
+          ? { status: 'failed', code: 'prover_crashed', error: 'le processus a été arrêté' }
+          : {
+              status: 'completed',
+              // The placeholder has the size of a real proof.
+              proof: { pi_a: POINT, pi_b: [POINT, POINT], pi_c: POINT },
+              public_signals: [String(batch.version), item.external_hash],
+            }),
     }));
     const isLast = first + 100 >= batch.items.length;
     if (isLast) read += 1;

@@ -4,8 +4,10 @@ import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renam
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { JobDirectory } from '../../src/client/job-files.ts';
+import { checkRows } from '../../src/client/job-rows.ts';
 import {
   createClient,
+  type FailedRow,
   type JobOptions,
   proveItems,
   proveRows,
@@ -14,6 +16,7 @@ import {
   ref,
   rowRef,
 } from '../../src/client/node.ts';
+import { callCli } from '../support/cli.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { startFakeGateway } from './fake-gateway.ts';
 
@@ -387,30 +390,217 @@ test('a resumed job uses one key although the network has forgotten its first ba
   assert.deepEqual(gateway.cancelled, [0]);
 });
 
-test('a job warns before it submits if its tree has more or fewer leaves than its rows select', async (t) => {
-  const twice = [...itemsOf(10), ...itemsOf(10)];
+test('a job warns before it submits if a row selects an index beyond its tree, and not if it proves only some members', async (t) => {
   for (const [size, items, expected] of [
-    [20, itemsOf(20), /^$/],
-    [
-      21,
-      itemsOf(20),
-      /^tree t has 21 leaves, but the job's rows select only 20\. That is expected if .* part of the tree.*Otherwise.*--sync.*--restart/,
-    ],
+    [21, itemsOf(20), /^$/],
+    [20, [...itemsOf(20), ...itemsOf(20)], /^$/],
     [20, [{ leaf: 5n, external_hash: 1n }], /^$/],
-    [20, twice, /select only 10/],
-    [19, itemsOf(20), /has 19 leaves, but the job's rows select 20\. If its import is unfinished/],
-    [5, itemsOf(6).slice(5), /select a later one/],
+    [5, itemsOf(6).slice(5), /has 5 leaves, but a row selects a later one.*--restart/],
   ] as const) {
     const { gateway, run } = await setUp(t);
     gateway.size = size;
     const { warnings } = await run({ onWarning: () => assert.equal(gateway.batches.length, 0) }, { items });
     assert.match(warnings.join(), expected);
   }
-  const { gateway, out } = await setUp(t);
-  const template = { paths: { m: { tree_id: 't', leaf: rowRef('a') } }, input: { external_hash: rowRef('a') } };
-  const rows = [{ a: '17' }, { a: '0x11' }, { a: '5' }];
-  const { warnings } = await proveRows(createClient({ url: gateway.url }), { circuit_id: 'c', template, rows, out });
-  assert.match(warnings.join(), /has 20 leaves, but the job's rows select only 2\./);
+});
+
+/** Returns items in which some rows select other leaves, given by row. The tests use leaves from 30 as wrong ones. */
+const itemsWith = (indices: Record<number, number>, length = 20) => ({
+  items: itemsOf(length).map((item, row) => ({ ...item, leaf_index: indices[row] ?? row })),
+});
+
+test('a job reports a rejected row with its line before any proof, and each failed row once', async (t) => {
+  const { out, gateway, run, results, resultsPath } = await setUp(t);
+  const items = join(temporaryDirectory('items'), 'items.csv');
+  writeFileSync(
+    items,
+    `leaf_index,external_hash\n\n${itemsOf(8)
+      .map((item) => `${item.leaf_index},1\n`)
+      .join('')}`,
+  );
+  Object.assign(gateway, { removed: [5], failing: [2] });
+  const seen: unknown[] = [];
+  const onRowFailed = ({ row, line, code }: FailedRow) => seen.push([row, line, code, existsSync(resultsPath)]);
+  const { failures } = await run({ batchRows: 8, onRowFailed }, { items, out });
+  assert.deepEqual(seen, [
+    [5, 8, 'invalid_leaf', false],
+    [2, 5, 'prover_crashed', true],
+  ]);
+  assert.deepEqual(
+    failures.map(({ lines }) => lines),
+    [[5], [8]],
+  );
+  assert.equal(results()[5].line, 8);
+});
+
+test('after failed rows are corrected one by one, a job proves only those', async (t) => {
+  const { gateway, run, submitted } = await setUp(t);
+  Object.assign(gateway, { size: 40, removed: [30], failing: [31] });
+  assert.deepEqual((await run({}, itemsWith({ 0: 30, 9: 31 }))).failed, [0, 9]);
+  const before = submitted().length;
+  const first = await run({}, itemsWith({ 9: 31 }));
+  assert.deepEqual([first.provedNow, first.kept, first.failed], [1, 18, [9]]);
+  const second = await run();
+  assert.deepEqual([second.provedNow, second.kept, second.failed], [1, 19, []]);
+  assert.deepEqual(submitted().slice(before), [0, 31, 9]);
+});
+
+test('a job refuses a change of any row that has a proof, also of one that had failed [mutant:job-keeps-changed-row]', async (t) => {
+  const { out, gateway, run, resultsPath } = await setUp(t);
+  Object.assign(gateway, { size: 40, removed: [30, 31] });
+  await run({}, itemsWith({ 4: 30, 9: 31 }));
+  const before = readFileSync(resultsPath, 'utf8');
+  for (const request of [itemsWith({ 19: 0 }), itemsWith({}, 21), { items: itemsOf(20).toSpliced(4, 1) }]) {
+    await assert.rejects(run({}, request), { code: 'file_exists' });
+  }
+  assert.equal(readFileSync(resultsPath, 'utf8'), before);
+
+  const pinsPath = join(out, 'job.json');
+  const { failed_rows, other_rows } = JSON.parse(readFileSync(pinsPath, 'utf8'));
+  await run({}, itemsWith({ 9: 31 }));
+  await assert.rejects(run({}, itemsWith({ 4: 30, 9: 31 })), { code: 'file_exists' });
+  // A crash can leave row 4 in the list of failed rows, while its proof is in either kind of file.
+  writeFileSync(pinsPath, JSON.stringify({ ...JSON.parse(readFileSync(pinsPath, 'utf8')), failed_rows, other_rows }));
+  await assert.rejects(run({}, itemsWith({ 4: 5, 9: 31 })), { code: 'file_exists' });
+  writeFileSync(join(out, `retry-${'0'.repeat(16)}.jsonl`), `${readFileSync(resultsPath, 'utf8').split('\n')[4]}\n`);
+  writeFileSync(resultsPath, before);
+  await assert.rejects(run({}, itemsWith({ 4: 5, 9: 31 })), { code: 'file_exists' });
+});
+
+test('a job that stops in the batch of a rejected row, which is then corrected, proves no other row twice', async (t) => {
+  const { gateway, run, signals, submitted } = await setUp(t);
+  Object.assign(gateway, { size: 40, removed: [30] });
+  const crash = { batchRows: 20, onProgress: ({ proved = 0 }) => assert.ok(proved < 3, 'crash') };
+  await assert.rejects(run(crash, itemsWith({ 15: 30 })), /crash/);
+  assert.deepEqual((await run()).failed, []);
+  assert.deepEqual(submitted(), [...[...Array(20).keys()].toSpliced(15, 1), 15]);
+  assert.deepEqual(signals(), signalsOf(20));
+});
+
+test('a corrected row gets no result of a batch with its old values, and written proofs are not repeated', async (t) => {
+  const { gateway, run, results, submitted } = await setUp(t);
+  Object.assign(gateway, { size: 40, failing: [31] });
+  const crash = { batchRows: 20, onProgress: ({ proved = 0 }) => assert.ok(proved < 17, 'crash') };
+  await assert.rejects(run(crash, itemsWith({ 1: 31 })), /crash/);
+  const { provedNow, kept } = await run();
+  assert.deepEqual([provedNow, kept, submitted().slice(20)], [3, 17, [18, 19, 1]]);
+  const leafOf = (id: string) => gateway.batches[Number(id.split('.')[0])]?.items[Number(id.split('.')[1])]?.leaf_index;
+  assert.deepEqual(
+    results().map(({ task_id: id }) => leafOf(id)),
+    [...Array(20).keys()],
+  );
+});
+
+test('a row that is corrected after it failed in an unfinished retry is proved by the next run', async (t) => {
+  const { gateway, run } = await setUp(t);
+  Object.assign(gateway, { size: 40, removed: [30, 31] });
+  await run({}, itemsWith({ 1: 30, 2: 31 }));
+  const crash = { onProgress: ({ failed = 0 }) => assert.ok(failed < 1, 'crash') };
+  await assert.rejects(run(crash, itemsWith({ 1: 30 })), /crash/);
+  assert.deepEqual((await run()).failed, []);
+});
+
+test('a resumed job counts the proofs of its cancelled batches as kept, and their other rows not as failed', async (t) => {
+  const { gateway, run, signals } = await setUp(t);
+  gateway.provedAtCancel = 6;
+  async function interrupt(): Promise<void> {
+    const abort = new AbortController();
+    const known = gateway.batches.length;
+    gateway.onBatch = () => gateway.batches.length > known && abort.abort();
+    await assert.rejects(run({ batchRows: 20, signal: abort.signal }), { code: 'cancelled' });
+    gateway.onBatch = undefined;
+  }
+  // The second interruption cancels the retry of what the first one cancelled.
+  await interrupt();
+  await interrupt();
+  const reports: { proved: number; kept: number; failed: number }[] = [];
+  const onRowFailed = t.mock.fn();
+  const { provedNow, kept } = await run({ onProgress: (progress) => reports.push(progress), onRowFailed });
+  assert.deepEqual([provedNow, kept, onRowFailed.mock.callCount()], [8, 12, 0]);
+  assert.deepEqual(
+    reports
+      .map(({ proved, kept, failed }) => [proved, kept, failed])
+      .filter((_, i) => i < 7 || i === reports.length - 1),
+    [6, 7, 8, 9, 10, 11, 12, 20].map((proved) => [proved, Math.min(12, proved), 0]),
+  );
+  assert.deepEqual(signals(), signalsOf(20));
+});
+
+test('a job stores no digest of the other rows if they are few', async (t) => {
+  for (const [count, covered, expected] of [
+    [2, 1, false],
+    [3, 2, true],
+    [9, 4, false],
+    [100, 15, false],
+    [100, 16, true],
+  ] as const) {
+    const dir = temporaryDirectory('job');
+    const rows = await checkRows(itemsOf(count), 'items', () => String);
+    const job = await JobDirectory.open(dir, count, { rows: rows.digest }, { rows });
+    t.after(() => job.close());
+    await job.run(async ({ rows, append }) => {
+      for (const row of rows) append({ code: row < covered ? 'task_cancelled' : 'c', error: '' });
+    });
+    const digests = readFileSync(join(dir, 'job.json'), 'utf8').match(/[0-9a-f]{64}/g);
+    assert.deepEqual([job.isCorrectable, digests?.length], [expected, expected ? 2 : 1], `${covered} of ${count}`);
+  }
+});
+
+test('a job selects members by the columns that imported the tree, or by a row in JSON', async (t) => {
+  const members = 'Name,Wallet,Tier\n$ally,0x0b,2\n';
+  const indexed = 'Wallet,leaf_index,external_hash\n11,3,9\n';
+  const inline = { tree_id: undefined, leaves: [11n] };
+  for (const [text, request, expected] of [
+    [members, { hashColumns: ['Tier', 2] }, { row: ['2', '11'], external_hash: '0' }],
+    [members, { column: 'Wallet', external_hash: '7' }, { leaf: '11', external_hash: '7' }],
+    [members, { ...inline, column: 'Wallet' }, { leaf: '11', external_hash: '0' }],
+    [indexed, { column: 'Wallet' }, { leaf: '11', external_hash: '9' }],
+    [indexed, { ...inline, column: 'Wallet' }, { leaf_index: 3, external_hash: '9' }],
+    ['[{"row":[11,"0x2"],"external_hash":9}]', {}, { row: ['11', '2'], external_hash: '9' }],
+    ['row,leaf,external_hash\n1,11,9', {}, { leaf: '11', external_hash: '9' }],
+    [members, {}, /--column or --hash-columns/],
+    [members, { hashColumns: ['Name'] }, /line 2.*column Name/],
+    [members, { column: 'Wallet,Tier' }, /use --hash-columns Wallet,Tier/],
+    [members, { column: 'Wallet', hashColumns: ['Tier'] }, /cannot be used with/],
+    [indexed, { column: 'Wallet', external_hash: '7' }, /omit --external-hash/],
+    ['Wallet,External Hash\n11,9', { column: 'Wallet' }, /\(external_hash\)/],
+    ['[{"row":[],"external_hash":9}]', {}, /array of 1 to 16/],
+  ] as const) {
+    const { gateway, run } = await setUp(t);
+    const items = join(temporaryDirectory('items'), 'items');
+    writeFileSync(items, text);
+    if (expected instanceof RegExp) {
+      await assert.rejects(run({}, { ...request, items }), expected);
+      continue;
+    }
+    await run({}, { ...request, items });
+    assert.deepEqual(gateway.batches[0]?.items, [expected]);
+    if (text === members) await assert.rejects(run({}, { items, column: 'Tier' }), { code: 'file_exists' });
+  }
+});
+
+test('a template makes the row of a path from several columns, or from one that holds an array', async (t) => {
+  for (const row of [[rowRef('a'), 2n], rowRef('all')]) {
+    const { out, gateway } = await setUp(t);
+    const template = { paths: { m: { tree_id: 't', row } }, input: { external_hash: 1 } };
+    const rows = [{ a: '0x0b', all: [11, 2] }];
+    await proveRows(createClient({ url: gateway.url }), { circuit_id: 'c', template, rows, out });
+    assert.deepEqual(JSON.parse(gateway.batches[0]?.body ?? '').paths[0].m.row, ['11', '2']);
+  }
+});
+
+test('zkraft submit prints a bounded report of many rejected rows, with their lines', async (t) => {
+  const { out, gateway } = await setUp(t);
+  const items = join(temporaryDirectory('items'), 'items.csv');
+  writeFileSync(items, `leaf_index,external_hash\n${'0,1\n'.repeat(16)}${'1,1\n'.repeat(1100)}`);
+  gateway.removed = [1];
+  const args = ['submit', '--url', gateway.url, '--tree', 't', '--items', items, '--out', out];
+  const first = await callCli([...args, '--json']);
+  assert.match(first.stderr, /^Warning: row 16 \(.*items\.csv, line 18\) failed: item\.leaf_index is zero/);
+  assert.equal(first.stderr.trimEnd().split('\n').length, 11);
+  const { failed, failed_count, failures } = first.json();
+  assert.deepEqual([first.code, failed.length, failed_count, failures[0].lines[0]], [1, 1000, 1100, 18]);
+  assert.match((await callCli(args)).stdout, /Lines 18, 19, .*, 27 and 1090 more: .*\nCorrect these rows/);
 });
 
 test('a job replaces no other key in its directory, and a restart moves that key aside', async (t) => {

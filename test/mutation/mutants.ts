@@ -101,6 +101,11 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/job-rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
   },
   {
+    id: 'job-keeps-changed-row',
+    description: 'A job accepts a change of a row that is listed as failed, although the row has a proof.',
+    edits: [{ file: 'src/client/job-files.ts', find: 'if (await this.#hasProvedFailedRow()) return;', replace: '' }],
+  },
+  {
     id: 'follow-root-unchecked',
     description: 'A follower does not send the root of an event.',
     edits: [

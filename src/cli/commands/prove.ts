@@ -8,6 +8,7 @@ import type { Argv } from 'yargs';
 import {
   AbortScope,
   addsNothing,
+  bindLeafItems,
   checkOutputs,
   hasJson,
   makeDirectory,
@@ -47,9 +48,9 @@ import {
   writeJson,
   writeOut,
 } from '../inputs.ts';
-import { RESTART_OPTION, reportJob } from '../job-report.ts';
+import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
 import { plainPath } from '../key-files.ts';
-import { entryFlags, leafFlags } from '../leaf-flags.ts';
+import { entryFlags, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
 import { localArtifacts, proverConfig } from '../local-prover.ts';
 import { buildSparseTree, leafFinder, provableTree } from '../local-trees.ts';
 import {
@@ -81,7 +82,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('row', { ...rowOption('index', 'indices', 'items'), implies: 'leaves' })
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
-    .option('items', stringOption('File of external_hash with leaf or leaf_index. Run again to resume'))
+    .option('items', stringOption('File of items, or of members with the columns of --leaves: a job'))
     .option('restart', { ...RESTART_OPTION, implies: 'items' })
     .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
     .option('path', stringOption('Output of "zkraft trees path --json" for a leaf or a key'))
@@ -126,7 +127,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .conflicts('wtns', ['wasm', 'input'])
     .conflicts('circuit', ['zkey', 'wasm', 'wtns', 'depth', 'external-hash'])
     .implies('circuit', 'input')
-    .conflicts('items', ['index', 'indices', 'external-hash'])
+    .conflicts('items', ['index', 'indices'])
     .conflicts('path', ['leaves', 'index', 'depth', 'zkey', 'wasm', 'input', 'wtns'])
     .implies({ entries: 'key', key: 'entries' })
     .conflicts('leaf', ['index', 'indices', 'items'])
@@ -378,30 +379,62 @@ const rounded = (timings: ProveTimings): Record<string, number> =>
   Object.fromEntries(Object.entries(timings).map(([stage, ms]) => [stage, Math.round(ms * 10) / 10]));
 
 /**
+ * Reads `--items`, builds the tree and finds each item's leaf in it. Rejects with the line of the first item that cannot be
+ * proved. `selection` is empty or describes the flags that made items of the rows.
+ */
+async function readLocalItems(argv: Args, file: string, context: CommandContext) {
+  const { terminal, signal } = context;
+  const { checkLeafIndex, checkProvableLeaf, hashRows } = await import('../../prover/internal.ts');
+  const { checkRows } = await import('../../client/job-rows.ts');
+  const externalHash = argv['external-hash'] === undefined ? undefined : externalHashOf(argv);
+  const options = { ...memberColumnsOf(argv), externalHash };
+  const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, { ...options, isForLeaves: true }), {
+    signal,
+    onWarning: (message) => terminal.warn(message),
+  });
+  const tree = await provableTree(argv, context, proverConfig(argv, terminal).kernel);
+  /** For each row, the field that selects its member, and the member's index or leaf. */
+  const members: { field: string; at: number | bigint; externalHash: bigint }[] = [];
+  const progress = terminal.progress('Items');
+  for await (const { item } of rows.read(Array.from({ length: rows.count }, (_, row) => row))) {
+    signal.throwIfAborted();
+    const { external_hash: externalHash } = item;
+    if ('leaf_index' in item) members.push({ field: 'leaf_index', at: item.leaf_index, externalHash });
+    else if ('leaf' in item) members.push({ field: 'leaf', at: item.leaf, externalHash });
+    else members.push({ field: 'row', at: (await hashRows(item.row, item.row.length))[0] as bigint, externalHash });
+    progress.count(members.length, rows.count, 'rows');
+  }
+  progress.stop();
+  const indexOf = leafFinder(
+    tree,
+    members.flatMap(({ at }) => (typeof at === 'bigint' ? at : [])),
+  );
+  const items = members.map(({ field: name, at, externalHash }, row): MerkleItem => {
+    const field = `items[${row}].${name}`;
+    try {
+      const leafIndex = typeof at === 'bigint' ? indexOf(at, field) : at;
+      checkLeafIndex(leafIndex, tree.leafCount, field);
+      checkProvableLeaf(tree.leaf(leafIndex), field);
+      return { leafIndex, externalHash };
+    } catch (thrown) {
+      throw rows.errorAt(row, thrown);
+    }
+  });
+  const flags = Object.entries(options).filter(([, value]) => value !== undefined);
+  return { rows, tree, items, selection: flags.map(([name, value]) => `, ${name} ${value}`).join('') };
+}
+
+/**
  * Proves the items in the `--items` file as a resumable job, and appends each result to the job's results file. Returns
  * the exit code: 0 if every item has a proof, otherwise 1.
  */
 async function proveItems(argv: Args, file: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkLeafIndex, checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/internal.ts');
+  const { createProver, merkleCircuitId } = await import('../../prover/internal.ts');
   const { JobDirectory } = await import('../../client/job-files.ts');
-  const { readItems } = await import('../../client/node.ts');
-  const { items, digest } = await readItems(file);
-  const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
-  const values = items.flatMap((item) => ('leaf' in item ? item.leaf : []));
-  const indexOf = leafFinder(tree, values);
-  const leafIndices = items.map((item, position) => {
-    const field = `items[${position}].${'leaf' in item ? 'leaf' : 'leaf_index'}`;
-    const leafIndex = 'leaf' in item ? indexOf(item.leaf, field) : item.leaf_index;
-    checkLeafIndex(leafIndex, tree.leafCount, field);
-    checkProvableLeaf(tree.leaf(leafIndex), field);
-    return leafIndex;
-  });
+  const { rows, tree, items, selection } = await readLocalItems(argv, file, context);
   function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
-    for (const position of positions) {
-      const item = items[position] as (typeof items)[number];
-      yield { leafIndex: leafIndices[position] as number, externalHash: item.external_hash };
-    }
+    for (const position of positions) yield items[position] as MerkleItem;
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   const out = resolve(argv.out);
@@ -413,10 +446,12 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     verification_key_id: circuit.manifest.files.vkey.digest,
   };
   // A job on a network also pins `request`, so neither kind of job can resume the other.
-  const pins = { rows: digest, request: `${circuit.circuitId}, root ${root}`, ...version };
+  const pins = { rows: rows.digest, request: `${circuit.circuitId}, root ${root}${selection}`, ...version };
   const job = await JobDirectory.open(out, items.length, pins, {
     restart: argv.restart ?? false,
     key: async () => circuit.verificationKey,
+    rows,
+    onRowFailed: failedRowPrinter(terminal, file),
   });
   const resumed = job.proved;
   if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);
@@ -426,8 +461,8 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     await using prover = await createProver(proverConfig(argv, context.terminal));
     await job.saveKey(circuit.verificationKey);
     progress.count(resumed, items.length, 'proofs');
-    await job.run(async ({ rows, done, append }) => {
-      const batch = { tree, items: itemsAt(rows.slice(done)) };
+    await job.run(async ({ rows: numbers, done, append }) => {
+      const batch = { tree, items: itemsAt(numbers.slice(done)) };
       for await (const item of prover.proveMerkleBatch(circuit, batch, { signal })) {
         append('error' in item ? { code: item.error.code, error: item.error.message } : item.result);
         progress.count(job.proved, items.length, 'proofs');
@@ -438,7 +473,8 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   }
   const seconds = Math.round(performance.now() - startedMs) / 1000;
   const kept = job.proved - job.provedNow;
-  const summary = { ...job, total: items.length, kept, circuit: version, trees: [], warnings: [] };
+  const { isCorrectable } = job;
+  const summary = { ...job, total: items.length, kept, isCorrectable, circuit: version, trees: [], warnings: [] };
   const fields = { out, file: 'results.jsonl', merkle_root: root, resumed, failed: job.failed.length, seconds };
   warnOfOtherProofs(out, context);
   return reportJob(terminal, summary, fields, []);

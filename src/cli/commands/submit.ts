@@ -12,8 +12,8 @@ import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../co
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
-import { RESTART_OPTION, reportJob } from '../job-report.ts';
-import { leafFileOf, leafFlags } from '../leaf-flags.ts';
+import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
+import { leafFileOf, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
 import { withMember } from '../members.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../options.ts';
@@ -33,7 +33,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
-    .option('items', stringOption('File of external_hash with leaf, leaf_index or key: a job'))
+    .option('items', stringOption('File of items, or of members with --column or --hash-columns: a job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs, --wtns or --template'))
     .option('input', stringOption('File with the input JSON for --circuit'))
     .option('inputs', stringOption('File with a JSON array of up to 1000 inputs (one batch)'))
@@ -92,10 +92,11 @@ export const submit = gatewayCommand(
     if (out !== undefined && (rows ?? items) !== undefined) {
       const { proveItems, proveRows, readTemplate } = await import('../../client/node.ts');
       const job = { ...sharedFields(argv), out, restart: argv.restart };
+      const members = { ...memberColumnsOf(argv), items: items ?? '', external_hash: argv['external-hash'] };
       return await submitJob(argv, context, argv.timeout === undefined ? undefined : timeoutMs, async (options) =>
         circuit !== undefined && template !== undefined && rows !== undefined
           ? proveRows(client, { ...job, circuit_id: circuit, template: await readTemplate(template), rows }, options)
-          : proveItems(client, { ...job, ...(await sourceOf(argv, context)), items: items ?? '' }, options),
+          : proveItems(client, { ...job, ...(await sourceOf(argv, context)), ...members }, options),
       );
     }
     const collector = new ProofCollector(context, { wait, timeoutMs, out });
@@ -183,7 +184,6 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     [given('root', 'tree-version') === 2, '--root selects a version, so omit --tree-version'],
     [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
     [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
-    [given('items', 'external-hash') === 2, 'each item of --items has its own external hash, so omit --external-hash'],
     [given('items', 'rows') && !argv.wait, 'a job submits its rows gradually, so omit --no-wait'],
     [argv.fresh && given('items', 'rows'), 'to prove the rows of a job again, use --restart in place of --fresh'],
     [argv.restart && !given('items', 'rows'), '--restart requires --rows or --items; to repeat a task, use --fresh'],
@@ -251,7 +251,7 @@ async function singleRequests(argv: Args, context: GatewayContext): Promise<Merk
 
 /** Runs or resumes the job for `--rows` or `--items`. Returns the exit code. */
 async function submitJob(
-  { restart }: Args,
+  { restart, rows, items }: Args,
   context: GatewayContext,
   timeoutMs: number | undefined,
   run: (options: JobOptions) => Promise<JobSummary>,
@@ -262,15 +262,20 @@ async function submitJob(
   const progress = terminal.progress('Proving');
   let proved = 0;
   let waitingReason: string | undefined;
+  let startMs: number | undefined;
   const running = run({
     signal,
     onWarning: (message) => terminal.warn(message),
+    onRowFailed: failedRowPrinter(terminal, rows ?? items ?? ''),
     onProgress: (job) => {
       proved = job.proved;
       const isWaiting = job.waitingReason !== undefined;
       if (isWaiting && job.waitingReason !== waitingReason) terminal.note(`Waiting: ${job.waitingReason}`);
       waitingReason = job.waitingReason;
-      progress.count(proved, job.total - job.failed, 'proofs', isWaiting ? 0 : undefined);
+      // The proofs of an earlier run's batches arrive all at once, and must not count towards the rate.
+      startMs ??= performance.now();
+      const seconds = Math.max(1, (performance.now() - startMs) / 1000);
+      progress.count(proved, job.total - job.failed, 'proofs', isWaiting ? 0 : (proved - job.kept) / seconds);
     },
   }).finally(() => deadline.release());
   const summary = await running.catch((cause: unknown) => {
@@ -281,7 +286,7 @@ async function submitJob(
     throw new ZkraftError(deadline.isTimedOut ? 'request_timeout' : 'cancelled', message, { cause, remedy });
   });
   return reportJob(terminal, summary, {}, [
-    'After you correct a row, the template, the circuit or a tree, run it with --restart.',
+    'Also add --restart after you change the template, the circuit or a tree, for example to add a missing member.',
     ...(summary.trees.length === 0
       ? []
       : ['If the rows have changed since a tree was imported from them, first repeat that import with --sync.']),

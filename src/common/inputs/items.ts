@@ -1,16 +1,38 @@
 /** Turns rows into the items of a Merkle batch, for jobs and the console. Errors quote no value. */
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
+import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type Row, type RowFile, type RowTable, readRows } from './rows.ts';
 
-type LeafItem = ({ leaf_index: number } | { leaf: bigint }) & { external_hash: bigint };
+type LeafItem = ({ leaf_index: number } | { leaf: bigint } | { row: bigint[] }) & { external_hash: bigint };
 type Item = LeafItem | { key: bigint; external_hash: bigint };
+
+/** How the rows of a list of members become items. A column is selected by its name, or by its number from 1. */
+export interface MemberColumns {
+  /** The column with each member's leaf, as in the import of the tree. */
+  readonly column?: string | number | undefined;
+  /** Instead of `column`, the 1 to 16 columns whose hash is each member's leaf, as in the import of the tree. */
+  readonly hashColumns?: readonly (string | number)[] | undefined;
+}
+
+export interface ItemOptions extends MemberColumns {
+  /** Whether the columns describe a file of leaves, and apply to the items only if those do not select their own members. */
+  readonly isForLeaves?: boolean;
+  /** The external hash of every item, if the file has no such column. Default: 0 if the options select the members. */
+  readonly externalHash?: bigint | undefined;
+}
 
 const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
 
 export function parseIntegerCell(value: unknown, name: string): number {
   if (typeof value === 'string' && /^\d{1,15}$/.test(value)) return Number(value);
   throw invalid(name, 'must be a non-negative decimal integer of at most 15 digits');
+}
+
+export function parseRowCell(value: unknown, name: string): bigint[] {
+  const isRow = Array.isArray(value) && value.length >= 1 && value.length <= POSEIDON_INPUTS_MAX;
+  if (!isRow) throw invalid(name, `must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`);
+  return value.map((item, i) => parseElement(item, `${name}[${i}]`));
 }
 
 /** Returns a function that reads and checks a column. `place` is the field that the column's values go into. */
@@ -35,35 +57,78 @@ export function rowError(thrown: unknown, table: RowTable, row: Row, field: stri
   return new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field, quotes });
 }
 
-/** Returns the converter of rows to items. It selects by `key` if that is a column and `leaf_index` is not. */
-export function bindItems(table: RowTable): (row: Row) => Item {
-  if (!table.columns.includes('key') || table.columns.includes('leaf_index')) return bindLeafItems(table);
+/** Returns the converter of rows to items. It selects by `key` if that is a column, unless `leaf_index` or `options` select. */
+export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row) => Item {
+  const isByKey = table.columns.includes('key') && !table.columns.includes('leaf_index') && !hasColumns(options);
+  if (!isByKey) return bindLeafItems(table, options);
   const key = columnOf(table, 'key', 'an item', parseElement);
-  const externalHash = columnOf(table, 'external_hash', 'an item', parseElement);
+  const externalHash = externalHashOf(table, options.externalHash);
   return (row) => ({ key: key(row), external_hash: externalHash(row) });
 }
 
+const hasColumns = ({ column, hashColumns }: MemberColumns): boolean => (column ?? hashColumns) !== undefined;
+
 /** Like `bindItems`, but ignores a column `key`. */
-export function bindLeafItems(table: RowTable): (row: Row) => LeafItem {
-  const hasIndex = table.columns.includes('leaf_index');
-  const isByValue = table.columns.includes('leaf');
-  if (hasIndex && isByValue) {
-    const problem = 'the items have both leaf and leaf_index, which could select different leaves';
+export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row: Row) => LeafItem {
+  const { first, columns } = table;
+  // In a spreadsheet, a column with the name `row` holds row numbers.
+  const hasRow = first !== undefined && columns.includes('row') && Array.isArray(table.column('row', 'an item')(first));
+  const own = [...['leaf', 'leaf_index'].filter((name) => columns.includes(name)), ...(hasRow ? ['row'] : [])];
+  const usesOptions = hasColumns(options) && !(options.isForLeaves && own.length > 0);
+  const select = usesOptions ? bindMemberColumns(table, options) : bindOwnColumn(table, own);
+  const externalHash = externalHashOf(table, options.externalHash, usesOptions);
+  return (row) => ({ ...select(row), external_hash: externalHash(row) });
+}
+
+function bindMemberColumns(table: RowTable, { column, hashColumns }: MemberColumns) {
+  const usage = (field: string, problem: string) => new ZkraftError('usage', `--${field} ${problem}`, { field });
+  if (hashColumns === undefined) {
+    if (String(column).includes(',') && !table.columns.includes(String(column))) {
+      throw usage('column', `takes one column; to hash several, use --hash-columns ${column}`);
+    }
+    return columnOf(table, String(column), '--column', (value, name) => ({ leaf: parseElement(value, name) }));
+  }
+  if (column !== undefined) throw usage('column', 'cannot be used with --hash-columns');
+  if (hashColumns.length < 1 || hashColumns.length > POSEIDON_INPUTS_MAX) {
+    throw usage('hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`);
+  }
+  const cells = hashColumns.map((selector) => columnOf(table, String(selector), '--hash-columns', parseElement));
+  return (row: Row) => ({ row: cells.map((cell) => cell(row)) });
+}
+
+/** Selects by the one column of the items that is named `leaf`, `leaf_index` or `row`. */
+function bindOwnColumn(table: RowTable, [column, other]: readonly string[]) {
+  if (other !== undefined) {
+    const problem = `the items have both ${column} and ${other}, which could select different leaves`;
     throw new ZkraftError('invalid_input', problem, {
       field: 'items',
       remedy: 'remove or rename one of these columns',
     });
   }
-  if (!hasIndex && !isByValue && table.first !== undefined) {
+  if (column === undefined && table.first !== undefined) {
     const remedy =
-      'add one; if a CSV file has no header, begin it with the header leaf,external_hash or leaf_index,external_hash';
-    throw new ZkraftError('file_invalid', 'the items have no column leaf or leaf_index', { field: 'items', remedy });
+      'give zkraft submit the --column or --hash-columns that imported the tree, or add such a column; if a CSV file has no header, begin it with the header leaf,external_hash or leaf_index,external_hash';
+    throw new ZkraftError('file_invalid', 'the items have no column leaf, leaf_index or row', {
+      field: 'items',
+      remedy,
+    });
   }
-  const select = isByValue
-    ? columnOf(table, 'leaf', 'an item', (value, name) => ({ leaf: parseElement(value, name) }))
-    : columnOf(table, 'leaf_index', 'an item', (value, name) => ({ leaf_index: parseIntegerCell(value, name) }));
-  const externalHash = columnOf(table, 'external_hash', 'an item', parseElement);
-  return (row) => ({ ...select(row), external_hash: externalHash(row) });
+  return columnOf(table, column ?? 'leaf_index', 'an item', (value, name) => {
+    if (column === 'row') return { row: parseRowCell(value, name) };
+    return column === 'leaf' ? { leaf: parseElement(value, name) } : { leaf_index: parseIntegerCell(value, name) };
+  });
+}
+
+/** Returns the reader of each item's external hash. `shared` stands for the column, and so does 0 if that `isOptional`. */
+function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional = false): (row: Row) => bigint {
+  // A misspelt column is an error, because its proofs would otherwise be bound to 0.
+  const hasColumn = table.columns.some((name) => /^external.?hash$/i.test(name));
+  if (hasColumn && shared !== undefined) {
+    const remedy = 'omit --external-hash';
+    throw new ZkraftError('usage', 'each item has its own external hash', { field: 'external-hash', remedy });
+  }
+  if (!hasColumn && (shared !== undefined || isOptional)) return () => shared ?? 0n;
+  return columnOf(table, 'external_hash', 'an item', parseElement);
 }
 
 /** Reads the items of one batch. Rejects with `invalid_input` for a bad row, and with `file_invalid` for too many. */
