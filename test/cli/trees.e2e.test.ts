@@ -555,6 +555,13 @@ describe('stored trees', () => {
     assert.equal((await client.tasks()).tasks.filter((task) => task.tree_id === treeId).length, 4);
   });
 
+  it('a job proves the members of the file that a tree of hashed rows was imported from', async () => {
+    const columns = `${file('job-tiers.csv', 'Name,Wallet,Tier\nAda,0x0b,1\nBob,22,2\n')} --hash-columns Wallet,Tier`;
+    const { root } = await cli(`trees import job-tiers --depth 4 --leaves ${columns}`);
+    const { proved, trees, warnings } = await cli(`submit --tree job-tiers --items ${columns} --out job-tiers`);
+    assert.deepEqual([proved, trees[0].root, warnings], [2, root, []]);
+  });
+
   it("a job reports an item as failed if the leaf was appended after the job's tree version", async () => {
     const { tree_id: treeId } = await client.createTree({ depth: 4 });
     await client.importLeaves(treeId, LEAVES, { appendLeavesMax: 5 });

@@ -598,7 +598,7 @@ test('zkraft submit prints a bounded report of many rejected rows, with their li
   const first = await callCli([...args, '--json']);
   assert.match(first.stderr, /^Warning: row 16 \(.*items\.csv, line 18\) failed: item\.leaf_index is zero/);
   assert.equal(first.stderr.trimEnd().split('\n').length, 11);
-  const { failed, failed_count, failures } = first.json();
+  const { failed, failed_count, failures } = JSON.parse(first.stdout);
   assert.deepEqual([first.code, failed.length, failed_count, failures[0].lines[0]], [1, 1000, 1100, 18]);
   assert.match((await callCli(args)).stdout, /Lines 18, 19, .*, 27 and 1090 more: .*\nCorrect these rows/);
 });
