@@ -28,7 +28,7 @@ export function failedRowPrinter(terminal: Terminal, file: string): (failure: Fa
     count += 1;
     const place = line === undefined ? `element ${row}` : `line ${line}`;
     if (count <= WARNED_ROWS_MAX) terminal.warn(`row ${row} (${file}, ${place}) failed: ${error} [${code}]`);
-    if (count === WARNED_ROWS_MAX + 1) terminal.warn('more rows have failed; the final report counts them');
+    if (count === WARNED_ROWS_MAX + 1) terminal.warn('more rows have failed, and are not printed one by one');
   };
 }
 
