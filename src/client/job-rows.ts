@@ -40,7 +40,9 @@ const TEMPLATE_FIELDS = ['paths', 'input', 'expected_public_signals'];
 
 /** A request for one proof, in which `rowRef` may stand for any value or array, also in a path. */
 export interface Template {
-  readonly paths?: Readonly<Record<string, { [Field in keyof PathSelector]: OrReference<PathSelector[Field]> }>>;
+  readonly paths?: Readonly<
+    Record<string, { [Field in keyof PathSelector]: OrReference<Required<PathSelector>[Field]> }>
+  >;
   readonly input: CircuitInput;
   readonly expected_public_signals?: ExpectedSignals | Reference;
 }

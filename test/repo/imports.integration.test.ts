@@ -67,6 +67,7 @@ const ENTRY_POINTS = new Set([
   'src/cli/test-network.js',
   'src/client/node.ts',
   'src/client/job-files.ts',
+  'src/client/job-rows.ts',
   'src/client/block-export.ts',
   'src/common/logging/index.ts',
   'src/common/rpc/index.ts',
