@@ -19,7 +19,7 @@ export interface Update {
   readonly leaf: bigint;
 }
 
-/** The version to read. Without the read scope, only the name of the tree is known. */
+/** The version to read. What is known about it depends on the scopes of the API key. */
 type Snapshot = Pick<Tree, 'tree_id'> & Partial<Pick<Tree, 'version' | 'size' | 'zero_value'>>;
 
 /** Returns an error handler that turns errors with one code into undefined. */
@@ -27,6 +27,12 @@ const ignoring = (code: string) => (error: unknown) => {
   if (ZkraftError.from(error).code !== code) throw error;
   return undefined;
 };
+
+/** Without the read scope, a path shows the version and the zero value, if the key may read one and the tree has one. */
+async function snapshotOf(tree: string, { client, signal }: GatewayContext): Promise<Snapshot> {
+  const described = await client.getTree(tree, { signal }).catch(ignoring('forbidden'));
+  return described ?? (await client.treePath(tree, 0, { signal }).catch(() => ({ tree_id: tree })));
+}
 
 export function indicesText(indices: readonly number[], listedMax = LISTED_MAX): string {
   const more = indices.length > listedMax ? ` and ${indices.length - listedMax} more` : '';
@@ -69,7 +75,7 @@ export async function changeLeaves(
   options: ChangeOptions,
   context: GatewayContext,
 ): Promise<Tree> {
-  const { client, terminal, signal } = context;
+  const { client, terminal } = context;
   const send = (version = options.expected_version) =>
     'append' in change
       ? client.appendLeaves(argv.tree, [change.append], { ...options, expected_version: version })
@@ -89,9 +95,7 @@ export async function changeLeaves(
   }
 
   async function sendChecked(conflicts: number): Promise<Tree> {
-    const before: Snapshot = (await client.getTree(argv.tree, { signal }).catch(ignoring('forbidden'))) ?? {
-      tree_id: argv.tree,
-    };
+    const before = await snapshotOf(argv.tree, context);
     let readsTree: boolean;
     try {
       readsTree = await checkDuplicates(before, updatesFor(before.size), context);

@@ -160,6 +160,16 @@ describe('the members of a stored tree', () => {
     await runQuietly('trees import unread --kind lean --leaves one.txt', { key });
   });
 
+  it('a key without the read scope knows a zero value other than 0', async () => {
+    await client.createTree({ name: 'nines', depth: 8, zero_value: 9n });
+    await client.appendLeaves('nines', [0n, 1n, 2n]);
+    const key = await createApiKey(fixture.store, 'ann', ['trees', 'leaves']);
+    await refusal('duplicate_leaf', 'trees append nines --leaf 0', { key });
+    const zeros = file('zeros.json', '[{"leaf_index":1,"leaf":"9"},{"leaf_index":2,"leaf":"9"}]');
+    await run(`trees update nines --updates ${zeros}`, { key });
+    assert.equal(await contentsOf('nines'), '0,9,9');
+  });
+
   it('a removal by value clears every index, and one by index says what it has left', async () => {
     await create('left', [1, 2, 1, 3, 3, 4, 4, 5, 6]);
     assert.match((await run('trees remove left --leaf 1')).stdout, /^Removed +indices 0, 2\n.*\nMembers +7\n/s);
