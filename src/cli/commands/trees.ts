@@ -882,7 +882,7 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
   };
 }
 
-/** Reads `--updates`, whose first object shows whether it has leaves or entries. The gateway validates the indices. */
+/** Reads `--updates`, whose first object shows whether it has leaves or entries. */
 async function readUpdates(file: string): Promise<(Update | SparseEntry)[]> {
   const rows = await readJson(file, 'updates');
   if (!Array.isArray(rows)) {
@@ -892,9 +892,11 @@ async function readUpdates(file: string): Promise<(Update | SparseEntry)[]> {
   return rows.map((row, i) => {
     const parse = (name: string) =>
       parseElement(row?.[name], `updates[${i}].${name}`, name === 'leaf' ? 'invalid_leaf' : 'invalid_entry');
-    return rows[0]?.key === undefined
-      ? { leaf_index: row?.leaf_index, leaf: parse('leaf') }
-      : { key: parse('key'), value: parse('value') };
+    if (rows[0]?.key !== undefined) return { key: parse('key'), value: parse('value') };
+    const leaf = parse('leaf');
+    if (Number.isInteger(row.leaf_index)) return { leaf_index: row.leaf_index, leaf };
+    const field = `updates[${i}].leaf_index`;
+    throw new ZkraftError('invalid_leaf_index', `${field} must be an integer, without quotes`, { field });
   });
 }
 
