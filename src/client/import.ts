@@ -289,13 +289,6 @@ function syncAdvice(tree: Tree, { rerun }: Wording): string {
 const differs = (problem: string, ...advice: (string | false)[]): ZkraftError =>
   new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy: remedyOf(advice) });
 
-/** Returns an error handler that names the `alternative`, if any, with which an import needs no comparison. */
-const orWithout = (alternative: string | false) => (thrown: unknown) => {
-  if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
-  const remedy = `use an API key that has it${alternative ? `, or ${alternative}` : ''}`;
-  throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
-};
-
 /** Returns the error that names both positions of a duplicate. `base` is the tree that the source continues. */
 async function duplicateError(
   { index, first }: Duplicate,
@@ -574,8 +567,11 @@ async function newEntries(
   options: CompareOptions,
   wording: Wording,
 ) {
-  const merge = wording.canMerge && passing('merge', wording);
-  const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch(orWithout(merge));
+  const { missing, changes } = await diffEntries(client, tree, entries, false, options).catch((thrown: unknown) => {
+    if (ZkraftError.from(thrown).code !== 'forbidden') throw thrown;
+    const remedy = `use an API key that has it${wording.canMerge ? `, or ${passing('merge', wording)}` : ''}`;
+    throw new ZkraftError('forbidden', 'comparing the source with the tree requires the leaves scope', { remedy });
+  });
   const { removed, changed } = changes;
   if (removed + changed === 0) return missing;
   const problem = `the tree has ${plural(removed, 'key')} that the source lacks and ${changed} with another value, so nothing was imported`;

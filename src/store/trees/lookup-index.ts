@@ -139,10 +139,9 @@ export class LookupIndex {
    * position. Each statement searches for all values at once.
    */
   async find(values: readonly bigint[], { eachMax, totalMax = Infinity }: SearchLimits): Promise<number[][]> {
-    // V8 hashes only the low 64 bits of a bigint, which a client could make equal.
-    const distinct = new Map(values.map((value) => [value.toString(16), value]));
-    const wanted = [...distinct.values()].filter((value) => value !== zeroValueOf(this.#tree.shape));
+    const wanted = values.filter((value) => value !== zeroValueOf(this.#tree.shape));
     const entries = this.#entries(packElements(wanted), 0);
+    // V8 hashes only the low 64 bits of a bigint, which a client could make equal.
     const searches = new Map<string, Search>();
     for (const [i, value] of wanted.entries()) {
       const search = { value: toBytesBE(value), entry: entries[i] as Entry, positions: [], start: 0, falseMatches: 0 };
