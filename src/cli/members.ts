@@ -98,6 +98,7 @@ export async function changeLeaves(
     const before = await snapshotOf(argv.tree, context);
     let readsTree: boolean;
     try {
+      if ('updates' in change) checkIndices(before, change.updates);
       readsTree = await checkDuplicates(before, updatesFor(before.size), context);
     } catch (error) {
       if (await isKeyUsed()) return await send();
@@ -130,6 +131,18 @@ export async function changeLeaves(
     );
   }
   return tree;
+}
+
+/** Throws for an index beyond the tree, which would otherwise be reported as the place of a duplicate. */
+function checkIndices({ size = Number.POSITIVE_INFINITY }: Snapshot, updates: readonly Update[]): void {
+  const position = updates.findIndex(({ leaf_index: index }) => index >= size);
+  if (position < 0) return;
+  const field = updates.length === 1 ? 'index' : `updates[${position}].leaf_index`;
+  const message = `${field} is out of range, because the tree has ${plural(size, 'leaf', 'leaves')}`;
+  throw new ZkraftError('invalid_leaf_index', message, {
+    field,
+    remedy: 'count from 0, or add a leaf with zkraft trees append',
+  });
 }
 
 /** Returns the leaf that each index has after the updates, which apply in order. */

@@ -672,18 +672,26 @@ async function compare(
   const range = { version, start: start + offset, count: lines.length };
   for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {
     for (const leaf of page) {
-      if (BigInt(leaf) !== BigInt(lines[i] as string)) {
-        const problem = `leaves[${offset + i}] differs from the leaf that the tree already has at index ${start + offset + i}, so the import stopped`;
-        const syncing = syncAdvice(tree, wording);
-        if (offset + i === 0) {
-          throw differs(problem, `to append a source of only new leaves, ${wording.rerun(`start ${size}`)}`, syncing);
-        }
-        const appending = `to add only new leaves, put them in a source of their own and ${passing('start', wording)} ${size}. `;
-        throw differs(problem, syncing, appending);
-      }
+      if (BigInt(leaf) !== BigInt(lines[i] as string)) throw leafDiffers(tree, leaf, start, offset + i, wording);
       i += 1;
     }
   }
+}
+
+/** Returns the error for a `position` of the source at which the tree has another leaf, which is `stored`. */
+function leafDiffers(tree: Tree, stored: string, start: number, position: number, wording: Wording): ZkraftError {
+  const index = start + position;
+  const isRemoved = stored === tree.zero_value;
+  const problem = isRemoved
+    ? `leaves[${position}] belongs at index ${index}, whose member was removed from the tree, so the import stopped. A sync would fill that index again`
+    : `leaves[${position}] differs from the leaf that the tree already has at index ${index}, so the import stopped`;
+  const syncing = syncAdvice(tree, wording);
+  const appending =
+    position === 0
+      ? `to append a source of only new leaves, ${wording.rerun(`start ${tree.size}`)}`
+      : `to add only new leaves, put them in a source of their own and ${passing('start', wording)} ${tree.size}. `;
+  const looksLikeCorrection = position > 0 && !isRemoved;
+  return looksLikeCorrection ? differs(problem, syncing, appending) : differs(problem, appending, syncing);
 }
 
 /** Validates and formats the leaves of `source`, and yields them in arrays of `size`. The last array may be shorter. */

@@ -89,6 +89,17 @@ describe('the members of a stored tree', () => {
     assert.equal((await client.getTree('denied')).size, 4);
   });
 
+  it('the refusals of a removed row and of an index beyond the tree name those causes', async () => {
+    await create('revoked', [1, 2, 3]);
+    await client.removeMembers('revoked', [{ leaf: 2n }]);
+    const again = `trees import revoked --leaves ${file('all.txt', '1\n2\n3\n4')}`;
+    assert.match(
+      await refusal('tree_version_conflict', again),
+      /index 1, whose member was removed.*--start 3.*--sync/s,
+    );
+    await refusal('invalid_leaf_index', 'trees update revoked --index 3 --leaf 1');
+  });
+
   it('append and update refuse only a new duplicate', async () => {
     await create('list', [SECRET, 2, 3, 3]);
     const updates = (...pairs: [number, number | string][]) =>
