@@ -205,6 +205,15 @@ describe('several paths', () => {
     ]);
   });
 
+  it('a bundle is not parsed again for its key with each group of proofs', async (t) => {
+    const proofs = Array(200).fill(resultOf(merkle, 7, 1));
+    write('large', { 'proofs.json': { verification_key: merkle.key, proofs } });
+    const parse = t.mock.method(JSON, 'parse');
+    await assertRuns([['verify large', 0, /Verified 200 proofs/]]);
+    const parses = parse.mock.calls.filter(({ result }) => Array.isArray(result?.proofs));
+    assert.equal(parses.length, 2);
+  });
+
   it('a repeated or foreign row or item is rejected, and a missing one is reported', async () => {
     writeJob('replaced', [0, 0, 2], 3);
     writeJob('added', [0, 1, 2, 1], 3);

@@ -43,7 +43,8 @@ export const verify = defineCommand(
     for (const [name, flag] of Object.entries(SIGNAL_FLAGS)) {
       if (argv[flag] !== undefined) expected.set(name, String(parseElement(argv[flag], `--${flag}`, 'usage')));
     }
-    const trustedKey = vkey === undefined ? undefined : { json: await readJson(vkey, 'vkey') };
+    // The key of the current batch. It is kept, because a saved key can be part of a bundle of many megabytes.
+    let key = vkey === undefined ? undefined : { path: vkey, json: await readJson(vkey, 'vkey') };
     const saved =
       paths.length > 0
         ? await SavedProofs.find(paths, signal)
@@ -54,14 +55,14 @@ export const verify = defineCommand(
     const { builtInCircuit, parsePublicSignals } = await import('../../prover/internal.ts');
     const layouts = ['merkle-2', 'merkle-sparse-2'].map((id) => builtInCircuit(id)?.publicSignals ?? []);
     const summary = new SignalSummary();
-    const keys = { path: vkey, areSeveral: false };
+    let hasSeveralKeys = false;
     const report = (valid: boolean, lines: readonly string[], fields: object): void => {
       if (vkey === undefined) {
-        const used = keys.areSeveral ? 'the key that was saved with each proof' : `the key in ${keys.path}`;
+        const used = hasSeveralKeys ? 'the key that was saved with each proof' : `the key in ${key?.path}`;
         terminal.note(printable(`Using ${used}. If someone else wrote it, pass a key that you trust with --vkey.`));
       }
-      const key = paths.length > 0 && { vkey: keys.areSeveral ? null : keys.path };
-      terminal.result({ success: true, valid, ...key, ...fields }, lines.map(printable));
+      const keyField = paths.length > 0 && { vkey: hasSeveralKeys ? null : key?.path };
+      terminal.result({ success: true, valid, ...keyField, ...fields }, lines.map(printable));
     };
     const progress = terminal.progress('Verifying');
     const verifier = await createVerifier();
@@ -69,10 +70,11 @@ export const verify = defineCommand(
       for await (const batch of batchesOf(saved, vkey === undefined)) {
         const { keyPath, fraction } = batch[0] as SavedProof;
         progress.update(fraction, 'verifying');
-        keys.path ??= keyPath;
-        keys.areSeveral ||= vkey === undefined && keyPath !== keys.path;
-        const key = trustedKey ? trustedKey.json : await readSavedKey(keyPath);
-        const invalid = await firstInvalid(verifier, key, batch, policy);
+        if (vkey === undefined && keyPath !== key?.path) {
+          hasSeveralKeys = key !== undefined;
+          key = { path: keyPath, json: await readSavedKey(keyPath) };
+        }
+        const invalid = await firstInvalid(verifier, key?.json, batch, policy);
         if (invalid !== undefined) {
           report(false, [`The proof in ${invalid} does NOT verify.`], paths.length > 0 ? { invalid } : {});
           return 3;
