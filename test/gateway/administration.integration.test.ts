@@ -206,6 +206,16 @@ describe('requests to the leader', () => {
     }
   });
 
+  test('the CLI warns, also with --json, if it quarantines an ID that no worker has', async () => {
+    const running = cli(['admin', 'workers', 'quarantine', 'vm-cc7', '--json']);
+    await respond({ error: { code: 'worker_not_found', message: 'not registered' } });
+    await respond({ result: [sampleWorker('vm-cc79f00d')] });
+    const details = { remedy: null, command: null, memory_bytes: 1, usage: null, leases: [] };
+    const request = await respond({ result: { ...sampleWorker('vm-cc7'), ...details } });
+    assert.deepEqual(request.args, { workerId: 'vm-cc7' });
+    assert.match((await running).stderr, /^Warning: .*vm-cc79f00d/);
+  });
+
   test('the CLI lists a fleet that is larger than one page', async () => {
     const fleet = Array.from({ length: 1_001 }, (_, i) => sampleWorker(`w${1_000 + i}`));
     const listing = cli(['admin', 'workers', 'ls']);

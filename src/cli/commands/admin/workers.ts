@@ -234,7 +234,7 @@ async function idToBlock(given: string, context: GatewayContext): Promise<string
   } catch (thrown) {
     const { code, message } = ZkraftError.from(thrown);
     if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
-    terminal.note(`Blocking the ID in advance, because ${message}`);
+    terminal.warn(`this stops no running worker, and only blocks the ID in advance: ${message}`);
     return given;
   }
 }
