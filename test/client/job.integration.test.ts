@@ -564,6 +564,7 @@ test('a job selects members by the columns that imported the tree, or by a row i
     [members, { column: 'Wallet', hashColumns: ['Tier'] }, /cannot be used with/],
     [indexed, { column: 'Wallet', external_hash: '7' }, /omit --external-hash/],
     ['Wallet,External Hash\n11,9', { column: 'Wallet' }, /\(external_hash\)/],
+    ['{"w":11}\n{"w":12,"external_hash":9}', { column: 'w' }, /line 2.*external_hash/],
     ['[{"row":[],"external_hash":9}]', {}, /array of 1 to 16/],
   ] as const) {
     const { gateway, run } = await setUp(t);

@@ -127,8 +127,13 @@ function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional 
     const remedy = 'omit --external-hash';
     throw new ZkraftError('usage', 'each item has its own external hash', { field: 'external-hash', remedy });
   }
-  if (!hasColumn && (shared !== undefined || isOptional)) return () => shared ?? 0n;
-  return columnOf(table, 'external_hash', 'an item', parseElement);
+  if (hasColumn || (shared === undefined && !isOptional))
+    return columnOf(table, 'external_hash', 'an item', parseElement);
+  return ({ value }) => {
+    // In JSON, only the first row determines the columns.
+    if (Object(value).external_hash === undefined) return shared ?? 0n;
+    throw invalid('column external_hash', 'is missing in the first row; add it to every row, or to none');
+  };
 }
 
 /** Reads the items of one batch. Rejects with `invalid_input` for a bad row, and with `file_invalid` for too many. */
