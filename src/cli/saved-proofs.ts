@@ -44,10 +44,12 @@ const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.json
 /** Files that accompany proofs and hold none. */
 const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
 /** Files that an interrupted command leaves behind. */
-const UNFINISHED_FILE = /^retry-[0-9a-f]{16}\.jsonl$|\.(part|tmp)$/;
+const UNFINISHED_FILE =
+  /^(retry-[0-9a-f]{16}\.jsonl|proofs\.json\.part|(job\.json|results\.jsonl|verification_key\.json)\.tmp)$/;
 /** The directories to which `--restart` moves a job. */
 const REPLACED_JOB = /^previous(-\d+|\.partial)$/;
 const POSITION = /^(0|[1-9]\d*)$/;
+const BUNDLE_END = ']}';
 const LINE_CHARS_MAX = 2 * 1024 * 1024;
 const PATHS_SHOWN_MAX = 10;
 
@@ -243,9 +245,10 @@ export class SavedProofs {
     let count = 0;
     let lastRow = -1;
     let hasRows = false;
-    for await (const { json, fraction } of jsonLines(path)) {
+    for await (const { text, fraction } of linesOf(path)) {
       count += 1;
       const place = `line ${count} of ${path}`;
+      const json = parseLine(text, place);
       const given = countOf(Object(json).row, `the row in ${place}`);
       if (count === 1) hasRows = given !== undefined;
       if (hasRows !== (given !== undefined)) throw malformed(`only one of line 1 and ${place} has a row`);
@@ -275,7 +278,7 @@ export async function readSavedKey(path: string): Promise<unknown> {
       remedy: 'pass a key that you trust with --vkey',
     });
   }
-  const json = await readJson(path, 'paths');
+  const json = (await bundleHead(path)) ?? (await readJson(path, 'paths'));
   return Object(json).verification_key ?? json;
 }
 
@@ -346,42 +349,71 @@ function checkResult(json: unknown, place: string) {
 
 /** Reads the output of `zkraft prove --bundle`, or one task as `zkraft tasks show --json` prints it. */
 async function* resultsInDocument(path: string): AsyncGenerator<SavedResult> {
-  const json = Object(await readJson(path, 'paths'));
+  const head = await bundleHead(path);
+  const json = head ?? Object(await readJson(path, 'paths'));
   const { proof, proofs, circuit_id: circuitId } = json;
   if (proof !== undefined || !Array.isArray(proofs)) yield { json, place: path, circuitId, fraction: 0 };
   if (!Array.isArray(proofs)) return;
   // A bundle includes its key, so that it can be sent alone.
-  const key = existsSync(savedKeyPath(dirname(path))) ? {} : { keyPath: path };
+  const origin = { circuitId, ...(!existsSync(savedKeyPath(dirname(path))) && { keyPath: path }) };
   for (const [i, result] of proofs.entries()) {
-    yield { json: result, place: `proofs[${i}] of ${path}`, circuitId, fraction: i / proofs.length, ...key };
+    yield { json: result, place: `proofs[${i}] of ${path}`, fraction: i / proofs.length, ...origin };
+  }
+  if (head === undefined) return;
+  let number = 0;
+  let hasEnded = false;
+  for await (const { text, fraction } of linesOf(path)) {
+    number += 1;
+    const place = `line ${number} of ${path}`;
+    if (hasEnded) throw malformed(`${place} follows the end of the bundle`);
+    hasEnded = text === BUNDLE_END;
+    if (number > 1 && !hasEnded) yield { json: parseLine(text.replace(/,$/, ''), place), place, fraction, ...origin };
+  }
+  if (!hasEnded) throw malformed(`${path} is truncated`);
+}
+
+/**
+ * A bundle can be too large to read at once, but `zkraft prove` writes each of its proofs on a line of its own. Returns
+ * the fields in the first line of such a file, or undefined for any other file.
+ */
+async function bundleHead(path: string): Promise<Record<string, unknown> | undefined> {
+  try {
+    for await (const { text } of linesOf(path)) {
+      return text.endsWith('"proofs":[') ? JSON.parse(text + BUNDLE_END) : undefined;
+    }
+  } catch {
+    // The file is then read as a whole, which reports any fault.
+  }
+  return undefined;
+}
+
+function parseLine(text: string, place: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw malformed(`${place} is not JSON`);
   }
 }
 
-/** Yields the value of each line, and the part of the file that precedes it. */
-async function* jsonLines(path: string): AsyncGenerator<{ json: unknown; fraction: number }> {
+/** Yields each line, and the part of the file that precedes it. */
+async function* linesOf(path: string): AsyncGenerator<{ text: string; fraction: number }> {
   let number = 0;
   let offset = 0;
   let rest = '';
   try {
     const stats = await stat(path);
     if (!stats.isFile()) throw malformed(`${path} is not a regular file`);
-    const parse = (line: string) => {
-      const fraction = offset / stats.size;
-      number += 1;
-      offset += line.length + 1;
-      try {
-        return { json: JSON.parse(line), fraction };
-      } catch {
-        throw malformed(`line ${number} of ${path} is not JSON`);
-      }
-    };
     for await (const chunk of createReadStream(path, 'utf8')) {
       const lines = (rest + chunk).split('\n');
       rest = lines.pop() as string;
-      for (const line of lines) yield parse(line);
+      for (const text of lines) {
+        yield { text, fraction: offset / stats.size };
+        number += 1;
+        offset += text.length + 1;
+      }
       if (rest.length > LINE_CHARS_MAX) throw malformed(`line ${number + 1} of ${path} is too long for a proof`);
     }
-    if (rest !== '') yield parse(rest);
+    if (rest !== '') yield { text: rest, fraction: offset / stats.size };
   } catch (cause) {
     unreadable(path)(cause);
   }

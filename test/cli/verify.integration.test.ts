@@ -183,7 +183,7 @@ describe('several paths', () => {
       ['verify out keys', 2, /keys holds no proof/],
       ['verify out keys/*', 2, /holds no proof.*--vkey/s],
       ['verify restarted --root 7', 0, /Not read: restarted.copy\?.tmp, restarted.previous-1\n/],
-      ['verify restarted/*', 0, /Verified 2 proofs.*Not read: restarted.copy\?.tmp\n/s],
+      ['verify restarted/*', 2, /copy\?.tmp is not a JSON object with a proof/],
     ]);
   });
 
@@ -212,6 +212,24 @@ describe('several paths', () => {
     await assertRuns([['verify large', 0, /Verified 200 proofs/]]);
     const parses = parse.mock.calls.filter(({ result }) => Array.isArray(result?.proofs));
     assert.equal(parses.length, 2);
+  });
+
+  it('a bundle with one proof on each line can exceed the size of a JSON file, and must be complete', async () => {
+    const head = `{"verification_key":${JSON.stringify(merkle.key)},"proofs":[`;
+    const line = (root: number) => JSON.stringify(resultOf(merkle, root, 1));
+    const padded = Array(65).fill(line(7) + ' '.repeat(2 ** 20));
+    for (const [name, lines] of Object.entries({
+      huge: [head, padded.join(',\n'), ']}'],
+      cut: [head, `${line(7)},`],
+      extended: [head, line(7), ']}', line(8)],
+    })) {
+      writeFileSync(join(dir, `${name}.json`), `${lines.join('\n')}\n`);
+    }
+    await assertRuns([
+      ['verify huge.json --root 7', 0, /Verified 65 proofs/],
+      ['verify cut.json', 2, /truncated/],
+      ['verify extended.json', 2, /line 4 .* follows the end/],
+    ]);
   });
 
   it('a repeated or foreign row or item is rejected, and a missing one is reported', async () => {
