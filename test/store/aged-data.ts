@@ -90,7 +90,7 @@ INSERT INTO queue_samples SELECT owner, bucket, 1, 1, 1, 1, seconds FROM buckets
 
 /** Every owner has a webhook, or has deleted it. A tenth of them have failed for an hour, as has that of `big`, whose queue is nearly full. */
 const webhooks = ({ webhookId }: Seeds): string => `
-INSERT INTO webhooks SELECT ${uuid('owner')}, owner, NULL, '', '{task.failed}', '', true, 0 FROM owners WHERE owner <> 'big';
+INSERT INTO webhooks SELECT ${uuid('owner')}, owner, NULL, NULL, '', '{task.failed}', '', true, 0 FROM owners WHERE owner <> 'big';
 DELETE FROM webhooks WHERE owner = 'o1';
 UPDATE webhooks SET event_seq = coalesce((SELECT max(seq) FROM events WHERE owner = webhooks.owner), 0);
 INSERT INTO webhook_deliveries (id, webhook_id, owner, body, status, created_at, finished_at, next_attempt_at)
