@@ -49,6 +49,8 @@ const UNFINISHED_FILE =
 /** The directories to which `--restart` moves a job. */
 const REPLACED_JOB = /^previous(-\d+|\.partial)$/;
 const POSITION = /^(0|[1-9]\d*)$/;
+/** The fields that list results: in a bundle, and in the output of `zkraft submit` for tasks and for a batch. */
+const RESULT_LISTS = ['proofs', 'tasks', 'results'];
 const BUNDLE_END = ']}';
 const LINE_CHARS_MAX = 2 * 1024 * 1024;
 const PATHS_SHOWN_MAX = 10;
@@ -347,17 +349,21 @@ function checkResult(json: unknown, place: string) {
   return result;
 }
 
-/** Reads the output of `zkraft prove --bundle`, or one task as `zkraft tasks show --json` prints it. */
+/** Reads the output of `zkraft prove --bundle`, or what `zkraft submit --json` or `zkraft tasks show --json` prints. */
 async function* resultsInDocument(path: string): AsyncGenerator<SavedResult> {
   const head = await bundleHead(path);
   const json = head ?? Object(await readJson(path, 'paths'));
-  const { proof, proofs, circuit_id: circuitId } = json;
-  if (proof !== undefined || !Array.isArray(proofs)) yield { json, place: path, circuitId, fraction: 0 };
-  if (!Array.isArray(proofs)) return;
+  const { proof, circuit_id: circuitId } = json;
+  const lists = RESULT_LISTS.filter((name) => Array.isArray(json[name]));
+  if (proof !== undefined || lists.length === 0) yield { json, place: path, circuitId, fraction: 0 };
   // A bundle includes its key, so that it can be sent alone.
-  const origin = { circuitId, ...(!existsSync(savedKeyPath(dirname(path))) && { keyPath: path }) };
-  for (const [i, result] of proofs.entries()) {
-    yield { json: result, place: `proofs[${i}] of ${path}`, fraction: i / proofs.length, ...origin };
+  const usesOwnKey = json.verification_key !== undefined && !existsSync(savedKeyPath(dirname(path)));
+  const origin = { circuitId, ...(usesOwnKey && { keyPath: path }) };
+  for (const name of lists) {
+    for (const [i, result] of json[name].entries()) {
+      const position = { place: `${name}[${i}] of ${path}`, fraction: i / json[name].length };
+      yield { json: result, ...position, ...origin, circuitId: circuitId ?? result?.circuit_id };
+    }
   }
   if (head === undefined) return;
   let number = 0;

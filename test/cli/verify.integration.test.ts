@@ -197,11 +197,15 @@ describe('several paths', () => {
     write('alone', {
       'proofs.json': { circuit_id: 'merkle-4', verification_key: merkle.key, proofs: [resultOf(merkle, 7, 1)] },
       'task.json': { circuit_id: 'merkle-4', ...resultOf(merkle, 7, 2) },
+      'submitted.json': { tasks: [{ circuit_id: 'merkle-4', ...resultOf(merkle, 7, 3) }] },
+      'batch.json': { circuit_id: 'merkle-4', results: [resultOf(merkle, 7, 1), resultOf(merkle, 8, 1)] },
     });
     await assertRuns([
       ['verify alone/proofs.json', 0, /root = 7/],
       ['verify alone/task.json', 2, /does not exist.*--vkey/s],
       ['verify alone/task.json --vkey out/a/verification_key.json', 0, /externalHash = 2/],
+      ['verify alone/submitted.json --vkey out/a/verification_key.json', 0, /externalHash = 3/],
+      ['verify alone/batch.json --vkey out/a/verification_key.json --root 7', 3, /results\[1\]/],
     ]);
   });
 
