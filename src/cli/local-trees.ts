@@ -146,7 +146,7 @@ export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: 
   return (leaf, field) => {
     const index = found.get(leaf.toString(16));
     if (index !== undefined) return index;
-    const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row';
+    const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row, so give the row with --row';
     throw new ZkraftError('leaf_not_found', `${field} is not in --leaves`, { field, remedy });
   };
 }

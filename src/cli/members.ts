@@ -57,10 +57,12 @@ export async function withMember<T>(
     const expected = tree?.row_length ?? null;
     if (rowLength !== undefined) checkRowLength(expected, rowLength, '--row');
     const field = rowLength === undefined ? '--leaf' : '--row';
-    const lacksHashing = expected !== null && rowLength === undefined;
-    const remedy = lacksHashing
-      ? `the tree holds hashes of rows, so give the member's ${plural(expected, 'value')} with --row`
-      : `check the ${rowLength === undefined ? 'value' : 'values and their order'}, and that the member has not been removed`;
+    let remedy = `check the ${rowLength === undefined ? 'value' : 'values and their order'}, and that the member has not been removed`;
+    if (expected !== null && rowLength === undefined) {
+      remedy = `the tree holds hashes of rows, so give the member's ${plural(expected, 'value')} with --row`;
+    } else if (tree?.row_length === null && rowLength !== undefined) {
+      remedy = `if the tree's leaves are not hashes of rows, give the member with --leaf; otherwise ${remedy}`;
+    }
     throw new ZkraftError(error.code, error.withField(field).problem, { field, remedy });
   }
 }
@@ -75,7 +77,7 @@ export async function changeLeaves(
   options: ChangeOptions,
   context: GatewayContext,
 ): Promise<Tree> {
-  const { client, terminal } = context;
+  const { client, terminal, signal } = context;
   const send = (version = options.expected_version) =>
     'append' in change
       ? client.appendLeaves(argv.tree, [change.append], { ...options, expected_version: version })
@@ -119,6 +121,10 @@ export async function changeLeaves(
     return changed;
   }
 
+  const previous =
+    options.row_length === undefined
+      ? undefined
+      : await client.getTree(argv.tree, { signal }).catch(ignoring('forbidden'));
   const tree = await (argv['allow-duplicates'] ? send() : sendChecked(0)).catch((thrown: unknown) => {
     const error = ZkraftError.from(thrown);
     throw error.field === 'row_length' ? error.withField('--row') : thrown;
@@ -128,6 +134,12 @@ export async function changeLeaves(
     terminal.warn(
       `the tree holds hashes of rows of ${plural(tree.row_length, 'value')}, but the change stored a leaf without hashing. ` +
         `Unless that leaf is such a hash, remove it with zkraft trees remove ${argv.tree} --leaf LEAF, and give its row with --row.`,
+    );
+  }
+  if (previous?.row_length === null && previous.member_count !== 0) {
+    terminal.warn(
+      'the tree had no row length, so its other leaves may not be hashes of rows. ' +
+        `If they are not, run zkraft trees rollback ${argv.tree} --to-version ${previous.version}, and give the member with --leaf.`,
     );
   }
   return tree;

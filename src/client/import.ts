@@ -146,6 +146,12 @@ export async function importLeaves(
         rowLength === undefined &&
         `the tree holds hashes of rows of ${plural(length ?? 0, 'value')}, but the source was stored without hashing. ` +
           `Unless it holds such hashes, undo the import and ${passing('hash-columns', wording)}.`,
+      existing?.row_length === null &&
+        rowLength !== undefined &&
+        start > 0 &&
+        existing.member_count !== 0 &&
+        'the tree had no row length, so its earlier leaves may not be hashes of rows. ' +
+          `If they are not, undo the import and ${passing('column', wording)}.`,
     ].filter(Boolean);
     return added > 0 && warnings.length > 0 ? { ...result, warning: warnings.join(' Also, ') } : result;
   }
@@ -667,7 +673,7 @@ async function compare(
   call: CallOptions,
   wording: Wording,
 ): Promise<void> {
-  const { tree_id, version, size } = tree;
+  const { tree_id, version } = tree;
   let i = 0;
   const range = { version, start: start + offset, count: lines.length };
   for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {

@@ -86,17 +86,20 @@ export async function diffLeaves(
     }
   }
   while (end < tree.size) await nextPage();
-  return { changes: classify(before, after), updates, kept };
+  return { changes: classify(before, after, fingerprintOf(BigInt(tree.zero_value))), updates, kept };
 }
 
 /** Counts the changes. An old and a new leaf without a match are one changed row if equally many matches precede them. */
-function classify(before: Float64Array, after: Float64Array): SyncChanges {
+function classify(before: Float64Array, after: Float64Array, zero: number): SyncChanges {
   const { changes, count } = changeCounter();
   const isGone = unmatched(before, after);
   const isNew = unmatched(after, before);
   for (let i = 0, j = 0; i < before.length || j < after.length; ) {
     const change = isGone[i] ? (isNew[j] ? 'changed' : 'removed') : isNew[j] ? 'added' : 'moved';
-    if (change !== 'moved' || after[j] !== UNCHANGED) count(change, () => `index ${change === 'removed' ? i : j}`);
+    // The source may still have the removed member, which the sync would restore.
+    const note = change === 'changed' && before[i] === zero ? ' (its member was removed)' : '';
+    if (change !== 'moved' || after[j] !== UNCHANGED)
+      count(change, () => `index ${change === 'removed' ? i : j}${note}`);
     if (change !== 'added') i += 1;
     if (change !== 'removed') j += 1;
   }

@@ -97,7 +97,21 @@ describe('the members of a stored tree', () => {
       await refusal('tree_version_conflict', again),
       /index 1, whose member was removed.*--start 3.*--sync/s,
     );
+    assert.match(await refusal('usage', `${again} --sync`), /changed: index 1 \(its member was removed\)/);
     await refusal('invalid_leaf_index', 'trees update revoked --index 3 --leaf 1');
+  });
+
+  it('a row for a tree whose leaves are not known to be hashes gets a warning, or the hint to use --leaf', async () => {
+    const rows = file('more.csv', 'a,b\n5,6');
+    for (const [name, command] of Object.entries({
+      plain: 'trees append plain --row 1',
+      unhashed: `trees import unhashed --leaves ${rows} --hash-columns a,b --start 2`,
+    })) {
+      await create(name, [1, 2]);
+      assert.match(await refusal('leaf_not_found', `trees lookup ${name} --row 1`), /with --leaf/);
+      assert.match((await run(command)).stderr, /Warning: the tree had no row length/);
+      await runQuietly(`trees rollback ${name} --to-version 1`);
+    }
   });
 
   it('append and update refuse only a new duplicate', async () => {
@@ -224,8 +238,8 @@ describe('the members of a stored tree', () => {
     const list = `--leaves ${file('pairs.csv', 'id,tier\n11,1\n')} --hash-columns`;
     const leaf = String(poseidon2([11, 1]));
     for (const [name, first, command] of [
-      ['appended', 5, 'trees append appended --row 11,1'],
-      ['continued', 5, `trees import continued --start 1 ${list} id,tier`],
+      ['appended', 0, 'trees append appended --row 11,1'],
+      ['continued', 0, `trees import continued --start 1 ${list} id,tier`],
       ['synced', leaf, `trees import synced --sync ${list} id,tier`],
       ['rows', leaf, `trees import rows ${list} id,tier`],
     ] as const) {
