@@ -153,7 +153,7 @@ function checkIndices({ size = Number.POSITIVE_INFINITY }: Snapshot, updates: re
   const message = `${field} is out of range, because the tree has ${plural(size, 'leaf', 'leaves')}`;
   throw new ZkraftError('invalid_leaf_index', message, {
     field,
-    remedy: 'count from 0, or add a leaf with zkraft trees append',
+    remedy: 'count from 0, or add a leaf with zkraft trees append TREE',
   });
 }
 
