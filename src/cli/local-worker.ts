@@ -102,7 +102,7 @@ type LocalCondition = WorkerAdvice & { readonly state: 'starting' | 'stopped' | 
 /** Returns the state of the worker that last started in `dataDir`. Rejects only if `signal` is aborted. */
 export async function readLocalWorker(dataDir: string, signal: AbortSignal): Promise<WorkerHealth | LocalCondition> {
   const run = readRun(dataDir);
-  if (run?.phase === 'starting' && lockHolder(join(dataDir, 'worker'), LOCK_FILE) !== undefined)
+  if (run?.phase === 'starting' && (await lockHolder(join(dataDir, 'worker'), LOCK_FILE)) !== undefined)
     return { state: 'starting', ...workerAdvice(`The worker is ${run.step}.`) };
   if (run?.phase !== 'running') return describeStopped(dataDir, run);
   const timeout = new AbortScope(signal, RESPONSE_MS_MAX);

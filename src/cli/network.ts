@@ -291,6 +291,16 @@ function addressesOf(network: LocalNetwork): NonNullable<LocalNetwork['running']
 }
 
 function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
+  if (network.isElsewhere) {
+    return new ZkraftError(
+      'network_not_found',
+      `${describe(network)} was started in another container or on another host`,
+      {
+        field: 'dir',
+        remedy: `run this command there, or name its gateway with --url${alternative}`,
+      },
+    );
+  }
   const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
   const message = `${describe(network)} is not running, or is still starting`;
   const remedy = `start it with ${start} ${network.dir} and your usual options, and wait until it is ready${alternative}`;

@@ -6,7 +6,7 @@ import { createReadStream, existsSync } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { calldataToJson, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
+import { calldataToJson, isLockEntry, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
 import { readJson } from './inputs.ts';
 
@@ -42,7 +42,8 @@ export const PATHS_ARGUMENT = {
 const KEY_FILE = 'verification_key.json';
 const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
 /** Files that accompany proofs and hold none. */
-const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
+const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json'];
+const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
 /** Files that an interrupted command leaves behind. */
 const UNFINISHED_FILE =
   /^(retry-[0-9a-f]{16}\.jsonl|proofs\.json\.part|(job\.json|results\.jsonl|verification_key\.json)\.tmp)$/;
@@ -146,7 +147,7 @@ export class SavedProofs {
     if ((await stat(path)).isDirectory()) return await this.#search(path);
     // A pattern such as `job/*` also names these files. Each stands for its directory, so that the job is checked as a whole.
     const name = basename(path);
-    const isCompanion = COMPANION_FILES.includes(name) || UNFINISHED_FILE.test(name);
+    const isCompanion = isCompanionFile(name) || UNFINISHED_FILE.test(name);
     if (isCompanion) return await this.#list(dirname(path));
     this.#files.set(await identityOf(path), path);
     return true;
@@ -184,7 +185,7 @@ export class SavedProofs {
     const items: string[] = [];
     for (const name of names) {
       const path = join(directory, name);
-      if (files.includes(name) || COMPANION_FILES.includes(name)) continue;
+      if (files.includes(name) || isCompanionFile(name)) continue;
       if (isBatchItem(path)) items.push(path);
       else if (REPLACED_JOB.test(name) || !(await isDirectory(path))) this.#skipped.set(join(id, name), path);
     }

@@ -106,7 +106,7 @@ export class BlockExport {
     let lock: DirLock | undefined;
     try {
       await makeDirectory(dir);
-      lock = await lockDir(dir, { file: LOCK_FILE, field: 'blocks', code: 'file_invalid' });
+      lock = await lockDir(dir, { file: LOCK_FILE, field: 'blocks', code: 'file_invalid', signal: options.signal });
       const opened = new BlockExport(client, dir, shape, hasher, options, lock, await readIndex(dir, tree.tree_id));
       await opened.#load();
       return opened;
@@ -348,6 +348,7 @@ export class BlockExport {
 
   /** Writes a file that a web server can read. An equal file keeps its time, so that it is not uploaded again. */
   async #put(file: string, content: string | Uint8Array): Promise<void> {
+    this.#lock.check();
     if ((await this.#read(file))?.equals(Buffer.from(content))) return;
     const path = join(this.#dir, file);
     await replaceFile(path, content, 0o666).catch((error) => {

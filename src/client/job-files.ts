@@ -125,6 +125,8 @@ interface OpenOptions {
   readonly onRowFailed?: ((failure: FailedRow) => void) | undefined;
   /** Returns the verification key that a new job will probably have. It is called only if `dir` already has a key. */
   readonly key?: () => Promise<object | undefined>;
+  /** Signal that cancels the wait for the directory's lock. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export type Pins = Readonly<Record<string, string | number>>;
@@ -182,12 +184,11 @@ export class JobDirectory {
    * of the earlier job until `saveKey` is called.
    */
   static async open(dir: string, count: number, pins: Pins, options: OpenOptions = {}): Promise<JobDirectory> {
-    const { restart = false, key } = options;
+    const { restart = false, key, signal } = options;
     let job: JobDirectory | undefined;
     try {
-      await checkOutputs(dir, { 'job.lock': startsLike(/^\{"pid":/) });
       await makeDirectory(dir);
-      const lock = await lockDir(dir, { file: 'job.lock', field: 'out', code: 'file_invalid' });
+      const lock = await lockDir(dir, { file: 'job.lock', field: 'out', code: 'file_invalid', signal });
       job = new JobDirectory(dir, count, lock, options);
       if (await exists(join(dir, MOVING_DIR))) await job.#moveAside();
       const path = join(dir, 'job.json');
@@ -342,6 +343,7 @@ export class JobDirectory {
 
   /** Atomically writes a JSON file in the directory. */
   async #writeJson(name: string, value: unknown): Promise<void> {
+    this.#lock.check();
     await saveFile(join(this.#dir, name), `${JSON.stringify(value, null, 1)}\n`);
   }
 
@@ -357,6 +359,7 @@ export class JobDirectory {
         const retry = await this.#retryAfter(scan);
         const mayHaveCorrectedRow = this.corrections > 0 && retry.tally.failed.length > 0;
         scan = await this.#runPass(retry, retries === 0, prove);
+        this.#lock.check();
         await saveFile(this.resultsPath, mergeLines(this.resultsPath, retry.path, new Set(retry.rows)));
         await rm(retry.path);
         // An earlier run may have begun this pass, and have cancelled rows or failed on their old values.
@@ -427,6 +430,7 @@ export class JobDirectory {
     let file: number | undefined;
     // The file is opened at the first result, because until then `path` can belong to the job that a restart replaces.
     const write = (action: (file: number) => void): void => {
+      this.#lock.check();
       try {
         file ??= openSync(path, 'a', FILE_MODE);
         action(file);

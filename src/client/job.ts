@@ -261,6 +261,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     key,
     rows: kind.rows,
     onRowFailed,
+    signal,
   });
   const wasFinished = job.proved === total;
   try {

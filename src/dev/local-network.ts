@@ -5,7 +5,7 @@
  */
 import { existsSync, lstatSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { isLoopback, lockHolder, systemCodeOf, tryReadFile, ZkraftError } from '../common/index.ts';
+import { isLoopback, lockHolderSync, systemCodeOf, tryReadFile, ZkraftError } from '../common/index.ts';
 import { type Config, loadConfig } from '../config/index.ts';
 import { LOCK_FILE, storedKind } from './postgres/layout.ts';
 
@@ -27,6 +27,8 @@ export interface LocalNetwork {
   readonly dir: string;
   /** The addresses of the network, or undefined if it is not running. */
   readonly running: NetworkRecord | undefined;
+  /** Whether it runs in another container or on another host, where its loopback addresses and PIDs are not ours. */
+  readonly isElsewhere?: boolean;
 }
 
 export const encryptionKeyFile = (dir: string): string => join(dir, 'encryption.key');
@@ -63,10 +65,10 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
   const file = join(dir, RECORD_FILES[kind]);
   checkOwner(dir, [file, postgresDir(dir), dirname(settingsFile(dir, 'gateway')), encryptionKeyFile(dir)]);
   const record = parseRecord(tryReadFile(file) ?? '');
+  const holder = lockHolderSync(postgresDir(dir), LOCK_FILE);
+  if (holder?.isLocal === false) return { kind, dir, running: undefined, isElsewhere: true };
   // A killed network leaves its record behind. The record is current only while its writer holds the database's lock.
-  if (record === undefined || record.pid !== lockHolder(postgresDir(dir), LOCK_FILE)) {
-    return { kind, dir, running: undefined };
-  }
+  if (record === undefined || record.pid !== holder?.pid) return { kind, dir, running: undefined };
   const isLocal =
     URL.canParse(record.gatewayUrl) &&
     isLoopback(new URL(record.gatewayUrl).hostname) &&

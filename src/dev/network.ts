@@ -7,7 +7,15 @@
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isPortFree, type Logger, lockHolder, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
+import {
+  describeHolder,
+  isPortFree,
+  type Logger,
+  lockHolder,
+  replaceFile,
+  sha256Hex,
+  ZkraftError,
+} from '../common/index.ts';
 import { type Config, flagOf, type SettingKey } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
@@ -63,9 +71,9 @@ const PORT_KEYS = ['server.port', 'coordinator.grpc_port', 'coordinator.http_por
  */
 export async function checkAvailable(config: Config): Promise<void> {
   const dir = resolve(config.get('data.dir'));
-  const holder = lockHolder(postgresDir(dir), LOCK_FILE);
+  const holder = await lockHolder(postgresDir(dir), LOCK_FILE);
   if (holder !== undefined) {
-    const message = `${dir} is in use by process ${holder}: stop that process, or choose another directory with --data-dir`;
+    const message = `${dir} is in use by ${describeHolder(holder)}: stop that process, or choose another directory with --data-dir`;
     throw new ZkraftError('already_running', message, { field: 'data.dir' });
   }
   for (const key of PORT_KEYS) {

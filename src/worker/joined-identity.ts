@@ -107,14 +107,14 @@ export class JoinedIdentity {
    * `config_invalid`.
    */
   static async open(options: JoinOptions): Promise<JoinedIdentity | undefined> {
-    const { dir } = options;
+    const { dir, signal } = options;
     const file = join(dir, IDENTITY_FILE);
     const token = options.token === '' ? undefined : parseJoinToken(options.token);
     if (token === undefined && !existsSync(file)) return undefined;
     await makePrivateDirectory(dir).catch((error) => {
       throw diskFailure(error, dir, 'config_invalid');
     });
-    const lock = await lockDir(dir, { file: 'identity.lock', field: 'data.dir', code: 'config_invalid' });
+    const lock = await lockDir(dir, { file: 'identity.lock', field: 'data.dir', code: 'config_invalid', signal });
     try {
       let stored = await readIdentity(file);
       if (token !== undefined && stored?.secretHash !== sha256Hex(token.secret)) {

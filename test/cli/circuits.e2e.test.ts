@@ -224,7 +224,6 @@ describe('registered circuits', () => {
       [`prove ${leaves} --indices all --out DIR`, { 'proofs.ndjson': mine }],
       [`prove ${leaves} --indices all --bundle --out DIR`, { 'proofs.json': mine, 'proofs.json.part': mine }],
       [`prove ${leaves} --items items.csv --out DIR`, { 'verification_key.json': otherKey }],
-      [`submit ${url} --tree kept --items items.csv --out DIR`, { 'job.lock': mine }],
       ['setup --r1cs circuit.r1cs --out DIR', { 'verification_key.json': otherKey }],
       ['setup --circom one.circom --out DIR', { 'circuit.r1cs': mine, 'circuit.wasm': mine, 'circuit.sym': mine }],
       ['admin certs init --dir DIR', { 'internal-ca.crt': mine }],

@@ -95,7 +95,7 @@ describe('stored trees', () => {
       else kill();
     });
     await assert.rejects(killed, { signal: 'SIGKILL' });
-    assert.ok(readdirSync(join(dir, 'site/group')).includes('.zkraft-export.lock'));
+    assert.ok(readdirSync(join(dir, 'site/group')).some((name) => name.startsWith('.zkraft-export.lock')));
     const watcher = spawn(command);
     try {
       assert.equal(await indexOf('1003', root), 3);

@@ -1,6 +1,6 @@
 /** Tests exported blocks and `pathFromBlocks` against a real gateway, a static host and the trees of zk-kit. */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import promises from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
@@ -470,13 +470,15 @@ describe('an exporter', () => {
       if (!existsSync(join(dir, name))) return;
       const key = filesOf(name).map((file) => {
         const path = join(dir, name, file);
-        return statSync(path).isFile() && !file.endsWith('.lock') ? `${file} ${sha256Hex(readFileSync(path))}` : file;
+        return statSync(path).isFile() ? `${file} ${sha256Hex(readFileSync(path))}` : file;
       });
       if (states.has(String(key))) return;
       const copy = `${name}-${states.size}`;
       states.set(String(key), copy);
-      cpSync(join(dir, name), join(dir, copy), { recursive: true });
-      rmSync(join(dir, copy, '.zkraft-export.lock'), { force: true });
+      cpSync(join(dir, name), join(dir, copy), {
+        recursive: true,
+        filter: (path) => !path.includes('.zkraft-export.lock'),
+      });
     }
     for (const operation of ['mkdir', 'open', 'writeFile', 'rename', 'rm'] as const) {
       const original = promises[operation] as (...args: unknown[]) => Promise<unknown>;

@@ -1,28 +1,99 @@
+/** The lock within one process. The waits for other hosts run on a simulated clock. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { lstatSync, lutimesSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { Server } from 'node:net';
 import { join } from 'node:path';
-import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { lockDir } from '../../src/common/index.ts';
+import { it, type TestContext } from 'node:test';
+import { JobDirectory } from '../../src/client/job-files.ts';
+import { lockDir, lockHolder } from '../../src/common/index.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const OPTIONS = { file: 'lock', field: 'dir', code: 'internal' } as const;
 
-test('lockDir takes over the lock of a killed process that is still a zombie', {
-  skip: process.platform !== 'linux' && 'needs /proc',
-}, async (t) => {
-  const dir = temporaryDirectory('lock');
-  // The shell becomes `sleep`, which never reaps the child that it inherits.
-  const parent = spawn('/bin/sh', ['-c', '/bin/sleep 600 & echo $!; exec /bin/sleep 600']);
-  t.after(() => {
-    parent.kill('SIGKILL');
+/** Writes the claim of a process on another host, and returns its path. */
+function claimOfAnotherHost(dir: string): string {
+  const path = join(dir, `lock.${'0'.repeat(17)}-${process.pid}-1-${'a'.repeat(10)}-${'b'.repeat(10)}`);
+  writeFileSync(path, '');
+  return path;
+}
+
+/** Makes each reading of the monotonic clock take 2.5 s. Returns a function that gives the time so far. */
+function simulateClock(t: TestContext, onTick = (_elapsedMs: number): void => {}): () => number {
+  let elapsedMs = 0;
+  t.mock.method(performance, 'now', () => {
+    elapsedMs += 2_500;
+    onTick(elapsedMs);
+    return elapsedMs;
   });
-  const pid = Number(await once(parent.stdout, 'data'));
-  while (readFileSync(`/proc/${parent.pid}/comm`, 'utf8') !== 'sleep\n') await sleep(5);
-  writeFileSync(join(dir, OPTIONS.file), JSON.stringify({ pid }));
-  await assert.rejects(lockDir(dir, OPTIONS), { code: 'already_running' }).finally(() => process.kill(pid, 'SIGKILL'));
-  while (!readFileSync(`/proc/${pid}/stat`, 'utf8').includes(') Z ')) await sleep(5);
+  return () => elapsedMs;
+}
+
+function withoutSockets(t: TestContext): void {
+  t.mock.method(Server.prototype, 'listen', () => {
+    throw Object.assign(new Error('operation not supported'), { code: 'ENOTSUP' });
+  });
+}
+
+it('of simultaneous callers exactly one gets the lock, and its release leaves nothing [mutant:lock-not-confirmed]', async () => {
+  const dir = temporaryDirectory('lock');
+  const outcomes = await Promise.allSettled(Array.from({ length: 8 }, () => lockDir(dir, OPTIONS)));
+  const locks = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? [outcome.value] : []));
+  assert.equal(locks.length, 1);
+  await assert.rejects(lockDir(dir, OPTIONS), { code: 'already_running', field: 'dir' });
+  locks[0]?.release();
+  assert.deepEqual(readdirSync(dir), []);
+});
+
+it("a user's file with a similar name is neither a lock nor removed", async () => {
+  const dir = temporaryDirectory('lock');
+  for (const name of ['lock', 'lock.txt']) writeFileSync(join(dir, name), 'mine');
   (await lockDir(dir, OPTIONS)).release();
+  assert.deepEqual(readdirSync(dir).sort(), ['lock', 'lock.txt']);
+});
+
+it('on a file system without sockets, a holder refreshes its claim, and keeps it in its own PID namespace', async (t) => {
+  const dir = temporaryDirectory('lock');
+  withoutSockets(t);
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const lock = await lockDir(dir, OPTIONS);
+  const path = join(dir, readdirSync(dir)[0] as string);
+  assert.ok(lstatSync(path).isFile());
+  lutimesSync(path, 0, 0);
+  await assert.rejects(lockDir(dir, OPTIONS), { code: 'already_running' });
+  t.mock.timers.tick(2_000);
+  await until(() => lstatSync(path).mtimeMs > 0);
+  lock.release();
+});
+
+it('a holder on another host loses the lock after 30 s without a refresh', async (t) => {
+  const dir = temporaryDirectory('lock');
+  claimOfAnotherHost(dir);
+  assert.equal((await lockHolder(dir, 'lock'))?.isLocal, false);
+  await assert.rejects(lockDir(dir, { ...OPTIONS, signal: AbortSignal.timeout(1) }), { code: 'cancelled' });
+  const elapsedMs = simulateClock(t);
+  (await lockDir(dir, OPTIONS)).release();
+  assert.ok(elapsedMs() > 30_000);
+  assert.deepEqual(readdirSync(dir), []);
+});
+
+it('a holder on another host keeps the lock while it refreshes it, even if its clock is years behind', async (t) => {
+  const dir = temporaryDirectory('lock');
+  const path = claimOfAnotherHost(dir);
+  lutimesSync(path, 0, 0);
+  simulateClock(t, (elapsedMs) => lutimesSync(path, 0, elapsedMs / 1_000));
+  await assert.rejects(lockDir(dir, OPTIONS), { code: 'already_running', message: /another container or host/ });
+});
+
+it('a job that has lost its lock writes no further result', async () => {
+  const dir = temporaryDirectory('job');
+  const job = await JobDirectory.open(dir, 2, { rows: 'digest' });
+  const running = job.run(async (pass) => {
+    pass.append({ code: 'internal' });
+    for (const name of readdirSync(dir)) if (name.startsWith('job.lock')) rmSync(join(dir, name));
+    pass.append({ code: 'internal' });
+  });
+  await assert.rejects(running, { code: 'already_running' });
+  job.close();
+  assert.equal(readFileSync(job.resultsPath, 'utf8').trim().split('\n').length, 1);
 });

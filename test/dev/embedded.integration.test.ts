@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { rmSync, statSync } from 'node:fs';
+import { readdirSync, rmSync, statSync } from 'node:fs';
 import { connect as connectSocket } from 'node:net';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
@@ -141,9 +141,9 @@ describe('the embedded database', () => {
     assert.equal(await scalar(a, 'SELECT 1'), 1);
   });
 
-  it('is not opened by a second process, even if the lock file does not show the first', async () => {
+  it("is not opened by a second process, even if the first has lost the directory's lock", async () => {
     await assert.rejects(startEmbeddedPostgres({ dir }), { code: 'already_running' });
-    rmSync(join(dir, LOCK_FILE));
+    for (const name of readdirSync(dir)) if (name.startsWith(LOCK_FILE)) rmSync(join(dir, name));
     const module = new URL('../../src/dev/postgres/embedded.js', import.meta.url);
     const open = `import('${module}').then((m) => m.startEmbeddedPostgres({ dir: '${dir}' }))`;
     await assert.rejects(promisify(execFile)(process.execPath, ['-e', open]), /is in use by another process/);

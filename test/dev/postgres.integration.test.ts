@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import {
   chmodSync,
   chownSync,
@@ -11,6 +12,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -227,7 +229,7 @@ describe('private PostgreSQL', () => {
     assert.equal(isAlive(server.pid), false);
   });
 
-  test('PostgreSQL startup succeeds if stale PID and lock files name unrelated live processes, and does not kill those processes', async () => {
+  test('PostgreSQL startup succeeds if a stale PID file names an unrelated live process, and does not kill that process', async () => {
     const dir = sharedDir;
     const first = await start({ dir });
     await first.stop();
@@ -240,11 +242,21 @@ describe('private PostgreSQL', () => {
     children.push(unrelated);
     writeFileSync(join(data, 'postmaster.pid'), `${unrelated.pid}\n${data}\n1700000000\n5432\n\n\n  1 2\nready\n`);
     chownSync(join(data, 'postmaster.pid'), owner.uid, owner.gid);
-    // The lock file names a live process, but records a start time that does not match that process.
-    writeFileSync(join(dir, 'postgres.lock'), JSON.stringify({ pid: process.pid, born: 'another boot 1' }));
     const next = await start({ dir });
     await next.stop();
     assert.equal(isAlive(unrelated.pid ?? 0), true);
+  });
+
+  test('PostgreSQL is not started while a server that cannot be signalled from here listens on its socket', {
+    skip: process.platform !== 'linux' && 'needs /proc',
+  }, async (t) => {
+    const dir = newDir('foreign');
+    const first = await start({ dir });
+    await first.stop();
+    const foreign = createServer((connection) => connection.destroy());
+    await once(foreign.listen(join(first.serverDir, 'socket', '.s.PGSQL.5432')), 'listening');
+    t.after(() => void foreign.close());
+    await assert.rejects(start({ dir }), { code: 'already_running', message: /another container/ });
   });
 
   test("if the data directory's path is too long for a Unix socket, the socket is placed in a directory that stop() removes", async () => {

@@ -1,12 +1,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
-import { type ClusterRecord, isSupervisorRunning } from '../../src/dev/cluster/control.ts';
 import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -55,13 +53,6 @@ it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds th
   await rotateLog(file, 10);
   appendFileSync(file, 'next');
   assert.deepEqual([readFileSync(file, 'utf8'), readFileSync(`${file}.1`, 'utf8')], ['next', 'ten bytes.more']);
-});
-
-it('a supervisor is recognised if its command line has options before "up"', async (t) => {
-  const child = spawn('sh', ['-c', 'echo; read line', 'cluster', '--dir', 'data', 'up']);
-  t.after(() => void child.kill('SIGKILL'));
-  await once(child.stdout, 'data');
-  assert.ok(isSupervisorRunning({ pid: child.pid } as ClusterRecord));
 });
 
 const AUTOGROUP = '/proc/self/autogroup';

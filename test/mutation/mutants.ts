@@ -10,6 +10,17 @@ export const MUTANTS: readonly Mutant[] = [
   ...BOUND_MUTANTS,
   ...CEREMONY_MUTANTS,
   {
+    id: 'lock-not-confirmed',
+    description: 'A process does not look for other claims after it has added its own.',
+    edits: [
+      {
+        file: 'src/common/node/dir-lock.ts',
+        find: 'if (rival !== undefined) throw lockedError(dir, rival, options.field);',
+        replace: '',
+      },
+    ],
+  },
+  {
     id: 'grouping-hash-predictable',
     description: 'The hash function of the search for repeats has no random key.',
     edits: [{ file: 'src/prover/msm/equal-scalars.ts', find: 'secureRandomBytes(HASH_KEY_BYTES)', replace: '[1]' }],

@@ -452,6 +452,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     key: async () => circuit.verificationKey,
     rows,
     onRowFailed: failedRowPrinter(terminal, file),
+    signal,
   });
   const resumed = job.proved;
   if (resumed > 0) terminal.note(`Resuming: an earlier run proved ${resumed} of ${plural(items.length, 'item')}.`);

@@ -1,81 +1,97 @@
 /**
- * An exclusive lock on a directory, implemented with a lock file because Node has no flock(2).
+ * An exclusive lock in a directory, which holds between the containers of a host. Node has no flock(2).
  *
- * The file records the holder's PID, boot ID and start time, so that a reused PID is not mistaken for the holder. A
- * stale file is renamed before it is deleted, because only one of several competing processes can succeed in renaming
- * it.
+ * A process first adds a *claim*, an entry with a unique name, and then lists the directory. It holds the lock if no
+ * other claim is alive. Of two processes, the one that lists later sees the other's claim, so they cannot both succeed.
+ * No name is used twice, so the removal of a dead claim cannot remove a live one.
+ *
+ * "Directory locks" in docs/design/operations.md states what is guaranteed on each kind of file system.
  */
-import { randomUUID } from 'node:crypto';
-import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { closeSync, lstatSync, openSync, readdirSync, renameSync, statSync, unlinkSync } from 'node:fs';
+import { lutimes } from 'node:fs/promises';
+import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ErrorCode } from '../core/error-table.ts';
-import { ZkraftError } from '../core/errors.ts';
-import { processStatFields, tryReadFile } from './files.ts';
+import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
+import { sha256Hex } from './digest.ts';
+import { isProcessAlive, kernelId, openToAllUsers, pidNamespace, probeSocket, startTimeOf } from './processes.ts';
 
-const ATTEMPTS_MAX = 40;
-const RETRY_MS = 25;
+/** Interval at which a process updates the modification time of its claim. */
+const REFRESH_MS = 2_000;
+/** Time without a refresh after which a claim is dead, unless its socket or its PID shows that it is alive. */
+const LEASE_MS = 30_000;
+/** Time for which even an old claim is watched for a refresh, because the clock of its host may be behind. */
+const WATCH_MS = 5_000;
+/** Time for which a process waits for others to withdraw the claims that they made after its own. */
+const WITHDRAWAL_MS = 1_000;
+const POLL_MS = 25;
+
+/** Matches the end of a claim's name: its time and a random part, PID, start time, PID namespace and mount. */
+const CLAIM = /^[0-9a-z]{9}[0-9a-f]{8}-([1-9]\d{0,8})-(\d*)-([0-9a-f]{10})-([0-9a-f]{10})$/;
+/** Matches the name that a socket has until it is listening. */
+const NEW_SOCKET = /^\.zkraft-[0-9a-f]{16}\.socket$/;
 
 export interface DirLock {
+  /**
+   * Throws `already_running` if the lock has been lost. That happens if someone deletes the claim, or if a process on
+   * another host takes over while this one is paused. Call it before a write that must not happen twice.
+   */
+  check(): void;
+  /** Idempotent. The lock is also released when the process ends. */
   release(): void;
 }
 
 export interface DirLockOptions {
-  /** Name of the lock file. */
+  /** Name of the lock. The name of each claim starts with it. */
   readonly file: string;
   /** Name of the setting or flag that specifies the directory. Errors report this name as their `field`. */
   readonly field: string;
-  /** Error code for a lock file that cannot be written. */
+  /** Error code for a claim that cannot be written. */
   readonly code: ErrorCode;
+  /** Signal that cancels the wait for a holder on another host, which takes up to 30 s. */
+  readonly signal?: AbortSignal | undefined;
 }
 
-/** Locks `dir`. Rejects with `already_running` if a live process holds the lock. */
+export interface LockHolder {
+  /** PID of the holder in its own PID namespace. */
+  readonly pid: number;
+  /** Whether the holder is in this PID namespace. If not, `pid` names an unrelated process here, or none. */
+  readonly isLocal: boolean;
+}
+
+interface Claim extends LockHolder {
+  readonly path: string;
+  readonly startTime: string;
+  /** Whether the claim was made through this mount of this kernel. A socket refuses connections through any other. */
+  readonly isOnThisMount: boolean;
+}
+
+/** Locks `dir`. Rejects with `already_running` if a live process holds the lock, `cancelled`, or `options.code`. */
 export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
-  const path = join(dir, options.file);
-  const ownLock = JSON.stringify({ pid: process.pid, born: startTimeOf(process.pid), token: randomUUID() });
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    if (createExclusively(path, ownLock, options)) return { release: () => releaseIfHeld(path, ownLock) };
-    const seen = tryReadFile(path);
-    const holder = seen === undefined ? undefined : parseHolder(seen);
-    if (holder && isAlive(holder)) {
-      throw new ZkraftError(
-        'already_running',
-        `${dir} is in use by process ${holder.pid}: stop that process, or choose another directory`,
-        { field: options.field },
-      );
-    }
-    // Remove the lock file at once if its holder is dead. If the file cannot be parsed, another process may still be
-    // writing the file, so remove the file only after `ATTEMPTS_MAX / 2` attempts to acquire the lock.
-    if (seen !== undefined && (holder || attempt >= ATTEMPTS_MAX / 2)) removeStaleLock(path, seen, options);
-    else await sleep(RETRY_MS);
-  }
-  throw new ZkraftError(
-    'already_running',
-    `could not acquire the lock ${path}: remove that file if no zkraft process uses this directory`,
-    {
-      field: options.field,
-    },
-  );
-}
-
-/** Returns the PID of the live process that holds the lock `file` in `dir`, if there is one. */
-export function lockHolder(dir: string, file: string): number | undefined {
-  const holder = parseHolder(tryReadFile(join(dir, file)) ?? '');
-  return holder && isAlive(holder) ? holder.pid : undefined;
-}
-
-function createExclusively(path: string, text: string, options: DirLockOptions): boolean {
+  let own: (DirLock & { readonly path: string }) | undefined;
   try {
-    const fd = openSync(path, 'wx', 0o600);
-    try {
-      writeSync(fd, text);
-    } finally {
-      closeSync(fd);
+    // If every process made a claim at once, a stream of them could keep each other from the lock.
+    const holder = await oldestRival(dir, options);
+    if (holder !== undefined) throw lockedError(dir, holder, options.field);
+    own = await addClaim(dir, options);
+    let rival = await oldestRival(dir, options, own.path);
+    // Of several simultaneous claims, all but the oldest are withdrawn. One that remains is the holder's.
+    const deadlineMs = performance.now() + WITHDRAWAL_MS;
+    while (rival !== undefined && rival.path > own.path && performance.now() < deadlineMs) {
+      await sleep(POLL_MS);
+      rival = await oldestRival(dir, options, own.path);
     }
-    return true;
+    if (rival !== undefined) throw lockedError(dir, rival, options.field);
+    own.check();
+    removeAbandonedSockets(dir);
+    return own;
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
-    throw new ZkraftError(options.code, `the lock file ${path} cannot be written: ${(error as Error).message}`, {
+    own?.release();
+    if (error instanceof ZkraftError) throw error;
+    throw new ZkraftError(options.code, `the lock ${join(dir, options.file)} cannot be written: ${messageOf(error)}`, {
       field: options.field,
       cause: error,
       remedy: "check the directory's owner, mode and free space, and this process's umask",
@@ -83,63 +99,156 @@ function createExclusively(path: string, text: string, options: DirLockOptions):
   }
 }
 
-function removeStaleLock(path: string, seen: string, options: DirLockOptions): void {
-  const tempPath = `${path}.${randomUUID()}`;
-  try {
-    renameSync(path, tempPath);
-  } catch {
-    return; // Another process removed the stale lock first.
+/** Returns a live process that holds the lock `file` in `dir` or is acquiring it. Changes nothing, and does not wait. */
+export async function lockHolder(dir: string, file: string): Promise<LockHolder | undefined> {
+  for (const claim of readableClaims(dir, file)) {
+    if ((await isAlive(claim)) ?? isRecent(claim.path)) return claim;
   }
-  // Another process may have created a valid lock between the read and the rename. If so, restore that lock.
-  const moved = tryReadFile(tempPath);
-  if (moved !== undefined && moved !== seen) createExclusively(path, moved, options);
-  rmSync(tempPath, { force: true });
+  return undefined;
 }
 
-function releaseIfHeld(path: string, ownLock: string): void {
-  if (tryReadFile(path) === ownLock) rmSync(path, { force: true });
+/** Returns whether the directory entry `name` is a claim, dead or alive, for the lock `file`. */
+export const isLockEntry = (name: string, file: string): boolean =>
+  name.startsWith(`${file}.`) && CLAIM.test(name.slice(file.length + 1));
+
+/** Like `lockHolder`, but a holder in another PID namespace counts as alive for exactly 30 s after its last refresh. */
+export const lockHolderSync = (dir: string, file: string): LockHolder | undefined =>
+  readableClaims(dir, file).find((claim) => (claim.isLocal ? isProcessOf(claim) : isRecent(claim.path)));
+
+/** Names a holder for a message. */
+export const describeHolder = ({ pid, isLocal }: LockHolder): string =>
+  isLocal ? `process ${pid}` : `process ${pid} of another container or host`;
+
+function lockedError(dir: string, holder: LockHolder, field: string): ZkraftError {
+  const message = `${dir} is in use by ${describeHolder(holder)}: stop that process, or choose another directory`;
+  return new ZkraftError('already_running', message, { field });
 }
 
-interface Holder {
-  readonly pid: number;
-  /** Boot ID and start time of the process. Do not rename this field: it is a JSON key in the lock file. */
-  readonly born: string | undefined;
-}
-
-function parseHolder(text: string): Holder | undefined {
-  try {
-    const { pid, born } = JSON.parse(text) as { pid?: unknown; born?: unknown };
-    if (typeof pid !== 'number' || !Number.isSafeInteger(pid) || pid <= 0) return undefined;
-    return { pid, born: typeof born === 'string' ? born : undefined };
-  } catch {
-    return undefined;
+/** Returns the oldest live claim other than `ownPath`, and removes the dead claims before it. */
+async function oldestRival(dir: string, options: DirLockOptions, ownPath?: string): Promise<Claim | undefined> {
+  for (const claim of listClaims(dir, options.file)) {
+    if (claim.path === ownPath) continue;
+    if (await watch(claim, options.signal)) return claim;
+    tryRemove(claim.path);
   }
+  return undefined;
 }
 
-function isAlive(holder: Holder): boolean {
-  if (!isProcessAlive(holder.pid)) return false;
-  const born = startTimeOf(holder.pid);
-  return born === undefined || holder.born === undefined || born === holder.born;
+/** Returns whether a claim is alive. If only its refreshes can show that, waits for one, or for the end of its lease. */
+async function watch(claim: Claim, signal: AbortSignal | undefined): Promise<boolean> {
+  const startMs = performance.now();
+  const refreshedMs = modifiedMs(claim.path);
+  for (; !signal?.aborted; await sleep(POLL_MS)) {
+    const verdict = await isAlive(claim);
+    if (verdict !== undefined) return verdict;
+    const latestMs = modifiedMs(claim.path);
+    if (latestMs !== refreshedMs || latestMs === undefined) return latestMs !== undefined;
+    const watchedMs = performance.now() - startMs;
+    if (watchedMs >= (isRecent(claim.path) ? LEASE_MS : WATCH_MS)) return false;
+  }
+  throw new ZkraftError('cancelled', `the wait for the lock ${claim.path} was cancelled`);
 }
 
-/**
- * Returns the system's boot ID and the process's start time in clock ticks as one string, or undefined if they cannot
- * be read from /proc.
- */
-function startTimeOf(pid: number): string | undefined {
-  const bootId = tryReadFile('/proc/sys/kernel/random/boot_id');
-  const startTime = processStatFields(pid)?.[19];
-  return bootId === undefined || startTime === undefined ? undefined : `${bootId.trim()} ${startTime}`;
+/** Returns whether a claim is alive, or undefined if this kernel cannot tell. */
+async function isAlive(claim: Claim): Promise<boolean | undefined> {
+  const state = await probeSocket(claim.path);
+  if (state === 'listening') return true;
+  if (state === 'absent' || (state === 'refused' && claim.isOnThisMount)) return false;
+  return claim.isLocal ? isProcessOf(claim) : undefined;
 }
 
-/** Returns whether a process is running. A zombie, which has exited but was not yet reaped, is not running. */
-export function isProcessAlive(pid: number): boolean {
+/** Returns whether the process of a local claim is running. The start time shows whether its PID has been reused. */
+function isProcessOf({ pid, startTime }: Claim): boolean {
+  const isReused = startTime !== '' && (startTimeOf(pid) ?? startTime) !== startTime;
+  return isProcessAlive(pid) && !isReused;
+}
+
+const modifiedMs = (path: string): number | undefined => lstatSync(path, { throwIfNoEntry: false })?.mtimeMs;
+const isRecent = (path: string): boolean => Date.now() - (modifiedMs(path) ?? 0) < LEASE_MS;
+
+/** Returns digests that identify this process's PID namespace, and the mount of `dir`, among all hosts. */
+function placeOf(dir: string): { namespace: string; mount: string } {
+  const digest = (part: unknown): string => sha256Hex(`${kernelId()} ${part}`).slice(0, 10);
+  return { namespace: digest(pidNamespace()), mount: digest(statSync(dir).dev) };
+}
+
+/** Returns the claims for the lock `file`, oldest first. Throws the system error if `dir` cannot be listed. */
+function listClaims(dir: string, file: string): Claim[] {
+  const here = placeOf(dir);
+  const names = readdirSync(dir).filter((name) => isLockEntry(name, file));
+  return names.sort().map((name) => {
+    const [, pid, startTime = '', namespace, mount] = CLAIM.exec(name.slice(file.length + 1)) ?? [];
+    const place = { isLocal: namespace === here.namespace, isOnThisMount: mount === here.mount };
+    return { path: join(dir, name), pid: Number(pid), startTime, ...place };
+  });
+}
+
+function readableClaims(dir: string, file: string): Claim[] {
   try {
-    process.kill(pid, 0);
+    return listClaims(dir, file);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
+    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(systemCodeOf(error) as string)) return [];
+    throw error;
   }
-  // Linux reports state Z once the main thread has exited, but the other threads hold the files and ports until they exit.
-  const fields = processStatFields(pid);
-  return fields?.[0] !== 'Z' || Number(fields[17]) > 1;
+}
+
+/** Adds this process's claim: a listening socket if possible, and otherwise an empty file. */
+async function addClaim(dir: string, { file, field }: DirLockOptions): Promise<DirLock & { readonly path: string }> {
+  const { namespace, mount } = placeOf(dir);
+  const id = Date.now().toString(36).padStart(9, '0') + randomBytes(4).toString('hex');
+  const path = join(dir, `${file}.${id}-${process.pid}-${startTimeOf(process.pid) ?? ''}-${namespace}-${mount}`);
+  const server = pidNamespace() === undefined ? undefined : await listenAt(dir, path);
+  if (server === undefined) closeSync(openSync(path, 'wx', 0o600));
+  const timer = setInterval(() => lutimes(path, new Date(), new Date()).catch(() => {}), REFRESH_MS).unref();
+  return {
+    path,
+    check: () => {
+      if (modifiedMs(path) !== undefined) return;
+      const message = `this process has lost its lock on ${dir}: another one has taken over, or the lock was deleted`;
+      throw new ZkraftError('already_running', message, { field, remedy: 'start again when no other process uses it' });
+    },
+    release: () => {
+      clearInterval(timer);
+      tryRemove(path);
+      server?.close();
+    },
+  };
+}
+
+/** Creates a listening socket at `path`, which is in `dir`. Returns undefined if the file system has no sockets. */
+async function listenAt(dir: string, path: string): Promise<Server | undefined> {
+  // Between bind and listen a socket refuses connections, and would be taken for a dead claim. So it is renamed afterwards.
+  const name = `.zkraft-${randomBytes(8).toString('hex')}.socket`;
+  const server = createServer((connection) => connection.destroy()).unref();
+  const descriptor = openSync(dir, 'r');
+  try {
+    // The path of a socket is limited to 107 bytes. Without `exclusive`, the primary of a Node cluster would own the socket.
+    server.listen({ path: `/proc/self/fd/${descriptor}/${name}`, exclusive: true });
+    await once(server, 'listening');
+    // A failed accept has no effect on the lock.
+    server.on('error', () => {});
+    openToAllUsers(join(dir, name));
+    renameSync(join(dir, name), path);
+    return server;
+  } catch {
+    server.close();
+    tryRemove(join(dir, name));
+    return undefined;
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** Removes the sockets of processes that were killed inside `listenAt`. */
+function removeAbandonedSockets(dir: string): void {
+  for (const name of readdirSync(dir)) {
+    if (NEW_SOCKET.test(name) && !isRecent(join(dir, name))) tryRemove(join(dir, name));
+  }
+}
+
+/** An entry that cannot be removed does no harm, because the next process also finds it dead. */
+function tryRemove(path: string): void {
+  try {
+    unlinkSync(path);
+  } catch {}
 }

@@ -7,3 +7,4 @@ export * from './files.ts';
 export * from './git-ignore.ts';
 export * from './outputs.ts';
 export * from './package.ts';
+export * from './processes.ts';

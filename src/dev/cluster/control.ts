@@ -5,8 +5,17 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isProcessAlive, plural, tryReadFile, ZkraftError } from '../../common/index.ts';
-import { type NetworkRecord, RECORD_FILES } from '../local-network.ts';
+import {
+  describeHolder,
+  isInThisNamespace,
+  isProcessAlive,
+  lockHolder,
+  plural,
+  tryReadFile,
+  ZkraftError,
+} from '../../common/index.ts';
+import { type NetworkRecord, postgresDir, RECORD_FILES } from '../local-network.ts';
+import { LOCK_FILE } from '../postgres/layout.ts';
 import type { ProcessKind } from './plan.ts';
 
 export interface ClusterRecord extends NetworkRecord {
@@ -53,22 +62,28 @@ export function readClusterRecord(dir: string): ClusterRecord | undefined {
 }
 
 /**
- * Checks whether the supervisor is running. The PID may have been reused, so the process's command line, if available,
- * must also contain `cluster` and `up`, possibly with options between them.
+ * Returns whether the supervisor that wrote `record` is running, which it shows by holding the database's lock. Rejects
+ * with `network_not_found` if the holder is in another container, where the recorded PIDs and addresses mean something else.
  */
-export function isSupervisorRunning({ pid }: ClusterRecord): boolean {
-  if (!isProcessAlive(pid)) return false;
-  const commandLine = commandLineOf(pid);
-  return commandLine === '' || /\0cluster\0(.*\0)?up(\0|$)/.test(commandLine);
+async function isSupervisorRunning(dir: string, record: ClusterRecord): Promise<boolean> {
+  const holder = await lockHolder(postgresDir(dir), LOCK_FILE);
+  if (holder?.isLocal === false) {
+    throw new ZkraftError('network_not_found', `the cluster in ${dir} is run by ${describeHolder(holder)}`, {
+      field: 'dir',
+      remedy: 'run this command there',
+    });
+  }
+  return holder?.pid === record.pid;
 }
 
 /**
- * Returns the PIDs of recorded services that are still running. To guard against PID reuse, a process counts only if
- * its command line names the service's settings file. The result is therefore empty on systems without /proc.
+ * Returns the PIDs of recorded services that are still running. A PID may have been reused, or recorded in another
+ * container, so a process counts only if it is in this PID namespace and its command line names the service's settings
+ * file. The result is therefore empty on systems without /proc.
  */
 function orphansOf(record: ClusterRecord): number[] {
   return record.processes.flatMap(({ pid, settingsFile }) =>
-    pid !== undefined && isProcessAlive(pid) && commandLineOf(pid).includes(settingsFile) ? [pid] : [],
+    pid !== undefined && isInThisNamespace(pid) && commandLineOf(pid).includes(settingsFile) ? [pid] : [],
   );
 }
 
@@ -118,7 +133,7 @@ const fetchHealth = (url: string): Promise<{ ok: boolean; body: Fields } | undef
  */
 export async function clusterStatus(dir: string): Promise<ClusterStatus> {
   const record = readClusterRecord(dir);
-  if (record === undefined || !isSupervisorRunning(record)) {
+  if (record === undefined || !(await isSupervisorRunning(dir, record))) {
     throw new ZkraftError('network_not_found', `no cluster is running in ${dir}`, {
       field: 'dir',
       remedy: 'start one with zkraft cluster up',
@@ -166,7 +181,7 @@ export async function stopCluster(dir: string): Promise<number> {
   const record = readClusterRecord(dir);
   const deadlineMs = performance.now() + STOP_MS_MAX;
   let count = 0;
-  if (record !== undefined && isSupervisorRunning(record)) {
+  if (record !== undefined && (await isSupervisorRunning(dir, record))) {
     count = record.processes.filter(({ pid }) => pid !== undefined).length;
     await stopAll([record.pid], deadlineMs);
   }

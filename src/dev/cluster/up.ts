@@ -9,22 +9,24 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
+import {
+  describeHolder,
+  hideFromGit,
+  isPortFree,
+  type Logger,
+  lockHolder,
+  replaceFile,
+  ZkraftError,
+} from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, createDataDirectory, startDatabase } from '../data-directory.ts';
-import { encryptionKeyFile, settingsFile } from '../local-network.ts';
+import { encryptionKeyFile, postgresDir, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
 import { findBinaries } from '../postgres/binaries.ts';
+import { LOCK_FILE } from '../postgres/layout.ts';
 import { ensureCertificates } from './certificates.ts';
-import {
-  isSupervisorRunning,
-  killOrphans,
-  raftStates,
-  readClusterRecord,
-  removeRecord,
-  writeRecord,
-} from './control.ts';
+import { killOrphans, raftStates, readClusterRecord, removeRecord, writeRecord } from './control.ts';
 import { type ClusterTopology, type PlannedProcess, type ProcessKind, planCluster } from './plan.ts';
 import { SupervisedProcess, setNiceness } from './supervisor.ts';
 
@@ -234,13 +236,14 @@ const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name
 
 /** Rejects with `already_running` if a supervisor uses `dir`. Kills any services that a killed supervisor left. */
 async function clearPreviousRun(dir: string, logger: Logger): Promise<void> {
-  const last = readClusterRecord(dir);
-  if (last === undefined) return;
-  if (isSupervisorRunning(last)) {
-    throw new ZkraftError('already_running', `a cluster is already running in ${dir}`, {
-      remedy: 'stop it with zkraft cluster down',
+  const holder = await lockHolder(postgresDir(dir), LOCK_FILE);
+  if (holder !== undefined) {
+    throw new ZkraftError('already_running', `a cluster is already running in ${dir}, as ${describeHolder(holder)}`, {
+      remedy: `stop it with zkraft cluster down${holder.isLocal ? '' : ' there'}`,
     });
   }
+  const last = readClusterRecord(dir);
+  if (last === undefined) return;
   logger.warn({ dir }, 'the previous cluster was not shut down; stopping its remaining processes');
   await killOrphans(last);
 }

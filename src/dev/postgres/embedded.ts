@@ -46,7 +46,7 @@ export async function startEmbeddedPostgres(options: EmbeddedPostgresOptions): P
   const dir = openDir(options.dir);
   const home = join(dir, 'embedded');
   const data = join(dir, KIND_ENTRIES.embedded);
-  const cleanups: (() => unknown)[] = [(await lockDir(dir, LOCK)).release];
+  const cleanups: (() => unknown)[] = [(await lockDir(dir, { ...LOCK, signal })).release];
   let stopping: Promise<void> | undefined;
   const stop = (): Promise<void> => {
     stopping ??= (async () => {
@@ -84,8 +84,8 @@ export async function startEmbeddedPostgres(options: EmbeddedPostgresOptions): P
 
 /**
  * Takes a lock that the operating system releases when this process ends, and returns a function that releases it
- * earlier. PGlite does not lock its files, and `lockDir` cannot see a holder in another container. Node has no such
- * lock, but an empty LevelDB database does.
+ * earlier. On a file system without sockets, a paused process loses the lock of `lockDir`, and PGlite would go on
+ * writing when it resumes. Node has no such lock, but an empty LevelDB database does.
  */
 async function lockInKernel(home: string): Promise<() => Promise<void>> {
   const lock = new ClassicLevel(join(home, 'lock'));

@@ -13,6 +13,7 @@ import {
   LOCK,
   openDir,
   openSocketDir,
+  ownSocketDir,
   readLayoutRecord,
   writeLayoutRecord,
 } from './layout.ts';
@@ -21,6 +22,7 @@ import {
   connectionString,
   initializeCluster,
   type ServerOptions,
+  socketFile,
   startServer,
   startSupervisedServer,
 } from './server-process.ts';
@@ -79,7 +81,7 @@ export interface PrivatePostgres {
 export async function startPrivatePostgres(options: PrivatePostgresOptions): Promise<PrivatePostgres> {
   const { signal, logger = silentLogger, durable = true } = options;
   const dir = openDir(options.dir);
-  const locks: DirLock[] = [await lockDir(dir, LOCK)];
+  const locks: DirLock[] = [await lockDir(dir, { ...LOCK, signal })];
   const releaseAll = (): void => {
     for (const lock of locks.toReversed()) lock.release();
   };
@@ -90,8 +92,8 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     const forNewData = record ? undefined : findBinaries({ account, dataMajor: undefined, binDir: options.binDir });
     const layout = chooseLayout(dir, account, record);
     if (!record) writeLayoutRecord(layout, { uid: account.uid });
-    if (!layout.insideDir) locks.push(await lockDir(layout.serverDir, LOCK));
-    if ((await stopOrphanedServer(layout.data)) === 'stopped')
+    if (!layout.insideDir) locks.push(await lockDir(layout.serverDir, { ...LOCK, signal }));
+    if ((await stopOrphanedServer(layout.data, socketFile(ownSocketDir(layout.serverDir)))) === 'stopped')
       logger.warn({ dir }, 'stopped a PostgreSQL server orphaned by an earlier run');
 
     const major = dataMajor(layout);

@@ -233,13 +233,16 @@ export function openSystemRoot(): void {
     );
 }
 
+/** Returns the socket directory that a server uses unless its path is too long. */
+export const ownSocketDir = (serverDir: string): string => join(serverDir, 'socket');
+
 /**
  * Creates a private directory whose path is short enough for a Unix socket. If the previous run used a temporary socket
  * directory, removes that directory first.
  */
 export function openSocketDir(serverDir: string, account: Account, previous: string | undefined): string {
   if (previous !== undefined) closeSocketDir(previous);
-  const inPlace = join(serverDir, 'socket');
+  const inPlace = ownSocketDir(serverDir);
   if (Buffer.byteLength(inPlace) <= SOCKET_DIR_BYTES_MAX) {
     mkdirSync(inPlace, { recursive: true, mode: 0o700 });
     restrictTo(account, inPlace);

@@ -3,13 +3,13 @@
  *
  * After zkraft is killed, its PostgreSQL may still be running or shutting down, or may have left a stale PID file.
  * Server processes are identified by their name and working directory (the data directory) on Linux, and by their
- * command line elsewhere.
+ * command line elsewhere. A server in another container is never signalled, and is noticed only by its socket.
  */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { tryReadFile, ZkraftError } from '../../common/index.ts';
+import { isInThisNamespace, probeSocket, tryReadFile, ZkraftError } from '../../common/index.ts';
 
 const FAST_STOP_MS = 5_000;
 const IMMEDIATE_STOP_MS = 3_000;
@@ -35,7 +35,7 @@ export function serverProcesses(data: string): number[] {
   }
   if (process.platform === 'linux') {
     return readdirSync('/proc')
-      .filter((entry) => /^\d+$/.test(entry) && isServerProcess(entry, directory))
+      .filter((entry) => /^\d+$/.test(entry) && isServerProcess(entry, directory) && isInThisNamespace(Number(entry)))
       .map(Number);
   }
   const pid = readPostmasterPid(data);
@@ -66,13 +66,29 @@ function commandLine(pid: number): string {
   }
 }
 
-/** Stops any server that uses `data` (fast shutdown, immediate shutdown, then SIGKILL) and removes a stale PID file. */
-export async function stopOrphanedServer(data: string): Promise<'none' | 'stopped'> {
+/**
+ * Stops any server that uses `data` (fast shutdown, immediate shutdown, then SIGKILL) and removes a stale PID file.
+ * Rejects with `already_running` if a server remains, or if one in another container keeps listening on `socketPath`.
+ */
+export async function stopOrphanedServer(data: string, socketPath?: string): Promise<'none' | 'stopped'> {
   const outcome = await stopServer(data);
+  if (socketPath !== undefined) await waitForForeignServer(data, socketPath);
   // Remove the stale PID file. Its PID may now belong to an unrelated process, which PostgreSQL would mistake for a
   // running server.
   if (readPostmasterPid(data) !== undefined) rmSync(join(data, 'postmaster.pid'), { force: true });
   return outcome;
+}
+
+/** PostgreSQL's own check for a running server uses PIDs and shared memory, which other containers do not share. */
+async function waitForForeignServer(data: string, socketPath: string): Promise<void> {
+  const endMs = performance.now() + FAST_STOP_MS;
+  while ((await probeSocket(socketPath)) === 'listening') {
+    if (performance.now() >= endMs) {
+      const message = `a PostgreSQL server from an earlier run in another container still uses ${data}`;
+      throw new ZkraftError('already_running', message, { field: 'data_dir', remedy: 'stop it there and retry' });
+    }
+    await sleep(POLL_MS);
+  }
 }
 
 async function stopServer(data: string): Promise<'none' | 'stopped'> {

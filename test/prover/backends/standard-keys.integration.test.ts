@@ -20,6 +20,7 @@ import { type FileSource, openZkey, parseZkey, writeZkey } from '../../../src/pr
 import { openFile } from '../../../src/prover/node/index.ts';
 import { isCodedError } from '../../support/coded-errors.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../../support/compiled-circuits.ts';
+import { startHolder } from '../../support/lock-holders.ts';
 import { until } from '../../support/polling.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -96,7 +97,7 @@ it('idle keys and the files of dead processes are evicted, but not a key that an
   const keys = open(dir);
   await open(dir).use(circuitOf(standard(1)), {}, async (used) => {
     const dead = `${await pathIn(keys, circuitOf(standard(2)))}.dead.lock`;
-    writeFileSync(dead, JSON.stringify({ pid: 2 ** 31 - 1 }));
+    await (await startHolder(dirname(dead), basename(dead))).kill();
     writeFileSync(`${dead}.partial.tmp`, '');
     for (const variant of [3, 4, 5]) await pathIn(keys, circuitOf(standard(variant)));
     assert.ok(existsSync(used));

@@ -15,7 +15,7 @@ import { constants as osConstants, tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemCodeOf, ZkraftError } from '../../../common/core/index.ts';
-import { diskFailure, lockDir, lockHolder, tryReadFile } from '../../../common/node/index.ts';
+import { diskFailure, isLockEntry, lockDir, lockHolder } from '../../../common/node/index.ts';
 import { parseProof, parsePublicSignals } from '../../formats/index.ts';
 import { abortedError, closedError, throwIfAborted, timeoutError } from '../../threads/errors.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
@@ -351,8 +351,8 @@ async function createPrivateDirectory(): Promise<PrivateDirectory> {
   const forget = atExit(() => rmSync(path, { recursive: true, force: true }));
   const remove = (): Promise<void> => removeDirectory(path).finally(forget);
   try {
-    await lockDir(path, LOCK);
-    return { path, remove };
+    const lock = await lockDir(path, LOCK);
+    return { path, remove: () => remove().finally(lock.release) };
   } catch (error) {
     await remove();
     throw error;
@@ -371,11 +371,16 @@ async function removeAbandonedDirectories(): Promise<void> {
     if (!name.startsWith(DIRECTORY_PREFIX)) continue;
     const directory = join(tmpdir(), name);
     const stats = await lstat(directory).catch(() => undefined);
-    // Another user could have created the entry. A directory without a complete lock has no witness yet.
+    // Another user could have created the entry.
     const isOurs = stats?.isDirectory() && stats.uid === (process.getuid?.() ?? stats.uid);
-    if (!isOurs || !tryReadFile(join(directory, LOCK.file))) continue;
-    if (lockHolder(directory, LOCK.file) === undefined) await removeDirectory(directory).catch(() => {});
+    if (isOurs) await removeIfAbandoned(directory).catch(() => {});
   }
+}
+
+async function removeIfAbandoned(directory: string): Promise<void> {
+  // A directory that was never locked has no witness, and its process may be about to lock it.
+  const wasLocked = (await readdir(directory)).some((name) => isLockEntry(name, LOCK.file));
+  if (wasLocked && (await lockHolder(directory, LOCK.file)) === undefined) await removeDirectory(directory);
 }
 
 const exitActions = new Set<() => void>();

@@ -2,7 +2,7 @@
  * Keeps proving keys on disk in the form that other provers expect: without folded points, and named after their SHA-256.
  * See docs/design/prover.md#backends.
  *
- * Several processes can share the directory. Each use of a key holds a lock file named `KEY.ID.lock`. A process that
+ * Several processes can share the directory. Each use of a key holds a lock named `KEY.ID.lock`. A process that
  * evicts keys first takes `EVICTION_LOCK` and then reads those locks, and a user first takes its own lock and then waits
  * for `EVICTION_LOCK`, so at least one of them sees the other.
  */
@@ -20,7 +20,6 @@ import {
   makePrivateDirectory,
   replaceFile,
   sha256Hex,
-  tryReadFile,
 } from '../../../common/node/index.ts';
 import {
   containerHeader,
@@ -94,7 +93,7 @@ export class StandardKeys {
     const lock = `${basename(path)}.${randomUUID()}.lock`;
     const { release } = await lockDir(directory, { file: lock, ...LOCK });
     try {
-      while (lockHolder(directory, EVICTION_LOCK) !== undefined) {
+      while ((await lockHolder(directory, EVICTION_LOCK)) !== undefined) {
         await unlessAborted(sleep(EVICTION_POLL_MS), options.signal);
       }
       // The program's failure with a damaged key would look like a fault of the witness.
@@ -197,9 +196,8 @@ async function evict(directory: string, idleMax: number): Promise<void> {
     for (const name of names) {
       const [, useLock, key] = FILE_OF_USE.exec(name) ?? [];
       if (useLock === undefined) continue;
-      const isBeingWritten = tryReadFile(join(directory, useLock)) === '';
-      if (lockHolder(directory, useLock) !== undefined) used.add(key);
-      else if (!isBeingWritten) rmSync(join(directory, name), { force: true });
+      if ((await lockHolder(directory, useLock)) !== undefined) used.add(key);
+      else rmSync(join(directory, name), { force: true });
     }
     const idle = names
       .filter((name) => name.endsWith('.zkey') && !used.has(name))
