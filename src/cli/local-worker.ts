@@ -43,17 +43,18 @@ export class RunRecord {
   #written = Promise.resolve();
 
   /** Rejects with `already_running` if another worker keeps the record, or with `config_invalid` if it is not writable. */
-  static async open(dataDir: string): Promise<RunRecord> {
+  static async open(dataDir: string, signal?: AbortSignal): Promise<RunRecord> {
     const dir = join(dataDir, 'worker');
     for (const path of [dataDir, dir]) {
       await makePrivateDirectory(path).catch((error) => {
         throw diskFailure(error, path, 'config_invalid');
       });
     }
-    const lock = await lockDir(dir, { file: LOCK_FILE, field: 'data.dir', code: 'config_invalid' }).catch(
+    const lock = await lockDir(dir, { file: LOCK_FILE, field: 'data.dir', code: 'config_invalid', signal }).catch(
       async (thrown) => {
         // On a full disk, the record of an earlier run can still be removed.
-        if (ZkraftError.from(thrown).code !== 'already_running') await rm(join(dir, RECORD_FILE)).catch(() => {});
+        const isUnwritable = ZkraftError.from(thrown).code === 'config_invalid';
+        if (isUnwritable) await rm(join(dir, RECORD_FILE)).catch(() => {});
         throw thrown;
       },
     );

@@ -294,7 +294,7 @@ function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
   if (network.isElsewhere) {
     return new ZkraftError(
       'network_not_found',
-      `${describe(network)} was started in another container or on another host`,
+      `${describe(network)} runs in another container or on another host, or was killed there in the last 30 s`,
       {
         field: 'dir',
         remedy: `run this command there, or name its gateway with --url${alternative}`,

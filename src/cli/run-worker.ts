@@ -40,7 +40,7 @@ export async function runWorker(
   const dataDir = resolve(config.get('data.dir'));
   show(factLines({ Version: VERSION, Data: dataDir }));
   stepLogger.info({ version: VERSION, data_dir: dataDir }, 'the worker is starting');
-  const opened = await RunRecord.open(dataDir).catch((thrown) => ZkraftError.from(thrown));
+  const opened = await RunRecord.open(dataDir, signal).catch((thrown) => ZkraftError.from(thrown));
   const record = opened instanceof RunRecord ? opened : undefined;
   if (record !== undefined) services.addClosable('record', () => record.close());
   const launch = await import('../launch/worker.ts');

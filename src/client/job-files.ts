@@ -316,6 +316,7 @@ export class JobDirectory {
   async #moveAside(): Promise<void> {
     const dir = this.#dir;
     const moving = join(this.#dir, MOVING_DIR);
+    this.#lock.check();
     try {
       await makeDirectory(moving);
       await syncDirectory(dir);
@@ -484,6 +485,7 @@ export class JobDirectory {
   /** Forgets a job that has no tasks, so that a corrected job can use the directory. */
   async discard(): Promise<void> {
     if (this.#holdsPrevious) return;
+    this.#lock.check();
     for (const path of [this.resultsPath, join(this.#dir, 'job.json')]) await rm(path, { force: true });
   }
 

@@ -2,14 +2,22 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hideFromGit, type Logger, makePrivateDirectory, ZkraftError } from '../common/index.ts';
+import {
+  confirmHolder,
+  describeHolder,
+  hideFromGit,
+  type Logger,
+  makePrivateDirectory,
+  ZkraftError,
+} from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
 import type { ServiceStack } from '../launch/lifecycle.ts';
 import { merkleCircuitId, openDirectoryArtifacts, publishCircuit, setUpCircuit } from '../prover/internal.ts';
 import { checkDirectoryFormat } from '../raft/index.ts';
 import { generateMasterKey, migrate, openStore, type Store, type StoreOptions } from '../store/index.ts';
 import { type DatabaseChoice, type LocalDatabase, startLocalDatabase } from './database.ts';
-import { devRaftDir, encryptionKeyFile, privatePaths } from './local-network.ts';
+import { devRaftDir, encryptionKeyFile, postgresDir, privatePaths } from './local-network.ts';
+import { LOCK } from './postgres/layout.ts';
 
 export interface DatabaseOptions {
   /** The network's directory, which must exist. */
@@ -32,6 +40,14 @@ export interface PreparedDatabase {
   readonly store: Store;
   /** A promise that rejects when the database has stopped for good. */
   readonly failed: Promise<never>;
+}
+
+/** Rejects with `already_running` if a network runs in `dir`. The error names the setting or flag `field`. */
+export async function checkDirectoryUnused(dir: string, field: string, signal: AbortSignal | undefined): Promise<void> {
+  const holder = await confirmHolder(postgresDir(dir), { ...LOCK, signal });
+  if (holder === undefined) return;
+  const remedy = `stop that process, or choose another directory with --${field.replace('.', '-')}`;
+  throw new ZkraftError('already_running', `${dir} is in use by ${describeHolder(holder)}: ${remedy}`, { field });
 }
 
 /**

@@ -48,7 +48,7 @@ export async function startLocalDatabase(
       },
     );
   }
-  if (typeof choice !== 'string') return await openExternal(dir, choice.url);
+  if (typeof choice !== 'string') return await openExternal(dir, choice.url, options.signal);
   const kind = stored ?? (choice !== 'auto' ? choice : (await describePostgresBinaries()) ? 'server' : 'embedded');
   if (kind === 'embedded') return { kind, ...(await startEmbeddedPostgres({ dir: postgresDir(dir), ...options })) };
   const server = await startPrivatePostgres({ dir: postgresDir(dir), restart: true, ...options });
@@ -58,13 +58,13 @@ export async function startLocalDatabase(
 }
 
 /** The URL is not saved, so that the files of a cloned project cannot direct private inputs to another machine. */
-async function openExternal(dir: string, connectionString: string): Promise<LocalDatabase> {
+async function openExternal(dir: string, connectionString: string, signal?: AbortSignal): Promise<LocalDatabase> {
   try {
     parseDatabaseOptions({ connectionString }, '--database-url');
   } catch (error) {
     throw new ZkraftError('usage', messageOf(error), { field: 'database-url' });
   }
-  const lock = await lockDir(openDir(postgresDir(dir)), LOCK);
+  const lock = await lockDir(openDir(postgresDir(dir)), { ...LOCK, signal });
   try {
     if (await belongsToAnotherNetwork(dir, connectionString)) {
       throw new ZkraftError(

@@ -7,15 +7,7 @@
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  describeHolder,
-  isPortFree,
-  type Logger,
-  lockHolder,
-  replaceFile,
-  sha256Hex,
-  ZkraftError,
-} from '../common/index.ts';
+import { isPortFree, type Logger, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
 import { type Config, flagOf, type SettingKey } from '../config/index.ts';
 import { launchCoordinator } from '../launch/coordinator.ts';
 import { launchGateway } from '../launch/gateway.ts';
@@ -25,11 +17,10 @@ import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
 import { createWorkerProver, launchWorker } from '../launch/worker.ts';
 import type { Store } from '../store/index.ts';
-import { checkDataFormat, createDataDirectory, startDatabase } from './data-directory.ts';
+import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
-import { devRaftDir, type NetworkRecord, postgresDir, RECORD_FILES } from './local-network.ts';
+import { devRaftDir, type NetworkRecord, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
-import { LOCK_FILE } from './postgres/layout.ts';
 
 /**
  * Short worker shutdown timeouts, so that `zkraft dev` exits soon after Ctrl-C. Unfinished tasks are retried after the
@@ -69,13 +60,8 @@ const PORT_KEYS = ['server.port', 'coordinator.grpc_port', 'coordinator.http_por
  * Checks the directory, the gateway's port and the ports that the user chose, so that the usual mistakes are reported
  * before any slow step. Rejects with `already_running` or `port_in_use`.
  */
-export async function checkAvailable(config: Config): Promise<void> {
-  const dir = resolve(config.get('data.dir'));
-  const holder = await lockHolder(postgresDir(dir), LOCK_FILE);
-  if (holder !== undefined) {
-    const message = `${dir} is in use by ${describeHolder(holder)}: stop that process, or choose another directory with --data-dir`;
-    throw new ZkraftError('already_running', message, { field: 'data.dir' });
-  }
+export async function checkAvailable(config: Config, signal?: AbortSignal): Promise<void> {
+  await checkDirectoryUnused(resolve(config.get('data.dir')), 'data.dir', signal);
   for (const key of PORT_KEYS) {
     if (mayMove(config, key) || (await isPortFree(config.get(key)))) continue;
     const remedy = `free it, or choose another port with --${flagOf(key)}`;
@@ -116,7 +102,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     signal?.throwIfAborted();
     options.onProgress?.(fraction, stage);
   };
-  await checkAvailable(config);
+  await checkAvailable(config, signal);
   checkDataFormat(dataDir, 'data.dir');
   try {
     await createDataDirectory(dataDir, 'data.dir');

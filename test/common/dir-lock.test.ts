@@ -1,19 +1,22 @@
 /** The lock within one process. The waits for other hosts run on a simulated clock. */
 import assert from 'node:assert/strict';
-import { lstatSync, lutimesSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { lstatSync, lutimesSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Server } from 'node:net';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { JobDirectory } from '../../src/client/job-files.ts';
 import { lockDir, lockHolder } from '../../src/common/index.ts';
+import { checkDirectoryUnused } from '../../src/dev/data-directory.ts';
+import { postgresDir } from '../../src/dev/local-network.ts';
+import { LOCK_FILE } from '../../src/dev/postgres/layout.ts';
 import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const OPTIONS = { file: 'lock', field: 'dir', code: 'internal' } as const;
 
 /** Writes the claim of a process on another host, and returns its path. */
-function claimOfAnotherHost(dir: string): string {
-  const path = join(dir, `lock.${'0'.repeat(17)}-${process.pid}-1-${'a'.repeat(10)}-${'b'.repeat(10)}`);
+function claimOfAnotherHost(dir: string, file = 'lock'): string {
+  const path = join(dir, `${file}.${'0'.repeat(17)}-${process.pid}-1-${'a'.repeat(10)}-${'b'.repeat(10)}`);
   writeFileSync(path, '');
   return path;
 }
@@ -83,6 +86,17 @@ it('a holder on another host keeps the lock while it refreshes it, even if its c
   lutimesSync(path, 0, 0);
   simulateClock(t, (elapsedMs) => lutimesSync(path, 0, elapsedMs / 1_000));
   await assert.rejects(lockDir(dir, OPTIONS), { code: 'already_running', message: /another container or host/ });
+});
+
+it('a dead claim from the future delays a local network, but does not stop it', async (t) => {
+  const dir = temporaryDirectory('network');
+  mkdirSync(postgresDir(dir));
+  const tomorrow = new Date(Date.now() + 86_400_000);
+  lutimesSync(claimOfAnotherHost(postgresDir(dir), LOCK_FILE), tomorrow, tomorrow);
+  assert.equal(await lockHolder(postgresDir(dir), LOCK_FILE), undefined);
+  claimOfAnotherHost(postgresDir(dir), LOCK_FILE);
+  simulateClock(t);
+  await checkDirectoryUnused(dir, 'dir', undefined);
 });
 
 it('a job that has lost its lock writes no further result', async () => {

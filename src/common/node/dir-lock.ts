@@ -17,13 +17,21 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ErrorCode } from '../core/error-table.ts';
 import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
 import { sha256Hex } from './digest.ts';
-import { isProcessAlive, kernelId, openToAllUsers, pidNamespace, probeSocket, startTimeOf } from './processes.ts';
+import {
+  isProcessAlive,
+  kernelId,
+  lacksDescriptors,
+  openToAllUsers,
+  pidNamespace,
+  probeSocket,
+  startTimeOf,
+} from './processes.ts';
 
 /** Interval at which a process updates the modification time of its claim. */
 const REFRESH_MS = 2_000;
 /** Time without a refresh after which a claim is dead, unless its socket or its PID shows that it is alive. */
 const LEASE_MS = 30_000;
-/** Time for which even an old claim is watched for a refresh, because the clock of its host may be behind. */
+/** Time for which even an old claim is watched for a refresh, because the clock of its host may differ. */
 const WATCH_MS = 5_000;
 /** Time for which a process waits for others to withdraw the claims that they made after its own. */
 const WITHDRAWAL_MS = 1_000;
@@ -33,6 +41,9 @@ const POLL_MS = 25;
 const CLAIM = /^[0-9a-z]{9}[0-9a-f]{8}-([1-9]\d{0,8})-(\d*)-([0-9a-f]{10})-([0-9a-f]{10})$/;
 /** Matches the name that a socket has until it is listening. */
 const NEW_SOCKET = /^\.zkraft-[0-9a-f]{16}\.socket$/;
+
+/** Stands for a PID namespace that has no name. Without /proc, Linux has namespaces that cannot be told apart. */
+const UNNAMED_NAMESPACE = process.platform === 'linux' ? randomBytes(8).toString('hex') : '';
 
 export interface DirLock {
   /**
@@ -94,9 +105,14 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
     throw new ZkraftError(options.code, `the lock ${join(dir, options.file)} cannot be written: ${messageOf(error)}`, {
       field: options.field,
       cause: error,
-      remedy: "check the directory's owner, mode and free space, and this process's umask",
+      remedy: "check the directory's owner, mode and free space, and this process's umask and limit on open files",
     });
   }
+}
+
+/** Returns the holder for which `lockDir` would reject, after the same wait. Removes dead claims, but takes no lock. */
+export async function confirmHolder(dir: string, options: DirLockOptions): Promise<LockHolder | undefined> {
+  return readableClaims(dir, options.file).length === 0 ? undefined : await oldestRival(dir, options);
 }
 
 /** Returns a live process that holds the lock `file` in `dir` or is acquiring it. Changes nothing, and does not wait. */
@@ -164,12 +180,12 @@ function isProcessOf({ pid, startTime }: Claim): boolean {
 }
 
 const modifiedMs = (path: string): number | undefined => lstatSync(path, { throwIfNoEntry: false })?.mtimeMs;
-const isRecent = (path: string): boolean => Date.now() - (modifiedMs(path) ?? 0) < LEASE_MS;
+const isRecent = (path: string): boolean => Math.abs(Date.now() - (modifiedMs(path) ?? 0)) < LEASE_MS;
 
 /** Returns digests that identify this process's PID namespace, and the mount of `dir`, among all hosts. */
 function placeOf(dir: string): { namespace: string; mount: string } {
   const digest = (part: unknown): string => sha256Hex(`${kernelId()} ${part}`).slice(0, 10);
-  return { namespace: digest(pidNamespace()), mount: digest(statSync(dir).dev) };
+  return { namespace: digest(pidNamespace() ?? UNNAMED_NAMESPACE), mount: digest(statSync(dir).dev) };
 }
 
 /** Returns the claims for the lock `file`, oldest first. Throws the system error if `dir` cannot be listed. */
@@ -230,9 +246,10 @@ async function listenAt(dir: string, path: string): Promise<Server | undefined> 
     openToAllUsers(join(dir, name));
     renameSync(join(dir, name), path);
     return server;
-  } catch {
+  } catch (error) {
     server.close();
     tryRemove(join(dir, name));
+    if (lacksDescriptors(error)) throw error;
     return undefined;
   } finally {
     closeSync(descriptor);

@@ -22,8 +22,15 @@ function tryReadLink(path: string): string | undefined {
   }
 }
 
-/** Returns the boot ID, which the containers of a host share, or the host name on a system that has none. */
-export const kernelId = (): string => tryReadFile('/proc/sys/kernel/random/boot_id') ?? hostname();
+/**
+ * Returns the boot ID, which the containers of a host share. Other systems than Linux have none, and their host name
+ * can change with the network, so all of them count as one host.
+ */
+export const kernelId = (): string =>
+  process.platform === 'linux' ? (tryReadFile('/proc/sys/kernel/random/boot_id') ?? hostname()) : process.platform;
+
+export const lacksDescriptors = (error: unknown): boolean =>
+  ['EMFILE', 'ENFILE'].includes(systemCodeOf(error) as string);
 
 /** Returns the name of this process's PID namespace, or undefined on a system without Linux's /proc. */
 export const pidNamespace = (): string | undefined => tryReadLink('/proc/self/ns/pid');
@@ -70,6 +77,8 @@ function openSocketFile(path: string): number | undefined {
  * - `refused`: its process has ended, or has created it on another host or through another mount.
  * - `absent`: the file does not exist.
  * - `unknown`: the file is not a socket, the system is not Linux, or there was another error.
+ *
+ * Rejects with the system error if this process has no free descriptor.
  */
 export async function probeSocket(path: string): Promise<'listening' | 'refused' | 'absent' | 'unknown'> {
   let descriptor: number | undefined;
@@ -81,6 +90,7 @@ export async function probeSocket(path: string): Promise<'listening' | 'refused'
     connection.destroy();
     return 'listening';
   } catch (error) {
+    if (lacksDescriptors(error)) throw error;
     const code = systemCodeOf(error);
     // A paused process accepts nothing, so its backlog fills up.
     if (code === 'EAGAIN') return 'listening';

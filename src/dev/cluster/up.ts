@@ -9,22 +9,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import {
-  describeHolder,
-  hideFromGit,
-  isPortFree,
-  type Logger,
-  lockHolder,
-  replaceFile,
-  ZkraftError,
-} from '../../common/index.ts';
+import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
-import { checkDataFormat, createDataDirectory, startDatabase } from '../data-directory.ts';
-import { encryptionKeyFile, postgresDir, settingsFile } from '../local-network.ts';
+import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
+import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
 import { findBinaries } from '../postgres/binaries.ts';
-import { LOCK_FILE } from '../postgres/layout.ts';
 import { ensureCertificates } from './certificates.ts';
 import { killOrphans, raftStates, readClusterRecord, removeRecord, writeRecord } from './control.ts';
 import { type ClusterTopology, type PlannedProcess, type ProcessKind, planCluster } from './plan.ts';
@@ -89,7 +80,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   // Fail before anything is written. The embedded database would make the processes wait for each other.
   findBinaries({ account: chooseAccount(undefined), dataMajor: undefined });
   checkDataFormat(dir, 'dir');
-  await clearPreviousRun(dir, logger);
+  await clearPreviousRun(dir, logger, signal);
   try {
     checkRaftPortsUnchanged(dir, plan);
     await checkPortsFree(plan);
@@ -234,14 +225,9 @@ export const memoryTuning = (kind: string): NodeJS.ProcessEnv => ({
 
 const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);
 
-/** Rejects with `already_running` if a supervisor uses `dir`. Kills any services that a killed supervisor left. */
-async function clearPreviousRun(dir: string, logger: Logger): Promise<void> {
-  const holder = await lockHolder(postgresDir(dir), LOCK_FILE);
-  if (holder !== undefined) {
-    throw new ZkraftError('already_running', `a cluster is already running in ${dir}, as ${describeHolder(holder)}`, {
-      remedy: `stop it with zkraft cluster down${holder.isLocal ? '' : ' there'}`,
-    });
-  }
+/** Rejects with `already_running` if a network uses `dir`. Kills any services that a killed supervisor left. */
+async function clearPreviousRun(dir: string, logger: Logger, signal: AbortSignal | undefined): Promise<void> {
+  await checkDirectoryUnused(dir, 'dir', signal);
   const last = readClusterRecord(dir);
   if (last === undefined) return;
   logger.warn({ dir }, 'the previous cluster was not shut down; stopping its remaining processes');

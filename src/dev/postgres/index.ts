@@ -93,7 +93,11 @@ export async function startPrivatePostgres(options: PrivatePostgresOptions): Pro
     const layout = chooseLayout(dir, account, record);
     if (!record) writeLayoutRecord(layout, { uid: account.uid });
     if (!layout.insideDir) locks.push(await lockDir(layout.serverDir, { ...LOCK, signal }));
-    if ((await stopOrphanedServer(layout.data, socketFile(ownSocketDir(layout.serverDir)))) === 'stopped')
+    // Another container can have mounted the directory at another path, or have needed a temporary socket directory.
+    const sockets = [ownSocketDir(layout.serverDir), ...(record?.socket_dir ? [record.socket_dir] : [])].map(
+      socketFile,
+    );
+    if ((await stopOrphanedServer(layout.data, sockets)) === 'stopped')
       logger.warn({ dir }, 'stopped a PostgreSQL server orphaned by an earlier run');
 
     const major = dataMajor(layout);

@@ -68,11 +68,11 @@ function commandLine(pid: number): string {
 
 /**
  * Stops any server that uses `data` (fast shutdown, immediate shutdown, then SIGKILL) and removes a stale PID file.
- * Rejects with `already_running` if a server remains, or if one in another container keeps listening on `socketPath`.
+ * Rejects with `already_running` if a server remains, or if one in another container keeps listening on one of `sockets`.
  */
-export async function stopOrphanedServer(data: string, socketPath?: string): Promise<'none' | 'stopped'> {
+export async function stopOrphanedServer(data: string, sockets: readonly string[] = []): Promise<'none' | 'stopped'> {
   const outcome = await stopServer(data);
-  if (socketPath !== undefined) await waitForForeignServer(data, socketPath);
+  for (const socketPath of sockets) await waitForForeignServer(data, socketPath);
   // Remove the stale PID file. Its PID may now belong to an unrelated process, which PostgreSQL would mistake for a
   // running server.
   if (readPostmasterPid(data) !== undefined) rmSync(join(data, 'postmaster.pid'), { force: true });
