@@ -13,6 +13,14 @@ export const startBody = Type.Object(
       description: 'the SHA-256 digest of the file, as 64 lower-case hexadecimal digits',
     }),
     bytes: Type.Integer({ minimum: 1, maximum: BLOB_BYTES_MAX, description: 'the file size, at most 64 GiB' }),
+    part_bytes: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        description:
+          'the preferred size of a part, if a proxy refuses the default of 8 MiB. The gateway chooses a multiple of 256 KiB, which ' +
+          'is larger than this if S3 requires 5 MiB or the file would have more than 10,000 parts',
+      }),
+    ),
   },
   closed,
 );
@@ -21,7 +29,7 @@ export const startResponse = successResponse(
   'The new or existing upload.',
   {
     upload_id: Type.String(),
-    part_bytes: Type.Integer({ description: 'the size of every part except the last' }),
+    part_bytes: Type.Integer({ description: 'the size of every part except the last, which is fixed for this upload' }),
     missing_parts: Type.Array(Type.Integer(), { description: 'the parts to send, numbered from 0' }),
   },
   { title: 'Upload' },

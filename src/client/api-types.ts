@@ -2143,7 +2143,7 @@ export interface TreeVersion {
 export interface Upload {
   success: true;
   upload_id: string;
-  /** The size of every part except the last. */
+  /** The size of every part except the last, which is fixed for this upload. */
   part_bytes: number;
   /** The parts to send, numbered from 0. */
   missing_parts: readonly number[];

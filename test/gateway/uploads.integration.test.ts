@@ -118,6 +118,27 @@ function commonTests(s3: () => S3Options | undefined): void {
     assert.deepEqual(await buffer(blobs.read(body.digest, large.length - 9)), large.subarray(-9));
   });
 
+  test('an upload with smaller parts replaces an unfinished one within the quota, and keeps their size', async (t) => {
+    const { uploads, blobs, count, serve } = await open(t, s3());
+    const large = randomBytes(UPLOAD_PART_BYTES + 5);
+    const body = { digest: sha256Hex(large), bytes: large.length };
+    const { call } = await serve({ 'server.storage_bytes_max': large.length });
+    const first = await call('POST', '', body);
+    await call('PUT', `/${first.upload_id}/parts/1`, large.subarray(-5));
+    const { upload_id: id, part_bytes: partBytes } = await call('POST', '', { ...body, part_bytes: 2 ** 20 + 1 });
+    assert.equal(partBytes, s3() ? 5 * 2 ** 20 : 2 ** 20);
+    assert.equal(await count('blob_objects'), 1);
+    assert.equal((await call('PUT', `/${first.upload_id}/parts/1`, large.subarray(-5))).code, 'upload_not_found');
+
+    await call('PUT', `/${id}/parts/0`, large.subarray(0, partBytes));
+    const resumed = await call('POST', '', body);
+    assert.deepEqual([resumed.upload_id, resumed.part_bytes, resumed.missing_parts[0]], [id, partBytes, 1]);
+    await upload({ uploads }, 'alice', large);
+    assert.equal((await call('POST', '', { ...body, part_bytes: 1 })).upload_id, id, 'a complete upload is kept');
+    await uploads.commit('alice', body.digest);
+    assert.ok(large.equals(await buffer(blobs.read(body.digest))));
+  });
+
   test("an owner cannot corrupt, obtain or detect another owner's file by supplying the file's digest", async (t) => {
     const { uploads, blobs, add } = await open(t, s3());
     const forge = async (): Promise<void> => {
@@ -227,6 +248,13 @@ describe('uploads to PostgreSQL', () => {
     await eventually(async () => assert.equal(await count('blob_objects'), 1));
     assert.equal(await blobs.has(digest), false);
   });
+});
+
+test('an upload has at most 10,000 parts of at most 8 MiB, whichever size the client prefers', async (t) => {
+  const { uploads } = await open(t);
+  const { missingParts } = await uploads.start('alice', { digest, bytes: 2 ** 36 }, Infinity, 1);
+  assert.ok(missingParts.length <= 10_000);
+  assert.equal((await uploads.start('bob', file, Infinity, 2 ** 40)).partBytes, UPLOAD_PART_BYTES);
 });
 
 test('a full database disk is reported with the space that the upload still needs, and keeps the stored parts', async (t) => {

@@ -4,7 +4,7 @@ import * as schemas from '../../api/uploads.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import { UPLOAD_PART_BYTES, type UploadStore } from '../../store/index.ts';
+import type { UploadStore } from '../../store/index.ts';
 import { bodyOf } from '../admission.ts';
 
 /** Time to receive one 8 MiB part, unless server.read_timeout is longer. It allows for a link of 28 kB/s. */
@@ -27,7 +27,8 @@ export function addUploadRoutes(
         operationId: 'startUpload',
         summary: 'Start or resume the upload of a circuit file',
         description:
-          'Repeating the request returns the same upload and the parts that are still missing. The digest is verified when a circuit ' +
+          'Repeating the request returns the same upload and the parts that are still missing. If part_bytes leads to smaller parts ' +
+          'than an unfinished upload has, a new upload replaces it. The digest is verified when a circuit ' +
           'is registered with the file. An upload expires 24 hours after its last use. Requires the circuits scope.',
         body: schemas.startBody,
         response: {
@@ -37,10 +38,11 @@ export function addUploadRoutes(
       },
     },
     async (request) => {
-      const upload = await uploads.start(request.owner, request.body, settings['server.storage_bytes_max']);
+      const { part_bytes: partBytes, ...file } = request.body;
+      const upload = await uploads.start(request.owner, file, settings['server.storage_bytes_max'], partBytes);
       return successBody(request, {
         upload_id: upload.id,
-        part_bytes: UPLOAD_PART_BYTES,
+        part_bytes: upload.partBytes,
         missing_parts: upload.missingParts,
       });
     },

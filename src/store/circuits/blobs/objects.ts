@@ -57,6 +57,11 @@ export class Objects {
     });
   }
 
+  /** Whether new objects are stored in S3. */
+  get usesS3(): boolean {
+    return this.#bucket !== undefined;
+  }
+
   /** Returns the S3 key for a new object, or null if S3 is not configured. */
   s3KeyOf(id: string): string | null {
     return this.#bucket?.keyOf(id) ?? null;

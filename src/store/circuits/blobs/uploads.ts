@@ -6,18 +6,23 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { formatBytes, fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
-import { type ByteChunks, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
+import { type ByteChunks, CHUNK_BYTES, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { isDiskFull } from '../../pg-errors.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
-/** Size of every part of an upload except the last. S3 requires at least 5 MiB per part and at most 10,000 parts. */
+/** The default and largest size of an upload's parts. */
 export const UPLOAD_PART_BYTES = 8 * 2 ** 20;
+const S3_PART_BYTES_MIN = 5 * 2 ** 20;
+/** The limit of S3. In PostgreSQL, it bounds the rows of an upload and the list of its missing parts. */
+const PARTS_MAX = 10_000;
 
 export interface Upload {
   readonly id: string;
+  /** Size of every part except the last. */
+  readonly partBytes: number;
   /** The parts that are not yet stored, numbered from 0. */
   readonly missingParts: number[];
 }
@@ -34,6 +39,7 @@ const COUNT = `SELECT count(*)::int AS uploads FROM (
 
 interface UploadObject extends StoredObject {
   readonly isVerified: boolean;
+  readonly partBytes: number;
 }
 
 /**
@@ -52,12 +58,25 @@ export class UploadStore {
 
   /**
    * Creates an upload, or returns the owner's upload with the same digest. Can reject with `storage_quota_exceeded`.
+   * The parts of a new upload are as close to `preferredPartBytes` as the storage allows. If that is smaller than the
+   * parts of an unfinished upload, the new upload replaces it.
    */
-  async start(owner: string, file: ManifestFile, ownerBytesMax: number): Promise<Upload> {
+  async start(
+    owner: string,
+    file: ManifestFile,
+    ownerBytesMax: number,
+    preferredPartBytes = UPLOAD_PART_BYTES,
+  ): Promise<Upload> {
+    const partBytes = partBytesOf(file.bytes, preferredPartBytes, this.#objects.usesS3);
     const earlier = await touch(this.#run, owner, 'digest', fromHex(file.digest));
+    const hasLargerParts = earlier?.bytes === file.bytes && earlier.partBytes > partBytes;
+    if (hasLargerParts && (await this.#partsOf(earlier)).missing.length > 0) {
+      await this.#discard(earlier.id);
+      await this.#removeObject(earlier.id);
+    }
     if (earlier?.isVerified && (await this.#objects.isLost(earlier))) await this.#discard(earlier.id);
     const upload = await this.#database.transaction('starting an upload', (run) =>
-      this.#findOrCreate(run, owner, file, ownerBytesMax),
+      this.#findOrCreate(run, owner, file, partBytes, ownerBytesMax),
     );
     if (upload.bytes !== file.bytes) {
       throw new ZkraftError('invalid_request', `upload ${upload.id} has the same digest but ${upload.bytes} bytes`, {
@@ -73,10 +92,16 @@ export class UploadStore {
       );
       if (!recorded) await this.#objects.bucket.abortUpload(upload.s3Key, s3UploadId);
     }
-    return { id: upload.id, missingParts: (await this.#partsOf(upload)).missing };
+    return { id: upload.id, partBytes: upload.partBytes, missingParts: (await this.#partsOf(upload)).missing };
   }
 
-  async #findOrCreate(run: Run, owner: string, file: ManifestFile, ownerBytesMax: number): Promise<StoredObject> {
+  async #findOrCreate(
+    run: Run,
+    owner: string,
+    file: ManifestFile,
+    partBytes: number,
+    ownerBytesMax: number,
+  ): Promise<UploadObject> {
     const digest = fromHex(file.digest);
     await lockQuota(run, owner, 'storage');
     const existing = await touch(run, owner, 'digest', digest);
@@ -97,11 +122,16 @@ export class UploadStore {
       s3Key,
       owner,
     ]);
-    await run('INSERT INTO uploads (id, owner, digest) VALUES ($1, $2, $3)', [id, owner, digest]);
+    await run('INSERT INTO uploads (id, owner, digest, part_bytes) VALUES ($1, $2, $3, $4)', [
+      id,
+      owner,
+      digest,
+      partBytes,
+    ]);
     // Measure after the insert, because a file that one of the owner's circuits already has counts only once.
     const bytes = await storedBytes(run, owner);
     if (bytes > ownerBytesMax) throw storageQuotaExceeded(bytes, ownerBytesMax);
-    return { id, bytes: file.bytes, s3Key, s3UploadId: null };
+    return { id, bytes: file.bytes, s3Key, s3UploadId: null, isVerified: false, partBytes };
   }
 
   /** Stores a part, unless it is already stored. `chunks` must yield exactly `bytes` bytes, or throw. */
@@ -117,7 +147,7 @@ export class UploadStore {
     const { s3Key, s3UploadId } = upload;
     let etag: string | null = null;
     if (s3Key === null) {
-      await this.#objects.writeChunks(id, part * UPLOAD_PART_BYTES, chunks).catch(async (error) => {
+      await this.#objects.writeChunks(id, part * upload.partBytes, chunks).catch(async (error) => {
         throw isDiskFull(error) ? databaseFull(upload, (await this.#partsOf(upload)).missing.length) : error;
       });
     } else if (s3UploadId === null) throw notFound(id);
@@ -142,7 +172,11 @@ export class UploadStore {
   async remove(owner: string, id: string): Promise<void> {
     const [row] = await this.#run('DELETE FROM uploads WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]);
     if (!row) throw notFound(id);
-    // The object counts against the quota until it is gone. Periodic maintenance repeats a step that fails.
+    await this.#removeObject(id);
+  }
+
+  /** Removes the object of a deleted upload, which counts against the quota. Periodic maintenance repeats a step that fails. */
+  async #removeObject(id: string): Promise<void> {
     for (let step = 0; step < REMOVE_STEPS_MAX; step++) {
       if (!(await this.#objects.removeUnused(id).catch(() => false))) break;
     }
@@ -230,7 +264,7 @@ export class UploadStore {
     );
   }
 
-  async #partsOf(upload: StoredObject): Promise<{ missing: number[]; etags: string[] }> {
+  async #partsOf(upload: UploadObject): Promise<{ missing: number[]; etags: string[] }> {
     const rows = await this.#run('SELECT part, etag FROM upload_parts WHERE upload_id = $1 ORDER BY part', [upload.id]);
     const stored = new Set(rows.map(({ part }) => part));
     const missing = [...Array(partCountOf(upload)).keys()].filter((part) => !stored.has(part));
@@ -247,28 +281,35 @@ export class UploadStore {
 async function touch(run: Run, owner: string, by: 'id' | 'digest', value: unknown): Promise<UploadObject | undefined> {
   const [row] = await run(
     `UPDATE uploads u SET used_at = now() FROM blob_objects o
-     WHERE o.id = u.id AND u.owner = $1 AND u.${by} = $2 RETURNING o.*, u.blob_digest`,
+     WHERE o.id = u.id AND u.owner = $1 AND u.${by} = $2 RETURNING o.*, u.blob_digest, u.part_bytes`,
     [owner, value],
   );
-  return row && { ...objectOf(row), isVerified: row.blob_digest !== null };
+  return row && { ...objectOf(row), isVerified: row.blob_digest !== null, partBytes: row.part_bytes };
 }
 
-const partCountOf = ({ bytes }: StoredObject): number => Math.ceil(bytes / UPLOAD_PART_BYTES);
+/** Chooses the size of the parts of a new upload. Each part starts at a chunk, so the size is a whole number of chunks. */
+function partBytesOf(fileBytes: number, preferredBytes: number, usesS3: boolean): number {
+  const bytesMin = Math.max(usesS3 ? S3_PART_BYTES_MIN : CHUNK_BYTES, fileBytes / PARTS_MAX);
+  const preferredChunks = Math.floor(Math.min(preferredBytes, UPLOAD_PART_BYTES) / CHUNK_BYTES);
+  return Math.max(preferredChunks, Math.ceil(bytesMin / CHUNK_BYTES)) * CHUNK_BYTES;
+}
 
-function checkPart(upload: StoredObject, part: number, bytes: number): void {
+const partCountOf = ({ bytes, partBytes }: UploadObject): number => Math.ceil(bytes / partBytes);
+
+function checkPart(upload: UploadObject, part: number, bytes: number): void {
   if (part >= partCountOf(upload)) {
     const message = `part is ${part}; it must be from 0 to ${partCountOf(upload) - 1}`;
     throw new ZkraftError('invalid_request', message, { field: 'part' });
   }
-  const expected = Math.min(UPLOAD_PART_BYTES, upload.bytes - part * UPLOAD_PART_BYTES);
+  const expected = Math.min(upload.partBytes, upload.bytes - part * upload.partBytes);
   if (bytes !== expected) {
     const message = `part ${part} must be sent with a Content-Length of ${expected} bytes`;
     throw new ZkraftError('invalid_request', message, { field: 'Content-Length' });
   }
 }
 
-function databaseFull({ bytes }: StoredObject, missingParts: number): ZkraftError {
-  const needed = formatBytes(Math.min(bytes, missingParts * UPLOAD_PART_BYTES));
+function databaseFull({ bytes, partBytes }: UploadObject, missingParts: number): ZkraftError {
+  const needed = formatBytes(Math.min(bytes, missingParts * partBytes));
   return new ZkraftError(
     'database_unavailable',
     `PostgreSQL's disk has no space left, and this file of ${formatBytes(bytes)} needs about ${needed} more`,

@@ -50,6 +50,8 @@ CREATE TABLE uploads (
   digest bytea NOT NULL CHECK (octet_length(digest) = 32),
   blob_digest bytea REFERENCES blobs (digest),
   used_at timestamptz(3) NOT NULL DEFAULT now(),
+  -- The size of every part except the last: a whole number of chunks.
+  part_bytes integer NOT NULL DEFAULT 8388608 CHECK (part_bytes > 0 AND part_bytes % 262144 = 0),
   UNIQUE (owner, digest)
 );
 CREATE INDEX uploads_blob_digest_idx ON uploads (blob_digest);
