@@ -712,6 +712,11 @@ class Follower {
         this.#pending = pending;
         this.#trail = trail;
       }
+      // A proxy's limit is no fault of the events, so even the changes of one event can be divided.
+      if (error.details.refused_bytes !== undefined) {
+        if (steps.length === 1) throw error;
+        return await this.#writeHalves(steps);
+      }
       const isRoot = error.code === 'tree_root_mismatch';
       // Find the event that is to blame, and keep the earlier ones.
       const isDivisible = isRoot ? steps.some(({ root, log }) => root !== undefined && log !== last.log) : true;

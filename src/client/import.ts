@@ -10,6 +10,8 @@
  *
  * Entries are sorted in path order and merged with the tree's own, which shows the entries that remain to be sent.
  *
+ * If a proxy or the gateway refuses a change as too large, that change and all later ones are sent in halves.
+ *
  * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
 
@@ -81,6 +83,18 @@ const OUTAGE_RETRIES = 80;
 
 interface ImportTarget extends TreeClient {
   appendLines(tree: string, lines: readonly string[], options: ChangeOptions): Promise<Tree>;
+}
+
+/** The most rows that one request of an import may have. */
+class RequestSize {
+  rowsMax = Number.POSITIVE_INFINITY;
+
+  /** Halves the size if `error` says that a request of `rows` was too large. Returns false if that cannot help. */
+  shrinkAfter(error: unknown, rows: number): boolean {
+    if (ZkraftError.from(error).code !== 'body_too_large' || rows <= 1) return false;
+    this.rowsMax = Math.ceil(rows / 2);
+    return true;
+  }
 }
 
 export async function importLeaves(
@@ -161,11 +175,12 @@ export async function importLeaves(
   onProgress?.({ imported: 0, count, tree });
   let appended = 0;
   let skipped = 0;
+  const size = new RequestSize();
 
   async function store(chunk: readonly string[], isLast: boolean): Promise<void> {
     if (!leaves && duplicates) await checkNew(chunk.map(BigInt), tree);
     let lines = chunk;
-    for (let conflicts = 0; ; conflicts++) {
+    for (let conflicts = 0; ; ) {
       const offset = appended + skipped;
       const present = Math.min(lines.length, tree.size - start - offset);
       if (present < 0) {
@@ -179,12 +194,13 @@ export async function importLeaves(
       skipped += present;
       lines = lines.slice(present);
       if (lines.length === 0) break;
+      const sent = lines.slice(0, size.rowsMax);
+      const endsSource = isLast && sent.length === lines.length;
       try {
-        const after = isLast && !(leaves && tree.size + lines.length === 1) ? { resulting_root: root } : {};
-        tree = await target.appendLines(tree.tree_id, lines, { ...call, ...unchanged(tree), ...declared, ...after });
-        appended += lines.length;
-        break;
+        const after = endsSource && !(leaves && tree.size + sent.length === 1) ? { resulting_root: root } : {};
+        tree = await target.appendLines(tree.tree_id, sent, { ...call, ...unchanged(tree), ...declared, ...after });
       } catch (error) {
+        if (size.shrinkAfter(error, sent.length)) continue;
         // Retry after a version conflict, because the other change may be harmless. Examples are a leaf update and the
         // last append from an interrupted run of this import.
         if (ZkraftError.from(error).code !== 'tree_version_conflict' || conflicts === CONFLICTS_MAX) throw error;
@@ -193,7 +209,13 @@ export async function importLeaves(
         if (current.version === tree.version) throw error;
         checkSynced(current);
         tree = current;
+        conflicts += 1;
+        continue;
       }
+      appended += sent.length;
+      lines = lines.slice(sent.length);
+      if (lines.length === 0) break;
+      onProgress?.({ imported: appended + skipped, count, tree });
     }
     onProgress?.({ imported: appended + skipped, count, tree });
   }
@@ -329,7 +351,10 @@ async function duplicateError(
 /** One change of a sync. `imported` is the number of source rows that are in place afterwards. */
 interface SyncStep {
   readonly imported: number;
-  apply(options: ChangeOptions): Promise<Tree>;
+  /** The number of rows into which the change can be divided. */
+  readonly rows: number;
+  /** Applies the rows from `from` up to, but not including, `to`. */
+  apply(options: ChangeOptions, from: number, to: number): Promise<Tree>;
 }
 
 /** What distinguishes a sync of leaves from a sync of entries. */
@@ -361,14 +386,25 @@ async function runSync<Diff extends { changes: SyncChanges }>(
   }
   let tree = first;
   const steps = source.steps(diff);
+  const size = new RequestSize();
   try {
     for (let step = await steps.next(); !step.done; ) {
-      const { apply, imported } = step.value;
+      const { apply, rows, imported } = step.value;
       step = await steps.next();
-      // The client has checked the root of a single leaf, which must stay out of the URL.
-      const resulting = step.done && (count > 1 || tree.kind !== 'lean') ? root : undefined;
-      tree = await apply({ ...call, ...unchanged(tree), syncing: !step.done, resulting_root: resulting });
-      options.onProgress?.({ imported, count, tree });
+      for (let from = 0; from < rows; ) {
+        const to = Math.min(rows, from + size.rowsMax);
+        const isLast = step.done === true && to === rows;
+        // The client has checked the root of a single leaf, which must stay out of the URL.
+        const resulting = isLast && (count > 1 || tree.kind !== 'lean') ? root : undefined;
+        try {
+          tree = await apply({ ...call, ...unchanged(tree), syncing: !isLast, resulting_root: resulting }, from, to);
+        } catch (error) {
+          if (size.shrinkAfter(error, to - from)) continue;
+          throw error;
+        }
+        from = to;
+        options.onProgress?.({ imported: Math.max(0, imported - (rows - to)), count, tree });
+      }
     }
     // The tree can already have the rows of this source, but be left by an interrupted sync or lack their length.
     const lacksRowLength = rowLength !== undefined && tree.row_length !== rowLength;
@@ -423,12 +459,22 @@ async function syncLeaves(
   }
   async function* steps({ updates, kept }: Awaited<ReturnType<typeof compare>>): AsyncGenerator<SyncStep> {
     let imported = kept;
-    if (updates.length > 0) yield { imported, apply: (change) => target.updateLeaves(id, updates, declaring(change)) };
-    if (kept < size) yield { imported, apply: (change) => target.truncateTree(id, size - kept, change) };
+    if (updates.length > 0) {
+      yield {
+        imported,
+        rows: updates.length,
+        apply: (change, from, to) => target.updateLeaves(id, updates.slice(from, to), declaring(change)),
+      };
+    }
+    if (kept < size) yield { imported, rows: 1, apply: (change) => target.truncateTree(id, size - kept, change) };
     if (kept === count) return;
     for await (const { lines } of chunksOf(leavesFrom(kept), options.appendLeavesMax ?? APPEND_LEAVES)) {
       imported += lines.length;
-      yield { imported, apply: (change) => target.appendLines(id, lines, declaring(change)) };
+      yield {
+        imported,
+        rows: lines.length,
+        apply: (change, from, to) => target.appendLines(id, lines.slice(from, to), declaring(change)),
+      };
     }
   }
   const { tree, diff, sync } = await runSync(target, first, { count, root, rowLength, compare, steps }, options);
@@ -455,7 +501,12 @@ async function syncEntries(
       sent += set.length;
       yield {
         imported: count - missing.length + sent,
-        apply: (change) => client.changeEntries(first.tree_id, { set, delete: keys }, change),
+        rows: keys.length + set.length,
+        apply(change, from, to) {
+          const [setFrom, setTo] = [from, to].map((row) => Math.max(0, row - keys.length));
+          const edits = { set: set.slice(setFrom, setTo), delete: keys.slice(from, to) };
+          return client.changeEntries(first.tree_id, edits, change);
+        },
       };
     }
   }
@@ -514,13 +565,15 @@ async function addEntries(
   let changes = 0;
   /** The version before the first change. It is `tree.version - changes` unless another client has interfered. */
   let base = tree.version;
-  for (let from = 0; from < missing.length; from += CHANGE_ROWS) {
-    const to = Math.min(missing.length, from + CHANGE_ROWS);
+  const size = new RequestSize();
+  for (let from = 0; from < missing.length; ) {
+    const to = Math.min(missing.length, from + Math.min(CHANGE_ROWS, size.rowsMax));
     const set = entriesAt(entries, missing.subarray(from, to));
     try {
       const resulting = to === missing.length ? { resulting_root: root } : {};
       tree = await client.changeEntries(tree.tree_id, { set }, { ...call, ...resulting });
     } catch (thrown) {
+      if (size.shrinkAfter(thrown, set.length)) continue;
       const { code, message, field, ...quotes } = entries.locateIn(
         ZkraftError.from(thrown),
         (i) => missing[from + i] as number,
@@ -535,6 +588,7 @@ async function addEntries(
     }
     if (changes === 0) base = tree.version - 1;
     changes += 1;
+    from = to;
     onProgress?.({ imported: skipped + to, count: entries.size, tree });
   }
   if (changes === 0 && root !== undefined && tree.root !== String(root)) {

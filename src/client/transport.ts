@@ -10,6 +10,10 @@
  *
  * An error response that is not JSON is assumed to come from a proxy rather than a gateway, so
  * the thrown error does not quote the body of such a response.
+ *
+ * A proxy refuses a large body with status 413, but the client may see only a lost connection: the proxy can close it
+ * while the body is being sent, and a browser hides a response without CORS headers. A large request that repeatedly
+ * gets no response from a gateway that answers small ones therefore fails with `body_too_large` too.
  */
 import {
   AbortScope,
@@ -17,6 +21,7 @@ import {
   certificateFault,
   concatBytes,
   type ErrorCode,
+  formatBytes,
   isErrorCode,
   readErrorData,
   systemCodeOf,
@@ -41,6 +46,10 @@ const REQUESTS_MAX = 64;
 const LONG_POLLS_MAX = 250;
 /** The same in a browser, which opens only six HTTP/1.1 connections to a host. */
 const PAGE_LONG_POLLS_MAX = 4;
+/** Size of a body that common proxies accept by default. */
+const SMALL_BODY_BYTES = 1_000_000;
+/** Number of consecutive lost connections after which a larger body counts as refused by a proxy. */
+const LOSSES_MAX = 3;
 
 /** Returns the origin of the web page or web worker in which the client runs, if any. */
 const pageOrigin = (): string | undefined => (globalThis as { location?: { origin?: string } }).location?.origin;
@@ -162,6 +171,8 @@ class Failure extends Error {
   readonly error: ZkraftError;
   readonly retry: boolean;
   readonly afterMs: number;
+  /** Set if the connection ended before any response, and a proxy's limit on the size of the body could explain that. */
+  suspectedLimit: { readonly gateway: URL; readonly bytes: number } | undefined;
 
   constructor(error: ZkraftError, retry: boolean, afterMs = 0) {
     super(error.message);
@@ -206,6 +217,8 @@ export class Transport {
   readonly #fetch: typeof globalThis.fetch;
   readonly #retry: Required<RetryOptions>;
   readonly #queues = new Map<string, RequestQueue>();
+  /** The size up to which bodies are assumed to pass a proxy. It grows with the bodies that have passed. */
+  #acceptedBytes = SMALL_BODY_BYTES;
 
   constructor(options: ClientOptions) {
     this.#selector = new GatewaySelector(options.url, (gateway, signal) => this.#probe(gateway, signal));
@@ -229,7 +242,7 @@ export class Transport {
     const patienceMs = request.hasDeadline ? Number.POSITIVE_INFINITY : (retriesMax + 1) * this.timeoutMs;
     const leftMs = (): number => startMs + patienceMs - performance.now();
     const tried = new Set<URL>();
-    for (let retries = 0, rejections = 0; ; ) {
+    for (let retries = 0, rejections = 0, losses = 0; ; ) {
       const isRetry = retries + rejections > 0;
       const hasTurn = queue.tryEnter() || (await waitForTurn(queue, signal, leftMs(), isRetry));
       if (!hasTurn) throw signal?.aborted ? cancelled(signal) : noTurn(queue, startMs);
@@ -255,6 +268,10 @@ export class Transport {
       } finally {
         queue.leave();
       }
+      const suspected = failure instanceof Failure ? failure.suspectedLimit : undefined;
+      const isGatewayUp = suspected && (await this.#probe(suspected.gateway, signal).catch(() => false));
+      losses = isGatewayUp ? losses + 1 : 0;
+      if (suspected && losses === LOSSES_MAX) throw refusedByProxy(suspected.gateway, suspected.bytes, false);
       const mayWaitForKeys = retriesMax > 0 && performance.now() - startMs < PREPARING_MS_MAX;
       if (mayWaitForKeys && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
         queue.slowDown(failure.error, 0);
@@ -330,7 +347,7 @@ export class Transport {
   }
 
   /** Sends no API key, which spares the gateway a detailed diagnosis and a browser a preflight request. */
-  async #probe(gateway: URL, signal: AbortSignal): Promise<boolean> {
+  async #probe(gateway: URL, signal: AbortSignal | undefined): Promise<boolean> {
     const limit = new AbortScope(signal, HEALTH_TIMEOUT_MS);
     try {
       const init = { method: 'GET', redirect: 'manual', signal: limit.signal } as const;
@@ -448,6 +465,7 @@ export class Transport {
       }
     }
 
+    let hasResponse = false;
     const exchange = async (): Promise<GatewayResponse> => {
       const response = await this.#fetch(new URL(path, gateway), {
         method,
@@ -464,21 +482,32 @@ export class Transport {
         redirect: 'manual',
         signal,
       });
+      hasResponse = true;
+      if (response.ok && encoded) this.#acceptedBytes = Math.max(this.#acceptedBytes, encoded.content.length);
       if (isStream && response.ok) {
         return { status: response.status, headers: response.headers, body: {}, text: '', stream: chunksOf(response) };
       }
-      const text = await this.#readBody(response);
+      const text = await this.#readBody(response).catch((thrown: unknown) => {
+        // A proxy that refuses the request may reset the connection before the rest of its response has arrived.
+        if (response.status !== 413) throw thrown;
+        return '';
+      });
       const parsed = isText && response.ok ? {} : parseObject(text);
       if (parsed !== undefined && (response.ok || accept.includes(response.status))) {
         return { status: response.status, headers: response.headers, body: parsed, text };
       }
-      throw failureOf(response, parsed, gateway);
+      throw failureOf(response, parsed, gateway, encoded?.content);
     };
 
     let result: GatewayResponse | undefined;
     try {
       result = await waitFor(exchange);
       return result;
+    } catch (thrown) {
+      const isLost = thrown instanceof Failure && !hasResponse && !signal.aborted && !wasRefused(thrown.error);
+      const isLarge = encoded !== undefined && encoded.content.length > this.#acceptedBytes;
+      if (isLost && isLarge) thrown.suspectedLimit = { gateway, bytes: byteLengthOf(encoded.content) };
+      throw thrown;
     } finally {
       // A stream follows the caller's signal until `chunksOf` ends.
       if (result?.stream === undefined) stop.release();
@@ -548,6 +577,25 @@ function encodeBody(body: unknown) {
   if (typeof body === 'string') return { type: 'text/plain', content: body };
   if (ArrayBuffer.isView(body)) return { type: 'application/octet-stream', content: body as Uint8Array<ArrayBuffer> };
   return { type: 'application/json', content: jsonOf(body) };
+}
+
+const byteLengthOf = (content: string | Uint8Array = ''): number =>
+  typeof content === 'string' ? new Blob([content]).size : content.length;
+
+/** Returns the remedy for a proxy that must accept request bodies of `bytes`. */
+export const proxyLimitRemedy = (bytes: number): string =>
+  `make the proxy accept request bodies of at least ${bytes} bytes (in nginx, set client_max_body_size ${Math.ceil(bytes / 2 ** 20)}m)`;
+
+/** Returns the error of a body of `bytes` that a proxy refused with a response, or else by closing the connection. */
+function refusedByProxy({ origin }: URL, bytes: number, hasResponse: boolean): ZkraftError {
+  const request = `a request of ${formatBytes(bytes)}`;
+  const message = hasResponse
+    ? `a proxy at ${origin} refused ${request} as too large (HTTP 413)`
+    : `${origin} responds to small requests, but the connection was lost ${LOSSES_MAX} times during ${request}, which is probably too large for a proxy`;
+  return new ZkraftError('body_too_large', message, {
+    remedy: proxyLimitRemedy(bytes),
+    details: { refused_bytes: bytes },
+  });
 }
 
 export const cancelled = (signal: AbortSignal): ZkraftError =>
@@ -632,7 +680,12 @@ export function parseObject<T = Record<string, unknown>>(text: string): T | unde
   }
 }
 
-function failureOf(response: Response, body: Record<string, unknown> | undefined, base: URL): Failure {
+function failureOf(
+  response: Response,
+  body: Record<string, unknown> | undefined,
+  base: URL,
+  sent?: string | Uint8Array,
+): Failure {
   const { status, headers } = response;
   const afterMs = retryAfterMs(headers.get('retry-after'));
   const code = body?.code;
@@ -647,6 +700,7 @@ function failureOf(response: Response, body: Record<string, unknown> | undefined
     // A newer gateway can send a code that this client does not know. Fall back to the HTTP status.
     return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`, options), status === 503, afterMs);
   }
+  if (status === 413) return new Failure(refusedByProxy(base, byteLengthOf(sent), true), false);
   if (status === 0 || (status >= 300 && status < 400)) {
     const message = `${base.href} redirects, and this client does not follow redirects`;
     return new Failure(

@@ -329,6 +329,9 @@ export interface CircuitClient {
    * Calls `checkRegistration`, uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
    * validation failed. Repeating the call sends only the parts that the gateway lacks. Aborting cancels the validation
    * and keeps the uploaded parts.
+   *
+   * If a proxy refuses a part as too large, that file's upload starts again with smaller parts. Rejects with
+   * `body_too_large` if the gateway cannot store smaller ones.
    */
   addCircuit(circuit: NewCircuit, options?: RegisterOptions): Promise<Circuit>;
   /**
@@ -577,7 +580,7 @@ export interface ImportOptions extends CallOptions {
   readonly count?: number;
   /** If `tree` describes a tree, fail instead of importing into an existing tree of that name. */
   readonly mustCreate?: boolean | undefined;
-  /** Maximum leaves per append, 1 to 2^18. Default 2^16. */
+  /** Maximum leaves per append, 1 to 2^18. Default 2^16. The client halves an append that is refused as too large. */
   readonly appendLeavesMax?: number | undefined;
   /**
    * The root that the tree must have after the import. For an array or a `LeafFile`, the client computes the root before

@@ -1,10 +1,10 @@
 /**
  * Resumable uploads. The gateway identifies an upload by the owner and the file's digest, and reports which parts are
- * missing, so the client keeps no state between runs.
+ * missing, so the client keeps no state between runs. If a proxy refuses a part, the upload starts again with smaller parts.
  */
 import { AbortScope, ZkraftError } from '../common/core/index.ts';
 import type { Upload } from './api-types.ts';
-import { callOptions, hexOf, type Transport } from './transport.ts';
+import { callOptions, hexOf, proxyLimitRemedy, type Transport } from './transport.ts';
 import type { CallOptions, CircuitFile } from './types.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
@@ -67,8 +67,14 @@ export async function digestWith(
 }
 
 /** Starts an upload on the gateway, or returns the existing upload of the same file. */
-export async function beginUpload(transport: Transport, digest: string, bytes: number, options: CallOptions) {
-  const request = { method: 'POST', path: 'api/v1/uploads', body: { digest, bytes } } as const;
+export async function beginUpload(
+  transport: Transport,
+  digest: string,
+  bytes: number,
+  options: CallOptions,
+  partBytes?: number,
+) {
+  const request = { method: 'POST', path: 'api/v1/uploads', body: { digest, bytes, part_bytes: partBytes } } as const;
   const found = await transport.call<Upload>(request, options, {
     upload_id: 'string',
     part_bytes: 'number',
@@ -86,7 +92,29 @@ export async function upload(
   options: CallOptions,
   onProgress: (fraction: number) => void,
 ): Promise<void> {
-  const { path, partBytes, missingParts } = await beginUpload(transport, digest, source.bytes, options);
+  let current = await beginUpload(transport, digest, source.bytes, options);
+  for (;;) {
+    try {
+      return await sendMissingParts(transport, source, current, options, onProgress);
+    } catch (thrown) {
+      const { code, problem, details } = ZkraftError.from(thrown);
+      if (details.refused_bytes === undefined) throw thrown;
+      const largestBytes = Math.min(current.partBytes, source.bytes);
+      current = await beginUpload(transport, digest, source.bytes, options, Math.ceil(largestBytes / 2));
+      if (current.partBytes < largestBytes || current.missingParts.length === 0) continue;
+      const message = `${problem}. The gateway cannot store this file in smaller parts`;
+      throw new ZkraftError(code, message, { remedy: proxyLimitRemedy(current.partBytes), details });
+    }
+  }
+}
+
+async function sendMissingParts(
+  transport: Transport,
+  source: UploadSource,
+  { path, partBytes, missingParts }: Awaited<ReturnType<typeof beginUpload>>,
+  options: CallOptions,
+  onProgress: (fraction: number) => void,
+): Promise<void> {
   let missing = missingParts.length;
   const report = (): void => onProgress(1 - missing / Math.ceil(source.bytes / partBytes));
   report();

@@ -235,6 +235,20 @@ describe('followTree', () => {
       assert.deepEqual([await leavesOf(), await changes()], [[11], ['create', 'append']]);
     });
 
+    it('divides the changes of one event if a proxy refuses them as too large', async () => {
+      await pool.send('announce', [11, 22, 33, 44, 55], 0, 0);
+      await mine(SETTLED);
+      const limited = createClient({
+        url: fixture.gateway.url,
+        async fetch(url, init) {
+          const isTooLarge = JSON.parse(String(init?.body ?? '{}')).leaves?.length > 2;
+          return isTooLarge ? new Response('', { status: 413 }) : await fetch(url, init);
+        },
+      });
+      await follow(ANNOUNCEMENTS, limited);
+      assert.deepEqual(await leavesOf(), [11, 22, 33, 44, 55]);
+    });
+
     it('stops at a gap, a duplicate, a leaf outside the field or a log of another layout', async () => {
       for (const [leaf, index, message] of [
         [33, 3, /is for index 3, but the tree's next index is 2; .* skips an index/],

@@ -316,6 +316,32 @@ describe('importing a changed list', () => {
     await fc.assert(property, { examples, numRuns: scaled(25, 400) });
   });
 
+  for (const kind of ['fixed', 'lean', 'sparse'] as const) {
+    it(`an import and a sync of a ${kind} tree halve their requests until a proxy accepts them`, async () => {
+      let refusals = 0;
+      const limited = createClient({
+        url: fixture.gateway.url,
+        async fetch(url, init) {
+          if (String(init?.body).length <= 400) return await fetch(url, init);
+          refusals += 1;
+          return new Response('', { status: 413 });
+        },
+      });
+      const rows = range(200, 10_000);
+      const resulting_root = await referenceRoot(kind, rows);
+      const { tree } = await store(limited, kind, SHAPES[kind], rows, { resulting_root });
+      assert.equal(tree.root, resulting_root);
+      assert.ok(refusals > 0 && refusals <= Math.log2(rows.length), 'later requests keep the smaller size');
+
+      const changed = [...range(40, 20_000), ...rows.slice(40), ...range(50, 30_000)];
+      const options = { sync: true, resulting_root: await referenceRoot(kind, changed) };
+      refusals = 0;
+      const synced = await store(limited, kind, tree.tree_id, changed, options);
+      assert.deepEqual([synced.tree.root, synced.tree.sync_base], [options.resulting_root, undefined]);
+      assert.ok(refusals > 0);
+    });
+  }
+
   it('a duplicate is found among many leaves, and a sync checks only its source', async () => {
     await assert.rejects(client.importLeaves({ kind: 'lean' }, [...range(5000), 7n]), { field: 'leaves[5000]' });
     const { tree_id: id } = await create('lean', [1n, 2n]);

@@ -312,7 +312,7 @@ export const ERROR_TABLE = {
     'INVALID_ARGUMENT',
     false,
     2,
-    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), an append to a tree has too many lines, or a request needs more memory than a gateway gives one client.',
+    'The HTTP request body or gRPC message exceeds its size limit (server.body_limit_bytes for most gateway routes), an append to a tree has too many lines, or a request needs more memory than a gateway gives one client. The SDK also reports this code if a proxy refuses a request as too large.',
     'send the data in smaller requests',
   ),
   header_too_large: row(

@@ -38,6 +38,8 @@ export interface ErrorDetails {
   readonly worker?: string;
   /** `rate_limited`: the requests per second that the rate limit allows. Absent if another limit was reached. */
   readonly rate?: number;
+  /** `body_too_large`: the size of a request body that a proxy refused. Absent if the gateway refused the request. */
+  readonly refused_bytes?: number;
   /**
    * A batch that was rejected because of its items: every such item, by ascending position from 0. The error itself
    * is that of the first one. No task was created, so submit the other items again.
@@ -68,6 +70,7 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   expected: isCount,
   given: isCount,
   position: isCount,
+  refused_bytes: isCount,
   rate: (value) => typeof value === 'number' && value >= 0.01 && value <= 1e9,
   reason: (value) => REASONS.some((reason) => reason === value),
   instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
