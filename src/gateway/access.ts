@@ -201,12 +201,21 @@ const isCrossOrigin = ({ headers: { origin }, protocol, host }: FastifyRequest):
  * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
  * has no body without a preflight request. Without this check, any page could therefore cancel a task or suspend a
  * circuit on an unauthenticated gateway.
+ *
+ * A proxy can replace the Host header or end TLS, so that the console's origin differs from the one that the gateway
+ * sees. The browser then vouches for the page with Sec-Fetch-Site, which no script can set. It sends that header only
+ * over HTTPS or to a loopback name, so a page cannot obtain it through DNS rebinding.
  */
 function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
-  if (!isCrossOrigin(request) || reply.hasHeader('access-control-allow-origin')) return;
+  const isOwnPage = request.headers['sec-fetch-site'] === 'same-origin';
+  if (isOwnPage || !isCrossOrigin(request) || reply.hasHeader('access-control-allow-origin')) return;
   throw new ZkraftError(
     'forbidden',
     'authentication is disabled, so a web page can change data only if cors.enabled is true and cors.allowed_origins lists its origin',
+    {
+      remedy:
+        'change those settings, or set auth.mode to keys, which the console also needs behind a proxy without HTTPS',
+    },
   );
 }
 

@@ -246,6 +246,14 @@ describe('requests without an API key', () => {
       assert.equal(await cancel(gateway.url), 202);
     }));
 
+  test('without authentication, the gateway page works behind a proxy that replaces the Host header', () =>
+    withGateway({}, async ({ gateway }) => {
+      const statusFrom = async (site: string) =>
+        (await submit(gateway.url, BODY, { origin: 'https://proxy.example', 'sec-fetch-site': site })).status;
+      assert.deepEqual([await statusFrom('cross-site'), await statusFrom('same-site')], [403, 403]);
+      assert.equal(await statusFrom('same-origin'), 202);
+    }));
+
   test('with authentication, the metrics require the metrics token, which grants nothing else', () => {
     const metrics = { 'metrics.token': 'metrics-token-0123' };
     return withGateway({ authentication: KEYS, ...metrics }, async ({ gateway }) => {
