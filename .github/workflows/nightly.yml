@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
-      - run: apt-get install -y -qq --no-install-recommends firefox-esr iproute2 nftables systemd webkit2gtk-driver xvfb
+      - run: apt-get install -y -qq --no-install-recommends firefox-esr iproute2 nftables nginx systemd webkit2gtk-driver xvfb
       - run: npm run gpu:adapters
       - run: micromamba create -q -y -p "$PWD/.cache/node24" --override-channels -c conda-forge nodejs=24
       # The tests of the containers need root on a host with cgroup v1, which hosted runners lack.
