@@ -80,7 +80,7 @@ export async function subcommandsOf(words: readonly string[], help?: string): Pr
 
 /** Returns the output of `zkraft WORDS --help` on a terminal that is `columns` wide. */
 export async function helpText(words: readonly string[], columns = 100): Promise<string> {
-  const args = standardArguments([...words, '--help']);
+  const args = standardArguments(COMMAND_SECTIONS, [...words, '--help']);
   // Unset ZKRAFT_URL, because it would change the default that the help shows for --url.
   delete process.env.ZKRAFT_URL;
   const printed = await new Promise<string>((resolve, reject) => {

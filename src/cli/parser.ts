@@ -4,7 +4,7 @@ import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../common/index.ts';
-import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
+import { checkArguments } from './argument-checks.ts';
 import { type ParentCommand, selectCommand } from './command.ts';
 import { usageError } from './options.ts';
 import { type Parsed, report } from './run.ts';
@@ -13,12 +13,11 @@ import { fill, Terminal, wrapText } from './terminal.ts';
 /** Top-level commands by the title of their section in `zkraft --help`. */
 export type CommandSections = Readonly<Record<string, readonly CommandModule[]>>;
 
+type Command = Partial<ParentCommand>;
+
 const COLUMNS_MAX = 120;
 /** The space that yargs leaves free around an example: two columns on each side. */
 const EXAMPLE_MARGIN = 4;
-
-/** Flags that may be repeated, in addition to the settings whose values are lists. */
-const LIST_FLAGS = ['ids', 'paths', 'l', 'include', 'metadata', 'header'];
 
 /** A word that is a number or contains a long one. It matches no name of a flag, such as `r1cs`. */
 const NUMERIC_WORD = /(?<=[\s,])(?:\W?\d|[^\s,]*\d{4})[^\s,]*/g;
@@ -47,30 +46,34 @@ export function createParser(
   args: readonly string[],
   columns = process.stdout.columns || 100,
 ): Argv {
-  const argv = standardArguments(args);
+  const argv = standardArguments(sections, args);
   const width = Math.min(COLUMNS_MAX, columns);
   const commands = Object.values(sections).flat();
+  const isCompletion = argv[0] === '--completion' || argv[0] === COMPLETION_REQUEST;
+  const printsHelp = isCompletion || argv.includes('--help');
   const parser: Argv = yargs(argv)
     .scriptName('zkraft')
-    .parserConfiguration({ 'camel-case-expansion': false, 'greedy-arrays': false, 'duplicate-arguments-array': true })
+    .parserConfiguration({ 'camel-case-expansion': false, 'dot-notation': false, 'greedy-arrays': false })
     .exitProcess(false)
     .middleware((parsed) => {
-      // yargs also calls middleware after it has printed the help, the version or completions.
-      const hasPrinted = parsed.help || parsed.version || argv[0] === COMPLETION_REQUEST;
-      if (!hasPrinted) rejectRepeatedFlags(parsed);
+      // yargs also calls middleware after it has printed the help or completions.
+      if (printsHelp) return;
+      const command = commandChain(commands, parsed._.map(String)).at(-1);
+      if (command) checkArguments(argv, parser, parsed, positionalsOf(command));
     }, true)
     .recommendCommands()
     .strict()
     .wrap(width)
-    .version(VERSION)
-    .hide('version')
-    .help()
+    // With this option, `trees root members --version 3` would print the release in place of a root.
+    .version(false)
     .fail((message, error) => {
       // yargs passes a YError for arguments that it cannot parse.
       const isUsage = !error || error.name === 'YError';
       throw isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : error;
     });
-  if (argv[0] === '--completion' || argv[0] === COMPLETION_REQUEST) {
+  // While this option is defined, yargs also prints the help if the last positional argument is `help`.
+  if (!printsHelp) parser.help(false);
+  if (isCompletion) {
     return parser
       .command(commands)
       .completion('--completion', false, complete)
@@ -84,6 +87,8 @@ export function createParser(
   // yargs cannot list commands in sections, so the overview is plain text. This parser accepts no command.
   return parser
     .usage('$0 COMMAND\nA zero-knowledge proving network: submit tasks, run workers, prove and verify.')
+    .version(VERSION)
+    .hide('version')
     .hide('help')
     .epilogue(overview(sections))
     .demandCommand(1, 0, 'a command is required; see zkraft --help');
@@ -95,20 +100,24 @@ const complete: FallbackCompletionFunction = (current, _, filter, done) =>
 
 /**
  * Replaces `-h` and the command or subcommand `help` with `--help`, the subcommand `list` with `ls`, and `worker status`
- * with `status --worker`.
+ * with `status --worker`. The positional arguments of a command can be `help` or `list`, and are not replaced.
  */
-export function standardArguments(args: readonly string[]): string[] {
+export function standardArguments(sections: CommandSections, args: readonly string[]): string[] {
   if (args[0] === 'worker' && args[1] === 'status')
-    return standardArguments([
+    return standardArguments(sections, [
       'status',
       '--worker',
       ...args.slice(2).map((word) => word.replace(/^--data-dir/, '--dir')),
     ]);
   const argv = args.map((word) => (word === '-h' ? '--help' : word));
-  const subcommand = argv[0] === 'admin' ? 2 : 1;
-  const help = argv.slice(0, subcommand + 1).indexOf('help');
-  if (help >= 0 && !argv[help - 1]?.startsWith('-')) return standardArguments([...argv.toSpliced(help, 1), '--help']);
-  if (argv[subcommand] === 'list') argv[subcommand] = 'ls';
+  const chain = commandChain(Object.values(sections).flat(), argv);
+  if (positionalsOf(chain.at(-1)).length === 0) {
+    if (argv[chain.length] === 'help')
+      return standardArguments(sections, [...argv.toSpliced(chain.length, 1), '--help']);
+    // After an unknown command, `ls` still helps to suggest the right one.
+    const subcommand = Math.max(1, chain.length);
+    if (argv[subcommand] === 'list') argv[subcommand] = 'ls';
+  }
   // In yargs, --help-all unhides options but does not print the help text.
   return argv.includes('--help-all') ? [...argv, '--help'] : argv;
 }
@@ -172,7 +181,7 @@ function usage(message: string, commands: readonly CommandModule[], argv: readon
 
 /** Returns the commands that `rest` names under another parent than `path`, such as `admin workers ls` for `worker ls`. */
 function findElsewhere(
-  commands: readonly Partial<ParentCommand>[],
+  commands: readonly Command[],
   path: readonly string[],
   rest: readonly string[],
   parents: readonly string[] = [],
@@ -186,17 +195,15 @@ function findElsewhere(
   );
 }
 
-/** Returns the leading arguments that name a command and its subcommands. */
-function commandPath(commands: readonly Partial<ParentCommand>[], [name = '', ...rest]: readonly string[]): string[] {
+/** Returns the command that the leading words name, preceded by its parents. */
+function commandChain(commands: readonly Command[], [name = '', ...rest]: readonly string[]): Command[] {
   const command = commands.find((command) => commandName(command) === name);
-  return command ? [name, ...commandPath(command.subcommands ?? [], rest)] : [];
+  return command ? [command, ...commandChain(command.subcommands ?? [], rest)] : [];
 }
 
-/** Throws `usage` if a single-valued flag is repeated. yargs would otherwise turn the flag's values into an array. */
-function rejectRepeatedFlags(parsed: Record<string, unknown>): void {
-  const lists = [...LIST_FLAGS, ...SETTING_KEYS.filter((key) => Array.isArray(SETTINGS[key].default)).map(flagOf)];
-  for (const [flag, value] of Object.entries(parsed)) {
-    if (!Array.isArray(value) || flag === '_' || lists.includes(flag)) continue;
-    throw usageError(`--${flag} was specified ${value.length} times but is allowed only once`, flag);
-  }
-}
+/** Returns the leading arguments that name a command and its subcommands. */
+const commandPath = (commands: readonly Command[], words: readonly string[]): string[] =>
+  commandChain(commands, words).map(commandName);
+
+/** Returns the names of a command's positional arguments. */
+const positionalsOf = (command: Command | undefined): string[] => String(command?.command).match(/(?<=[<[])\w+/g) ?? [];

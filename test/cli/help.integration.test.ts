@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
 import { standardArguments } from '../../src/cli/parser.ts';
+import { COMMAND_SECTIONS } from '../../src/cli/program.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
 import { callCli } from '../support/cli.ts';
 
@@ -49,17 +50,17 @@ test('-h and help COMMAND print the help, and list means ls', async () => {
     assert.equal(code, 0, stderr);
     assert.match(stdout, expected);
   }
-  assert.deepEqual(standardArguments(['admin', 'keys', 'list']), ['admin', 'keys', 'ls']);
-  assert.deepEqual(standardArguments(['trees', 'create', 'list']), ['trees', 'create', 'list']);
-  assert.deepEqual(standardArguments(['admin', 'help', 'keys']), ['admin', 'keys', '--help']);
-  assert.deepEqual(standardArguments(['trees', 'help', 'import']), ['trees', 'import', '--help']);
-  assert.deepEqual(standardArguments(['admin', '--dir', 'help']), ['admin', '--dir', 'help']);
+  assert.deepEqual(standardArguments(COMMAND_SECTIONS, ['admin', 'keys', 'list']), ['admin', 'keys', 'ls']);
+  assert.deepEqual(standardArguments(COMMAND_SECTIONS, ['trees', 'create', 'list']), ['trees', 'create', 'list']);
+  assert.deepEqual(standardArguments(COMMAND_SECTIONS, ['admin', 'help', 'keys']), ['admin', 'keys', '--help']);
+  assert.deepEqual(standardArguments(COMMAND_SECTIONS, ['trees', 'help', 'import']), ['trees', 'import', '--help']);
+  assert.deepEqual(standardArguments(COMMAND_SECTIONS, ['admin', '--dir', 'help']), ['admin', '--dir', 'help']);
 });
 
 test('a repeated flag is a usage error, unless the command line asks for help', async () => {
   const args = ['trees', 'root', '--depth', '4', '--depth', '8'];
   const [repeated, help] = [await callCli(args), await callCli([...args, '--help'])];
-  assert.match(repeated.stderr, /^zkraft: --depth was specified 2 times.*\n$/);
+  assert.match(repeated.stderr, /^zkraft: --depth was specified several times.*\n$/);
   assert.deepEqual([repeated.code, help.code, help.stderr], [2, 0, '']);
 });
 

@@ -760,7 +760,6 @@ async function exportBlocks(
   context: GatewayContext,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  if (dir === '') throw usageError('--blocks needs the name of a directory', 'blocks');
   const tree = await client.getTree(name, { signal });
   if (tree.kind === 'sparse') {
     throw new ZkraftError('wrong_tree_kind', `--blocks needs a fixed or lean tree, but ${name} is sparse`, {

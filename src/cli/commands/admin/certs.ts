@@ -103,7 +103,7 @@ const issue = defineCommand(
 );
 
 export const certs = parentCommand(
-  'certs <action>',
+  'certs',
   'Create a CA and TLS certificates by hand; cluster init does this for a cluster',
   [init, issue],
   ['$0 admin certs issue gpu-1 --role worker', 'Issue a certificate (after zkraft admin certs init)'],
