@@ -36,18 +36,29 @@ const DUPLICATE_SIGNAL_MS = 1_000;
  */
 const EXIT_GRACE_MS = 5_000;
 
-/** Ignores EPIPE on the output streams (as with `| head`). Other write errors, such as a full disk, set exit code 1. */
+/**
+ * Ignores EPIPE on the output streams (as with `| head`). Other write errors, such as a full disk, set exit code 1, unless
+ * the command has its own code for a failure.
+ */
 function handleOutputErrors(): void {
+  let hasFailed = false;
   for (const stream of [process.stdout, process.stderr]) {
-    stream.on('error', (error: NodeJS.ErrnoException) => {
-      if (error.code !== 'EPIPE') process.exitCode = 1;
+    stream.on('error', ({ code }: NodeJS.ErrnoException) => {
+      if (code === 'EPIPE' || hasFailed) return;
+      hasFailed = true;
+      process.exitCode ||= 1;
+      if (stream === process.stdout) process.stderr.write(`zkraft: standard output cannot be written (${code})\n`);
     });
   }
 }
 
 /** Runs a command that owns the process: signals interrupt it, and the process exits with its code. */
 export async function runAsProcess(parsed: Parsed): Promise<void> {
-  if (typeof parsed === 'number') process.exit(parsed);
+  handleOutputErrors();
+  if (typeof parsed === 'number') {
+    process.exitCode = parsed;
+    return;
+  }
   const abort = new AbortController();
   let firstSignalMs = 0;
   const onSignal = (): void => {
@@ -68,12 +79,13 @@ export async function runAsProcess(parsed: Parsed): Promise<void> {
     if (!abort.signal.aborted) onSignal();
     if (process.platform !== 'win32') process.once('exit', endByHangUp);
   };
-  handleOutputErrors();
   process.on('SIGINT', onSignal);
   process.on('SIGTERM', onSignal);
   process.on('SIGHUP', onHangUp);
   try {
-    process.exitCode = await parsed(abort.signal);
+    const code = await parsed(abort.signal);
+    // A failed write may already have set an exit code.
+    if (code !== 0) process.exitCode = code;
   } finally {
     process.off('SIGINT', onSignal);
     process.off('SIGTERM', onSignal);

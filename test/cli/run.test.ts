@@ -1,8 +1,9 @@
 /** Process exit and signal handling of the command runner. */
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { closeSync, existsSync, openSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -30,6 +31,27 @@ function spawnCommand(body: string) {
 
 test('the process exits with the code that the command returns, even if the command leaves a server open', async () => {
   assert.equal(await spawnCommand(`${LEAK_HANDLE} return 3;`).exitCode, 3);
+});
+
+test('output that cannot be written gives exit code 1, unless the command has its own code for a failure', {
+  skip: !existsSync('/dev/full'),
+}, () => {
+  const command = (code: number) => `async () => { await new Promise(setImmediate); return ${code}; }`;
+  for (const [parsed, expected] of [
+    [command(0), 1],
+    [command(3), 3],
+    ['0', 1],
+  ]) {
+    const script = `import { runAsProcess } from '${RUN_MODULE}';
+      setImmediate(() => { process.stdout.write('result'); void runAsProcess(${parsed}); });`;
+    const full = openSync('/dev/full', 'w');
+    const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '--eval', script], {
+      stdio: ['ignore', full, 'pipe'],
+    });
+    closeSync(full);
+    assert.equal(status, expected);
+    assert.match(String(stderr), /^zkraft: .*ENOSPC.*\n$/);
+  }
 });
 
 test('a command does not exit until a slow reader has received all its output', async () => {
