@@ -6,7 +6,7 @@ import { createReadStream, existsSync } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { calldataToJson, isLockEntry, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
+import { calldataToJson, fileHead, isLockEntry, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
 import { readJson } from './inputs.ts';
 
@@ -120,6 +120,10 @@ export class SavedProofs {
     }
     if (this.counts.proofs === 0)
       throw malformed(`no result in these files has a proof${this.lack ? `: ${this.lack}` : ''}`);
+    for (const path of this.#skippedPaths()) {
+      this.#signal.throwIfAborted();
+      if (await startsWithProof(path)) this.#noteLack(`${path} has a proof that was not read, because of its name`);
+    }
   }
 
   /** Says which proofs are lacking. Undefined if there are none. */
@@ -131,8 +135,12 @@ export class SavedProofs {
 
   /** The number of files and directories that are not read, and the first of them. */
   get skipped(): { readonly count: number; readonly paths: readonly string[] } {
-    const paths = [...this.#skipped].filter(([id]) => !this.#files.has(id) && !this.#searched.has(id));
-    return { count: paths.length, paths: paths.slice(0, PATHS_SHOWN_MAX).map(([, path]) => path) };
+    const paths = this.#skippedPaths();
+    return { count: paths.length, paths: paths.slice(0, PATHS_SHOWN_MAX) };
+  }
+
+  #skippedPaths(): string[] {
+    return [...this.#skipped].filter(([id]) => !this.#files.has(id) && !this.#searched.has(id)).map(([, path]) => path);
   }
 
   /** Names what is not read, in one line or none. */
@@ -302,6 +310,13 @@ const identityOf = async (path: string): Promise<string> => join(await realpath(
 
 const isDirectory = async (path: string): Promise<boolean> =>
   (await stat(path).catch(() => undefined))?.isDirectory() ?? false;
+
+/** Whether a file has a proof near its start. An unfinished file does not count, because the next run replaces it. */
+async function startsWithProof(path: string): Promise<boolean> {
+  const isFile = (await stat(path).catch(() => undefined))?.isFile();
+  if (!isFile || UNFINISHED_FILE.test(basename(path))) return false;
+  return (await fileHead(path).catch(unreadable(path))).includes('"pi_a"');
+}
 
 /** Lists a directory. Shorter names come first, so that numbers ascend. */
 const namesIn = async (directory: string): Promise<string[]> =>

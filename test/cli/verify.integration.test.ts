@@ -187,6 +187,16 @@ describe('several paths', () => {
     ]);
   });
 
+  it('a proof in a file with another name must be named, or the result is incomplete', async () => {
+    writeJob('renamed', [0], 1);
+    write('renamed', { 'second.json': resultOf(merkle, 7, 2), 'retry-0123456789abcdef.jsonl': resultOf(merkle, 7, 3) });
+    await assertRuns([
+      ['verify renamed', 1, /second.json has a proof that was not read/],
+      ['calldata renamed', 1, /second.json has a proof that was not read/],
+      ['verify renamed renamed/second.json', 0, /Verified 2 proofs/],
+    ]);
+  });
+
   it("a link to another directory's proof is verified with the signals beside the link", async () => {
     write('linked', { 'public.json': ['666', '1'], 'verification_key.json': merkle.key });
     symlinkSync('../out/a/proof.json', join(dir, 'linked/proof.json'));
