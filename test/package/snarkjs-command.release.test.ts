@@ -118,8 +118,6 @@ for (const [args, phrase] of [
   ['g16f wrong.json root.wasm root.zkey', /ERROR.*: Error: Error: Assert Failed. Error in template Root_0 line: 1\n/],
   ['g16f broken.json', /ERROR.*: SyntaxError: .*is not valid JSON/],
   ['g16f "$(cat wrong.json)"', /ERROR/],
-  ['g16s large.r1cs powersoftau.ptau large.zkey', /ERROR.*: circuit too big for this power of tau ceremony/],
-  ['zkb circuit_0000.zkey unused.zkey 0a 9', /ERROR.*: Invalid numIterationsExp/],
   ['zkc circuit_0000.zkey', /^Invalid number of parameters/],
   ['g16v a b c d', /^Invalid number of parameters/],
   ['g16p --help', /Usage/],
@@ -131,6 +129,22 @@ for (const [args, phrase] of [
     assert.doesNotMatch(ours.stdout + ours.stderr, /987654/);
   });
 }
+
+for (const [args, phrase] of [
+  ['g16s large.r1cs powersoftau.ptau large.zkey', /ERROR.*: circuit too big for this power of tau ceremony/],
+  ['zkb circuit_0000.zkey unused.zkey 0a 9', /ERROR.*: Invalid numIterationsExp/],
+] as const) {
+  it(`snarkjs ${args} has the original's message, but exits with 1`, async () => {
+    const [ours, theirs] = await onBothSides(`snarkjs ${args}`);
+    assert.deepEqual([ours.code, theirs.code], [1, 0]);
+    for (const { stdout } of [ours, theirs]) assert.match(stdout, phrase);
+  });
+}
+
+it('a result that cannot be printed gives exit code 1', { skip: process.platform !== 'linux' }, async () => {
+  assert.equal((await shell('zkraft', 'snarkjs zkesc > /dev/null')).code, 0);
+  assert.equal((await shell('zkraft', 'snarkjs zkesc > /dev/full')).code, 1);
+});
 
 it('a setup that cannot replace an earlier key keeps it and fails', async () => {
   assert.equal((await shell('zkraft', 'snarkjs g16s large.r1cs')).code, 1);

@@ -1,7 +1,7 @@
 /**
  * The `snarkjs` command of `@zkraft/snarkjs`. It runs the operations that the library implements, with the arguments,
- * files, exit codes and result lines of snarkjs 0.7.6. The original command handles everything else, including help and
- * usage errors.
+ * files, exit codes and result lines of snarkjs 0.7.6, except that every failure exits with 1. The original command handles
+ * everything else, including help and usage errors.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -85,9 +85,8 @@ const OPERATIONS: readonly Operation[] = [
   {
     names: ['groth16 setup', 'g16s', 'zkn', 'zkey new'],
     defaults: [R1CS, PTAU, INITIAL_KEY],
-    // For an unsuitable ptau file, snarkjs exits with 0, but destroys an earlier key, so that the next step fails.
-    // zkraft keeps that key, and must therefore stop the script here.
-    run: async (r1cs, ptau, out) => (await zKey.newZKey(r1cs, ptau, out, logger)) !== -1 || !existsSync(out),
+    // For an unsuitable ptau file, snarkjs writes no key, but exits with 0.
+    run: async (r1cs, ptau, out) => (await zKey.newZKey(r1cs, ptau, out, logger)) !== -1,
   },
   {
     names: ['zkey contribute', 'zkc'],
@@ -102,11 +101,9 @@ const OPERATIONS: readonly Operation[] = [
   {
     names: ['zkey beacon', 'zkb'],
     defaults: ['', '', '', ''],
-    async run(zkey, out, hash, exponent) {
-      // snarkjs exits with 0 even if it rejects the hash or the exponent.
-      await zKey.beacon(zkey, out, option('name'), hash, exponent, logger);
-      return true;
-    },
+    // snarkjs exits with 0 even if it rejects the hash or the exponent.
+    run: async (zkey, out, hash, exponent) =>
+      (await zKey.beacon(zkey, out, option('name'), hash, exponent, logger)) !== false,
   },
   {
     // The help of snarkjs also lists `zkey verify r1cs` and `zkey verify init`, but it takes their last word for a file.
@@ -165,8 +162,13 @@ function parse(): (() => Promise<boolean>) | undefined {
 }
 
 async function runAndExit(call: () => Promise<boolean>): Promise<void> {
-  // A reader such as `grep -q` can close the pipe before the operation ends.
-  process.stdout.on('error', () => {});
+  // Node would exit with 0 if the operation never settled.
+  process.exitCode = 1;
+  let isOutputLost = false;
+  process.stdout.on('error', ({ code }: NodeJS.ErrnoException) => {
+    // A reader such as `grep -q` can close the pipe before the operation ends.
+    if (code !== 'EPIPE') isOutputLost = true;
+  });
   let isSuccess = false;
   try {
     isSuccess = await call();
@@ -174,7 +176,7 @@ async function runAndExit(call: () => Promise<boolean>): Promise<void> {
     logger.error(error instanceof ZkraftError ? `Error: ${error.message} [${error.code}]` : String(error));
   }
   // An open standard input, or the threads of a forwarded call, would keep the process alive.
-  process.stdout.write('', () => process.exit(isSuccess ? 0 : 1));
+  process.stdout.write('', () => setImmediate(() => process.exit(isSuccess && !isOutputLost ? 0 : 1)));
 }
 
 const call = parse();
