@@ -43,6 +43,8 @@ export interface RestoreBackupOptions {
   readonly from: string;
   /** Component to restore, or undefined to restore everything in the backup. */
   readonly only: 'database' | 'raft' | undefined;
+  /** The components that the backup must contain, because the user has named their destinations. */
+  readonly expected?: { readonly database: boolean; readonly raft: boolean };
   readonly database: DatabaseOptions;
   /** Configured master keys, which must include every key that the backup requires. Omit to skip this check. */
   readonly encryptionKeys?: readonly Uint8Array[] | undefined;
@@ -172,6 +174,10 @@ function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
     throw failure('the backup does not contain a database', 'only', 'omit --only or use another backup');
   if (only === 'raft' && raft === undefined)
     throw failure('the backup does not contain a Raft directory', 'only', 'omit --only or use another backup');
+  if (options.expected?.database && manifest.database === null)
+    throw failure('the backup does not contain a database', 'from', 'use another backup, or omit --replace-database');
+  if (options.expected?.raft && manifest.raft === null)
+    throw failure('the backup does not contain a Raft directory', 'from', 'use another backup, or omit --raft-dir');
   if (raft === undefined) return { database, raft };
   if (raftDir === undefined) {
     throw failure(

@@ -91,6 +91,10 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   await using prover = await createProver(config);
   const tree = await buildTree(argv, context, config.kernel);
   const planned = await tree.applyChanges(edits, { circuits, sequence, signal });
+  if (planned.length === 0) {
+    const flag = argv.append === undefined ? 'changes' : 'append';
+    throw new ZkraftError('file_invalid', `--${flag} ${argv[flag]} has no change to prove`, { field: flag });
+  }
   const circuitOf = (circuitId: string) => loadCircuit(artifacts, circuitId, { signal });
   const out = await writeOut(argv.out, (path) => writeFile(path, ''));
   const progress = terminal.progress('Proving');

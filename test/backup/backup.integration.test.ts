@@ -199,6 +199,7 @@ describe('Raft directory backup and restore', () => {
     await backUp();
     await assert.rejects(restore({ raftDir: undefined }), { code: 'usage', field: 'raft-dir' });
     await assert.rejects(restore({ only: 'database' }), { code: 'usage', field: 'only' });
+    await assert.rejects(restore({ expected: { database: true, raft: true } }), { code: 'usage', field: 'from' });
     writeFileSync(at('file'), '');
     await assert.rejects(restore({ raftDir: at('file') }), { code: 'file_invalid', field: 'raft-dir' });
     await assert.rejects(restore({ from: at('nowhere') }), { code: 'backup_invalid', field: 'from' });

@@ -55,6 +55,7 @@ describe('registered circuits', () => {
     const id = /Uploading the files\nValidating \(registration (\S+)\)\nwaiting for a validator\n/.exec(stderr)?.[1];
     firstVersion = (await cli(`circuits registration ${id}`)).circuit_version;
     assert.ok(stdout.includes(firstVersion));
+    assert.equal((await cli(`circuits registration ${id} --cancel`)).error.code, 'task_ended');
   });
 
   it('circuits add registers compressed chunks as the same files as the plain key', async () => {

@@ -206,14 +206,17 @@ describe('requests to the leader', () => {
     }
   });
 
-  test('the CLI warns, also with --json, if it quarantines an ID that no worker has', async () => {
-    const running = cli(['admin', 'workers', 'quarantine', 'vm-cc7', '--json']);
+  test('the CLI quarantines an ID that no worker has only with --force', async () => {
+    const refused = cli(['admin', 'workers', 'quarantine', 'vm-cc7']);
     await respond({ error: { code: 'worker_not_found', message: 'not registered' } });
     await respond({ result: [sampleWorker('vm-cc79f00d')] });
+    const { code, stderr } = await refused;
+    assert.equal(code, 2);
+    assert.match(stderr, /vm-cc79f00d.*--force/);
+    const forced = cli(['admin', 'workers', 'quarantine', 'vm-cc7', '--force']);
     const details = { remedy: null, command: null, memory_bytes: 1, usage: null, leases: [] };
     const request = await respond({ result: { ...sampleWorker('vm-cc7'), ...details } });
-    assert.deepEqual(request.args, { workerId: 'vm-cc7' });
-    assert.match((await running).stderr, /^Warning: .*vm-cc79f00d/);
+    assert.deepEqual([request.action, request.args, (await forced).code], ['quarantine', { workerId: 'vm-cc7' }, 0]);
   });
 
   test('the CLI lists a fleet that is larger than one page', async () => {

@@ -131,6 +131,14 @@ describe('requeue', () => {
     assert.deepEqual(await requeue({ since }, async () => fail(await pending())), { created: 602, duplicate: 602 });
   });
 
+  test('admin tasks ls says how to continue a full page', async () => {
+    for (const seed of 'abc') await insert(seed);
+    const ls = async (...args: string[]) =>
+      (await zkraft(['admin', 'tasks', 'ls', '--limit=2', ...args, '--json'], { DATABASE_URL: url })).json();
+    const last = await ls(`--before=${(await ls()).next_before}`);
+    assert.deepEqual([(last.tasks as object[]).length, last.next_before], [1, undefined]);
+  });
+
   test('the command checks its arguments before any change, and continues after a damaged input', async () => {
     const [id, damaged, batch] = [await insert('a'), await insert('b'), await insertBatch('c', 2)];
     await fail(await pending());

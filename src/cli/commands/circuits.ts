@@ -474,10 +474,16 @@ const registration = gatewayCommand(
   (yargs) =>
     gatewayFlags(yargs)
       .positional('id', argument('Registration ID, which add and set-key print'))
-      .option('cancel', { type: 'boolean', describe: 'Cancel the registration unless it has finished' })
+      .option('cancel', { type: 'boolean', describe: 'Cancel the registration; fails if it has added its version' })
       .example('$0 circuits registration ID --cancel', 'Stop the validation that a killed command started'),
   async ({ id, cancel }, { client, terminal, signal }) => {
     const found = await (cancel ? client.cancelRegistration(id, { signal }) : client.getRegistration(id, { signal }));
+    if (cancel && found.status === 'ready') {
+      const version = `${found.circuit_id} ${found.circuit_version}`;
+      throw new ZkraftError('task_ended', `registration ${id} has already added its version, and cannot be cancelled`, {
+        remedy: `see zkraft circuits show ${found.circuit_id}, and retire that version with zkraft circuits retire ${version}`,
+      });
+    }
     terminal.result(found, [registrationLine(found)]);
   },
 );

@@ -503,6 +503,10 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
     checkProvableLeaf(tree.leaf(leafIndex), `indices[${count}]`);
     count += 1;
   }
+  if (count === 0) {
+    const message = `--leaves ${argv.leaves} has no leaf other than 0, so there is nothing to prove`;
+    throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
+  }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
   await checkProofFiles(argv, context, circuit);
   const progress = terminal.progress('Proving');

@@ -76,6 +76,10 @@ export const setup = defineCommand(
       .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network')
       .example('$0 setup --fold final.zkey --r1cs circuit.r1cs --out folded.zkey', ''),
   async (argv, { terminal, signal }) => {
+    const network = ['url', 'dir', 'database-url'].find((flag) => argv[flag] !== undefined);
+    if (network !== undefined && !argv.publish) {
+      throw usageError(`--${network} names a network, but only --publish sends keys to it`, network);
+    }
     if (argv.fold !== undefined) {
       const { fold: zkey, r1cs, out, depth, circuit, ptau, publish } = argv;
       if (r1cs === undefined || out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) {

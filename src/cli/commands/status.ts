@@ -84,6 +84,7 @@ export const status = defineCommand(
       } catch (thrown) {
         if (signal.aborted) break;
         const error = ZkraftError.from(thrown);
+        last = { ...last, canProve: false };
         showFrame(terminal, { success: false, error: error.toJSON() }, [`The status is unavailable: ${error.message}`]);
       }
     }
@@ -133,7 +134,7 @@ async function readFigures({ window, mine, from, to }: Selection, { client, sign
   const network = identity.is_admin && !mine;
   const [statistics, usage, cluster] = await Promise.all([
     canRead ? client.statistics({ window, network, ...call }) : undefined,
-    canRead ? client.usage({ from, to, ...call }) : undefined,
+    canRead || (from ?? to) !== undefined ? client.usage({ from, to, ...call }) : undefined,
     identity.is_admin ? client.clusterStatus(call) : undefined,
   ]);
   return { identity, covers_all_owners: network, statistics, usage, cluster };

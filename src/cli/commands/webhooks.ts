@@ -103,6 +103,9 @@ const update = gatewayCommand(
   async ({ webhook, endpoint, types, description, enabled, ...argv }, { client, terminal, signal }) => {
     const headers = argv['clear-headers'] ? {} : await headersOf(argv.header);
     const changes = { url: endpoint, headers, event_types: eventTypesOf(types), description, enabled };
+    if (Object.values(changes).every((value) => value === undefined)) {
+      throw usageError('nothing to change (see zkraft webhooks update --help)');
+    }
     printWebhook(terminal, await client.updateWebhook(webhook, changes, { signal }));
   },
 );

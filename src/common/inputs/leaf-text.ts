@@ -126,7 +126,7 @@ export async function openLeaves(
   return {
     name: file.name,
     exported: options.leavesOnly ? {} : exported,
-    warning,
+    warning: table.first === undefined ? `${file.name} has no leaves` : warning,
     rowLength: hashColumns?.length,
     hashRows,
     batches: hashColumns ? readOnce : read,

@@ -63,6 +63,7 @@ export const restore = defineCommand(
       const restored = await restoreBackup({
         from: argv.from,
         only: keepsRaft ? 'database' : argv.only,
+        expected: { database: argv['replace-database'] !== undefined, raft: argv['raft-dir'] !== undefined },
         database: databaseOptions(config),
         encryptionKeys: argv['skip-key-check'] ? undefined : masterKeysOf(config),
         s3: s3OptionsOf(config),

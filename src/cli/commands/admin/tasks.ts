@@ -33,8 +33,9 @@ const ls = defineCommand(
       const last = id === undefined ? undefined : requireTask(await store.control.taskHistory(id), id).task;
       return store.control.listTasks({ limit, status, owner, requestId: request, before: last });
     });
+    const next = tasks.length === limit ? tasks.at(-1)?.id : undefined;
     terminal.result(
-      { success: true, tasks: tasks.map(taskJson) },
+      { success: true, tasks: tasks.map(taskJson), next_before: next },
       table(
         ['TASK', 'STATUS', 'CIRCUIT', 'ATTEMPT', 'OWNER', 'SUBMITTED', 'WORKER', 'ERROR'],
         tasks.map((task) => [
@@ -49,6 +50,7 @@ const ls = defineCommand(
         ]),
       ),
     );
+    if (next !== undefined) terminal.note(`There may be older tasks. Next page: --before ${next}`);
   },
 );
 

@@ -206,36 +206,31 @@ const noteOf = ({ state, unschedulable_reason: reason }: ClusterWorker): string 
   reason === state ? '' : (reason ?? '');
 
 /** Defines a command that prints one worker after calling the client's `method`. */
-const workerCommand = (
-  name: string,
-  method: `${'get' | 'quarantine' | 'release'}Worker`,
-  describe: string,
-  example: string,
-) =>
+const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, describe: string, example: string) =>
   gatewayCommand(
     `${name} <id>`,
     describe,
     (yargs) => withId(yargs).example(`$0 admin workers ${name} worker-1`, example),
     async (argv, context) => {
       const { client, terminal, signal } = context;
-      const act = (id: string) => client[method](id, { signal });
-      const worker = await (method === 'quarantineWorker'
-        ? act(await idToBlock(argv.id, context))
-        : withWorkerId(argv.id, context, act));
+      const worker = await withWorkerId(argv.id, context, (id) => client[method](id, { signal }));
       terminal.result({ success: true, worker }, linesOf(worker));
     },
   );
 
-/** Completes the ID for a quarantine, which also accepts an ID that no worker has yet. */
+/**
+ * Completes the ID for a quarantine. The gateway also accepts an ID that no worker has, so a mistyped ID would leave the
+ * intended worker in service.
+ */
 async function idToBlock(given: string, context: GatewayContext): Promise<string> {
-  const { client, terminal, signal } = context;
+  const { client, signal } = context;
   try {
     return (await withWorkerId(given, context, (id) => client.getWorker(id, { signal }))).worker_id;
   } catch (thrown) {
     const { code, message } = ZkraftError.from(thrown);
     if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
-    terminal.warn(`this stops no running worker, and only blocks the ID in advance: ${message}`);
-    return given;
+    const remedy = `to block the ID ${given} before a worker registers with it, add --force`;
+    throw new ZkraftError(code, message, { field: 'id', remedy });
   }
 }
 
@@ -301,11 +296,18 @@ const drain = gatewayCommand(
     terminal.result({ success: true, worker }, linesOf(worker));
   },
 );
-const quarantine = workerCommand(
-  'quarantine',
-  'quarantineWorker',
+const quarantine = gatewayCommand(
+  'quarantine <id>',
   "Revoke the tasks of all workers with this worker's certificate, and assign them no new ones",
-  'Block a worker that is no longer trusted',
+  (yargs) =>
+    withId(yargs)
+      .option('force', { type: 'boolean', describe: 'Block exactly this ID, even if no worker has it yet' })
+      .example('$0 admin workers quarantine worker-1', 'Block a worker that is no longer trusted'),
+  async ({ id, force }, context) => {
+    const { client, terminal, signal } = context;
+    const worker = await client.quarantineWorker(force ? id : await idToBlock(id, context), { signal });
+    terminal.result({ success: true, worker }, linesOf(worker));
+  },
 );
 const release = workerCommand(
   'release',
