@@ -16,6 +16,17 @@ export function errorsPage(): string {
     'Exit codes: 1 general failure, 2 invalid input or usage, 3 the proof or key does not verify or a tree differs from its contract, 4 a required',
     'service or resource is unavailable, 130 interrupted.',
     '',
+    'Exit code 0 means that the command did all that was asked, or that this was already done. A command fails if only some of its',
+    'proofs succeed, or if it cannot write its output. It also rejects an empty argument, such as an unset shell variable, except',
+    'where that clears a setting, a description or a list. In these cases, the exit code is still 0:',
+    '',
+    '- A list is empty, or has another page. The command then says how to get that page.',
+    '- A command shows a task or a registration that has failed, or a key that is absent from a sparse tree.',
+    '- A command removes an entry, an upload or a login that is already absent.',
+    '- A command only queues work, such as `submit --no-wait`, `tasks resubmit` or `webhooks retry`.',
+    '- A file of leaves or entries is empty, or `trees follow --once` finds no event. The command prints a warning.',
+    '- A signal stops a running service, or the reader of a pipe closes it.',
+    '',
     ...table(
       ['code', 'HTTP', 'gRPC', 'exit', 'retryable', 'meaning', 'general remedy'],
       Object.entries(ERROR_TABLE).map(([code, row]) => [
