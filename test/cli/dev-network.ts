@@ -8,7 +8,7 @@ import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 /** The commands that run without `--url`. */
-const LOCAL_COMMAND = /^(prove|trees root --leaves|trees (root|path) .*--entries) /;
+const LOCAL_COMMAND = /^(prove|setup(?!.*--publish)|trees root --leaves|trees (root|path) .*--entries) /;
 
 export function devNetwork(name: string) {
   const dir = temporaryDirectory(name);
