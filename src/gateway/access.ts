@@ -199,8 +199,8 @@ const isCrossOrigin = ({ headers: { origin }, protocol, host }: FastifyRequest):
 
 /**
  * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
- * has no body without a preflight request. Without this check, any page could therefore cancel a task or suspend a
- * circuit on an unauthenticated gateway.
+ * has no body, or that submits a form, without a preflight request. Without this check, any page could therefore cancel a
+ * task or suspend a circuit on an unauthenticated gateway.
  *
  * A proxy can replace the Host header or end TLS, so that the console's origin differs from the one that the gateway
  * sees. The browser then vouches for the page with Sec-Fetch-Site, which no script can set. It sends that header only

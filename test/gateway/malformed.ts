@@ -371,7 +371,6 @@ export const MALFORMED: readonly Malformed[] = [
     code: 'invalid_leaf_index',
     pieces: post('{"leaves":["1"],"leaf_index":1e999}'),
   },
-  { name: 'leaf_index null', code: 'invalid_leaf_index', pieces: post({ ...validBody, leaf_index: null }) },
   { name: 'depth 0', code: 'invalid_depth', pieces: post({ ...validBody, depth: 0 }) },
   { name: 'depth 33', code: 'invalid_depth', pieces: post({ ...validBody, depth: 33 }) },
   { name: 'depth as a string', code: 'invalid_depth', pieces: post({ ...validBody, depth: '8' }) },

@@ -37,6 +37,7 @@ import { VERSION } from '../node/package.ts';
 import { createWriteTimeout, limitConnections, limitPipelining, type WriteTimeout } from './connections.ts';
 import { codedError, errorResponse, handleSocketError } from './error-response.ts';
 import { type JsonLimits, type ListLimit, parseJsonBody } from './json-body.ts';
+import { ignoreEmptyBody, needsBody, removeNullFields } from './optional-input.ts';
 
 export type HttpServer = FastifyInstance<
   RawServerDefault,
@@ -55,6 +56,8 @@ declare module 'fastify' {
     /** Limits on the route's JSON body, if they differ from the defaults. */
     jsonLimits?: JsonLimits;
     listLimit?: ListLimit;
+    /** Whether a request may have no body, although the route has a schema for one. */
+    isBodyOptional?: boolean;
   }
   interface FastifyRequest {
     /** Code of the error response, if any, for metrics and logs. */
@@ -161,6 +164,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.setErrorHandler((error, request, reply) => sendError(error, request, reply));
 
   addJsonParser(app);
+  app.addHook('preParsing', ignoreEmptyBody);
+  app.addHook('preValidation', removeNullFields);
   addHeaders(app, writeTimeout);
   addRequestChecks(app, closing.signal);
   if (options.isLocal) checkHostNames(app);
@@ -305,12 +310,13 @@ function addJsonParser(app: HttpServer): void {
 
 /** Checks the encoding of a request whose type is application/json, and passes its complete body to `parseJsonBody`. */
 export function parseJsonRequest(
-  { headers, routeOptions }: FastifyRequest,
+  request: FastifyRequest,
   body: Uint8Array,
   onCounted?: (values: number) => void,
 ): unknown {
-  // Accept an empty body on a route that expects none, because some clients send Content-Type with every POST.
-  if (body.length === 0 && routeOptions.schema?.body === undefined) return undefined;
+  const { headers, routeOptions } = request;
+  // Some clients send Content-Type with every POST.
+  if (body.length === 0 && !needsBody(request)) return undefined;
   const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(headers['content-type'] ?? '')?.[1];
   if ((charset ?? 'utf-8').toLowerCase() !== 'utf-8' || (headers['content-encoding'] ?? 'identity') !== 'identity') {
     throw new ZkraftError('unsupported_media_type', 'unsupported charset or Content-Encoding', {

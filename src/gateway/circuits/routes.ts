@@ -180,7 +180,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
   api.post(
     '/circuits/:id/suspend',
     {
-      config: { scope: 'circuits' },
+      config: { scope: 'circuits', isBodyOptional: true },
       schema: {
         operationId: 'suspendCircuit',
         summary: 'Suspend all existing versions of a circuit',
