@@ -58,7 +58,8 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         title: 'zkraft gateway',
         version: VERSION,
         description:
-          'Submit proving tasks and fetch Groth16 proofs over BN254. Every error response has the form ' +
+          'Submit proving tasks and fetch Groth16 proofs over BN254. In a request, an optional field that is null counts as ' +
+          'absent, unless its description gives null a meaning. Every error response has the form ' +
           '{success: false, error, code, field?, remedy?, details?, request_id}, even if the request is not valid HTTP.',
         license: { name: 'MIT', identifier: 'MIT' },
       },
@@ -113,7 +114,12 @@ function withComponents(document: Document): object {
   return { ...document, paths, components: { ...document.components, schemas, parameters, responses } };
 }
 
-/** Collects definitions. Each method returns its argument with references in place of the definitions. */
+/**
+ * Collects definitions. Each method returns its argument with references in place of the definitions.
+ *
+ * oapi-codegen puts the types of all sections in one namespace, together with a type `NameResponse` for each operation. The
+ * generated names have suffixes that keep them apart.
+ */
 class Components {
   readonly schemas: Record<string, Schema> = {};
   readonly parameters: Record<string, object> = {};
@@ -121,13 +127,16 @@ class Components {
 
   operation(operation: Operation): object {
     const { operationId, parameters, requestBody, responses } = operation;
-    const name = operationId.replace(/^./, (letter) => letter.toUpperCase());
+    const name = pascalCase(operationId);
     // Some generators reject a text body. If a route also accepts JSON, only its description mentions the text.
     const json = requestBody?.content[JSON_TYPE];
     return {
       ...operation,
       parameters: parameters?.map((parameter) =>
-        this.#share('parameters', parameter.name, { ...parameter, schema: this.schema(parameter.schema) }),
+        this.#share('parameters', `${pascalCase(parameter.name)}Param`, {
+          ...parameter,
+          schema: this.schema(parameter.schema),
+        }),
       ),
       requestBody: requestBody && {
         ...requestBody,
@@ -136,7 +145,7 @@ class Components {
       responses: mapValues(responses, (response, status) =>
         Number(status) >= 400
           ? this.#error(response, status)
-          : { ...response, content: response.content && this.#content(response.content, `${name}Response`) },
+          : { ...response, content: response.content && this.#content(response.content, `${name}ResponseBody`) },
       ),
     };
   }
@@ -160,7 +169,8 @@ class Components {
     return { $ref: `#/components/schemas/${name}`, description, examples };
   }
 
-  #convert(schema: Schema): object {
+  #convert(given: Schema): object {
+    const schema = withOneType(given);
     const { const: literal, properties = {}, required, items, additionalProperties, allOf, anyOf } = schema;
     const values = literal === undefined ? schema.enum : [literal];
     // `not` marks a field that a variant lacks.
@@ -238,6 +248,24 @@ class Components {
     }
   }
 }
+
+/** Rewrites a schema that allows a list or another type as `anyOf`, because oapi-codegen rejects a list of two types. */
+function withOneType(schema: Schema): Schema {
+  const types = [schema.type].flat();
+  const other = types.find((type) => type !== 'array' && type !== 'null');
+  if (!types.includes('array') || other === undefined) return schema;
+  const { description, examples, items, maxItems, ...rest } = schema;
+  return {
+    description,
+    examples,
+    anyOf: [
+      { ...rest, type: other },
+      { type: 'array', items, maxItems },
+    ],
+  };
+}
+
+const pascalCase = (name: string): string => name.replace(/(?:^|[-_])(.)/g, (_, letter) => letter.toUpperCase());
 
 /** Returns the fields of a union's member, without those that it shares with the other members. */
 const ownFields = (member: Schema) => (member.allOf?.at(-1) ?? member).properties ?? {};

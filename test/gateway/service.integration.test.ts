@@ -536,6 +536,23 @@ describe('the OpenAPI document', () => {
     }
   });
 
+  test('the OpenAPI document avoids what oapi-codegen cannot generate', () => {
+    const typeLists: unknown[] = [];
+    JSON.stringify(served, (key, value) => {
+      if (key === 'type' && Array.isArray(value) && value.filter((type) => type !== 'null').length > 1)
+        typeLists.push(value);
+      return value;
+    });
+    assert.deepEqual(typeLists, []);
+    // That generator has one namespace for all components, and for the types that it derives from each operation.
+    const { schemas, parameters, responses } = served.components;
+    const derived = operations().flatMap(({ op }) => [`${op.operationId}Response`, `${op.operationId}Params`]);
+    const names = [...Object.keys(schemas), ...Object.keys(parameters), ...Object.keys(responses), ...derived];
+    const goNames = names.map((name) => name.replace(/\W|_/g, '').toLowerCase());
+    const duplicates = names.filter((_, i) => goNames.indexOf(goNames[i] as string) !== i);
+    assert.deepEqual(duplicates, []);
+  });
+
   test('the OpenAPI document lists every gateway route in ROUTES and no others, with unique operation IDs', () => {
     assert.deepEqual(
       operations()
