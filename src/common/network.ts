@@ -76,3 +76,7 @@ export async function freePortBlock(first: number, last: number, count: number):
   }
   return undefined;
 }
+
+/** Returns the first of the largest groups of connections. There must be at least one group. */
+export const largestOf = <T extends { readonly size: number }>(groups: Iterable<T>): T =>
+  [...groups].reduce((most, group) => (group.size > most.size ? group : most));

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type HttpServer, listenHttp } from '../common/http/index.ts';
 import { isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { recordCertificateExpiry } from '../common/metrics/index.ts';
+import { Connections } from '../common/rpc/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { LogStatus, ReplicatedLog } from '../raft/index.ts';
 import { DatabaseClock } from '../store/index.ts';
@@ -23,6 +24,7 @@ import {
   CallLimits,
   type CoordinatorStatus,
   createStatusHttp,
+  createTokenCheck,
   createWorkerAuth,
   createWorkerService,
   type GrpcServer,
@@ -33,6 +35,7 @@ import {
   Reports,
   startGrpcServer,
   TaskStreams,
+  tokenInterceptor,
   WorkerCa,
 } from './service/index.ts';
 import { STATE_VERSIONS, type StateEvent, slotsUsed } from './state/index.ts';
@@ -437,7 +440,9 @@ class CoordinatorNode implements Coordinator {
     const { 'coordinator.grpc_host': host, 'coordinator.grpc_port': port, 'worker.token': workerToken } = this.#options;
     const { workerCa, grpcTls, heartbeatIntervalMs, artifacts } = this.#options;
     const ca = workerCa && new WorkerCa(workerCa, grpcTls);
-    const authenticate = createWorkerAuth(workerToken === '' ? undefined : workerToken);
+    const authenticate = createWorkerAuth(workerToken || undefined);
+    const hasWorkerToken = createTokenCheck(workerToken || undefined);
+    const connections = new Connections(this.#options.connectionsMax, this.#logger);
     const limits = new CallLimits(
       () => this.#replica?.state,
       () => performance.now(),
@@ -447,7 +452,8 @@ class CoordinatorNode implements Coordinator {
       new Joining({
         ca,
         requiresCertificate: grpcTls?.clientCa !== undefined,
-        authenticate,
+        hasWorkerToken,
+        connections,
         limits,
         clock: this.#clock,
         replica: () => this.#replica,
@@ -478,7 +484,18 @@ class CoordinatorNode implements Coordinator {
     const reflection = this.#options['coordinator.grpc_reflection'];
     const receiveBytesMax = this.#options['zkp.max_proof_size_mb'] * 2 ** 20;
     const tls = ca?.serverTls ?? grpcTls;
-    return startGrpcServer({ host, port, service, joining, tls, reflection, receiveBytesMax });
+    const interceptor = joining?.interceptor ?? tokenInterceptor(connections, hasWorkerToken);
+    return startGrpcServer({
+      host,
+      port,
+      service,
+      connections,
+      interceptor,
+      joining: joining?.service,
+      tls,
+      reflection,
+      receiveBytesMax,
+    });
   }
 
   async #bindHttp(): Promise<void> {

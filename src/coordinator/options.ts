@@ -25,7 +25,7 @@ export interface LogHost {
   readonly logger: Logger;
 }
 
-/** The coordinator's dependencies and settings. The limits have defaults, which only tests override. */
+/** The coordinator's dependencies and settings. The limits have defaults, most of which only tests override. */
 export interface CoordinatorOptions extends Partial<Settings>, Partial<typeof LIMITS> {
   readonly store: SchedulingStore;
   readonly artifacts: ArtifactStore;
@@ -48,6 +48,8 @@ export interface CoordinatorOptions extends Partial<Settings>, Partial<typeof LI
 }
 
 export const LIMITS = {
+  /** Connections of the workers' port. The launcher passes what the limit on open files leaves. */
+  connectionsMax: Number.POSITIVE_INFINITY,
   /**
    * Time without a heartbeat after which a worker's tasks are reassigned if another worker is idle. It spans at least
    * two heartbeats.

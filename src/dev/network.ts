@@ -7,15 +7,17 @@
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { SERVICE_CONNECTIONS_MAX } from '../common/http/index.ts';
 import { isPortFree, type Logger, replaceFile, sha256Hex, ZkraftError } from '../common/index.ts';
 import { type Config, flagOf, type SettingKey } from '../config/index.ts';
-import { launchCoordinator } from '../launch/coordinator.ts';
-import { launchGateway } from '../launch/gateway.ts';
+import { COORDINATOR_FILES, launchCoordinator } from '../launch/coordinator.ts';
+import { GATEWAY_FILES, launchGateway } from '../launch/gateway.ts';
 import { ServiceStack, waitForWorkers } from '../launch/lifecycle.ts';
 import { createLightProver } from '../launch/light-prover.ts';
+import { fitConnections } from '../launch/open-files.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { devClusterConfig } from '../launch/tls.ts';
-import { createWorkerProver, launchWorker } from '../launch/worker.ts';
+import { createWorkerProver, launchWorker, THREAD_FILES } from '../launch/worker.ts';
 import type { Store } from '../store/index.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
@@ -29,6 +31,8 @@ import { OnDemandKeys } from './on-demand-keys.ts';
 const CLOSE_LIMITS = { 'worker.drain_timeout': 1_000, flushMs: 1_000 };
 
 const CAPACITY_MS_MAX = 10_000;
+/** The files and sockets of the embedded database, which runs in this process. */
+const DATABASE_FILES = 160;
 
 export interface DevOptions {
   readonly config: Config;
@@ -120,18 +124,27 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     services.addClosable('light prover', () => light.close());
     const prover = await createWorkerProver(config, logger, signal);
     services.addClosable('prover', () => prover.close());
+    const workerFiles = SERVICE_CONNECTIONS_MAX + THREAD_FILES * prover.threads;
+    const otherFiles = workerFiles + THREAD_FILES * light.threads + (postgres.kind === 'embedded' ? DATABASE_FILES : 0);
+    const connectionsMax = fitConnections([GATEWAY_FILES, COORDINATOR_FILES], config, logger, { otherFiles });
 
     // The gateway blocks the event loop while it compiles its schemas, which would time out the coordinator's queries.
     step(0.9, 'starting the gateway');
     const hasAllDepths = options.depths === undefined;
     const keyProvider = new OnDemandKeys({ dir: join(dataDir, 'artifacts'), store, logger, hasAllDepths });
-    const gateway = services.add(await launchGateway(config, { store, logger, keyProvider }));
+    const gateway = services.add(await launchGateway(config, { store, logger, keyProvider, connectionsMax }));
     // This closes before the gateway, which would otherwise wait for the requests that wait for keys.
     services.addClosable('on-demand keys', () => keyProvider.close());
     step(0.94, 'starting the coordinator');
     const coordinator = services.add(
       await withFreePorts(devClusterConfig(config), (settings) =>
-        launchCoordinator(settings, { store, verifier: light, logger, log: { dir: devRaftDir(dataDir), raftPort: 0 } }),
+        launchCoordinator(settings, {
+          store,
+          verifier: light,
+          logger,
+          log: { dir: devRaftDir(dataDir), raftPort: 0 },
+          connectionsMax,
+        }),
       ),
     );
     step(0.97, 'starting the worker');

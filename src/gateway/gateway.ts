@@ -54,11 +54,6 @@ export interface Gateway extends AsyncDisposable {
 }
 
 /**
- * Connections for each request that may be in progress. An owner at its share of the requests then leaves connections
- * for other clients at its address, and for health probes.
- */
-const CONNECTIONS_PER_REQUEST = 2;
-/**
  * Minimum time for which the files of a retired circuit version are kept, so that submissions that were in flight at
  * retirement can still be proved.
  */
@@ -89,7 +84,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     requestTimeoutMs: options['server.read_timeout'],
     writeTimeoutMs: options['server.write_timeout'],
     keepAliveTimeoutMs: options['server.idle_timeout'],
-    connectionsMax: CONNECTIONS_PER_REQUEST * options.requestsMax,
+    connectionsMax: options.connectionsMax,
     isConnectionInUse,
   });
   const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));

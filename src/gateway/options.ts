@@ -52,9 +52,16 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly authentication: AuthenticationOptions;
   /** Server certificate and private key. If set, the gateway accepts only HTTPS. */
   readonly tls?: TlsIdentity;
+  /** The connections for which the process has file descriptors. The limits on requests are reduced to fit. */
+  readonly connectionsMax?: number;
 }
 
 const HOUR_MS = 3_600_000;
+/**
+ * Connections for each request that may be in progress. An owner at its share of the requests then leaves connections
+ * for other clients at its address, and for health probes.
+ */
+const CONNECTIONS_PER_REQUEST = 2;
 
 const LIMITS = {
   leavesMax: MERKLE_LEAVES_MAX,
@@ -122,8 +129,14 @@ export type NotificationLimits = Readonly<typeof NOTIFICATION_LIMITS> & {
 /** Completes the options with the default settings and limits. */
 export function withDefaults(given: GatewayOptions) {
   const options = { ...DEFAULT_SETTINGS, ...LIMITS, ...given };
+  const fittingRequests = Math.floor((given.connectionsMax ?? Number.POSITIVE_INFINITY) / CONNECTIONS_PER_REQUEST);
+  const requestsMax = Math.min(options.requestsMax, fittingRequests);
   return {
     ...options,
+    connectionsMax: CONNECTIONS_PER_REQUEST * requestsMax,
+    requestsMax,
+    // Long polls count as requests, and must leave room for others.
+    longPollsMax: Math.min(options.longPollsMax, Math.floor(fittingRequests / 2)),
     circuitLimits: { ...CIRCUIT_LIMITS, ...given.circuitLimits },
     treeLimits: {
       ...TREE_LIMITS,

@@ -1,12 +1,14 @@
 /** Starts a coordinator and its Raft node from settings. */
-import type { TlsIdentity } from '../common/http/index.ts';
+import { SERVICE_CONNECTIONS_MAX, type TlsIdentity } from '../common/http/index.ts';
 import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Config } from '../config/index.ts';
 import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa } from '../coordinator/index.ts';
 import type { Prover } from '../prover/internal.ts';
+import { TRANSPORT_LIMITS } from '../raft/index.ts';
 import type { Store } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
+import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { configureRaftNode, type RaftNodeLocation } from './raft.ts';
 import { readCertificates, readKeyPair, readTlsIdentity } from './tls.ts';
 
@@ -21,11 +23,19 @@ const CERTIFICATE_SETTINGS = [
   'coordinator.worker_ca_cert_file',
 ] as const;
 
+/** The Raft log, snapshots and connections to peers; the Raft port; and the port for health and metrics. */
+export const COORDINATOR_FILES: ServiceFiles = {
+  name: 'coordinator',
+  files: 64 + TRANSPORT_LIMITS.connectionsMax + SERVICE_CONNECTIONS_MAX,
+};
+
 export async function launchCoordinator(
   config: Config,
-  dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation },
+  dependencies: { store: Store; verifier: Prover; logger: Logger; log?: RaftNodeLocation; connectionsMax?: number },
 ): Promise<RunningService> {
   checkListeners(config);
+  const connectionsMax =
+    dependencies.connectionsMax ?? fitConnections([COORDINATOR_FILES], config, dependencies.logger);
   if (config.get('coordinator.private_network')) {
     dependencies.logger.warn(
       'coordinator.private_network is set: every host that can reach this coordinator is trusted',
@@ -41,6 +51,7 @@ export async function launchCoordinator(
   };
   const coordinator = await startCoordinator({
     ...config.settings,
+    connectionsMax,
     store: dependencies.store.scheduling,
     artifacts: dependencies.store.artifacts,
     verifier: dependencies.verifier,

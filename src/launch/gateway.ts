@@ -8,6 +8,7 @@ import { allowedThreads, TreeHasher } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 import { ANONYMOUS_OWNER } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
+import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { readTlsIdentity } from './tls.ts';
 
 export type { KeyProvider } from '../gateway/index.ts';
@@ -15,10 +16,14 @@ export type { KeyProvider } from '../gateway/index.ts';
 /** Threads with which a gateway hashes trees. The bound leaves CPUs for requests on a large machine. */
 const HASH_THREADS_MAX = 4;
 
+/** Webhook requests, and the pipes and files of validators. */
+export const GATEWAY_FILES: ServiceFiles = { name: 'gateway', files: 64 };
+
 export async function launchGateway(
   config: Config,
-  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'keyProvider'>,
+  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'keyProvider' | 'connectionsMax'>,
 ): Promise<RunningService> {
+  const connectionsMax = dependencies.connectionsMax ?? fitConnections([GATEWAY_FILES], config, dependencies.logger);
   const tls = readTlsIdentity(config);
   // The hasher starts threads on demand, so a failed start leaves nothing to close.
   const hasher = await TreeHasher.create({
@@ -27,6 +32,7 @@ export async function launchGateway(
   });
   const gateway = await startGateway({
     ...config.settings,
+    connectionsMax,
     'circuits.validation_memory_bytes_max': validationMemoryBytes(config),
     ...(tls ? { tls } : {}),
     tasks: dependencies.store.tasks,

@@ -46,7 +46,7 @@ import { credentialsOf } from './credentials.ts';
 import type { RunningService } from './lifecycle.ts';
 import { commonNameOf, readTlsIdentity } from './tls.ts';
 
-export { StartSteps } from '../worker/index.ts';
+export { StartSteps, THREAD_FILES } from '../worker/index.ts';
 
 /** Time allowed for the worker to stop after `worker.drain_timeout`. It covers the reports of the aborted tasks. */
 const CLOSE_MARGIN_MS = 15_000;

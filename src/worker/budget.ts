@@ -1,6 +1,13 @@
 /** Derives the worker's threads and its memory offer from the CPUs and memory that its container or machine provides. */
 import { availableParallelism, totalmem } from 'node:os';
-import { type ReadTextFile, readCgroupLimits, THREADS_MAX, tryReadFile, ZkraftError } from '../common/index.ts';
+import {
+  type ReadTextFile,
+  readCgroupLimits,
+  softLimit,
+  THREADS_MAX,
+  tryReadFile,
+  ZkraftError,
+} from '../common/index.ts';
 
 export interface Budget {
   /** Memory available to the process. */
@@ -10,6 +17,9 @@ export interface Budget {
   /** Number of threads, at least 1. */
   readonly concurrency: number;
 }
+
+/** Open files of a proving thread and of the thread that keeps its calculator's deadline, mostly for their event loops. */
+export const THREAD_FILES = 8;
 
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
@@ -127,9 +137,8 @@ export function requireAddressSpace(
  * error such as EAGAIN, so the limit must be named beforehand. The needs are generous estimates, and stop no worker.
  */
 export function limitWarnings(threads: number, offeredBytes: number, read: ReadTextFile = tryReadFile): string[] {
-  // A proving thread has a second thread that keeps its calculator's deadline, and several files for its event loop.
+  // A proving thread has a second thread that keeps its calculator's deadline.
   const threadsNeeded = 48 + 2 * threads;
-  const filesNeeded = 128 + 8 * threads;
   const rlimit = (name: string, unit: string, needed: number, flag: string, directive: string) => ({
     limit: softLimit(name, read),
     unit,
@@ -138,7 +147,7 @@ export function limitWarnings(threads: number, offeredBytes: number, read: ReadT
   });
   const limits = [
     rlimit('processes', 'processes and threads', threadsNeeded, '-u', 'LimitNPROC'),
-    rlimit('open files', 'open files', filesNeeded, '-n', 'LimitNOFILE'),
+    rlimit('open files', 'open files', 128 + THREAD_FILES * threads, '-n', 'LimitNOFILE'),
     rlimit('file size', 'bytes in a file', offeredBytes, '-f', 'LimitFSIZE'),
     rlimit('data size', 'bytes of data', offeredBytes + RESERVED_BYTES, '-d', 'LimitDATA'),
     rlimit('cpu time', 'seconds of CPU time', Number.POSITIVE_INFINITY, '-t', 'LimitCPU'),
@@ -155,10 +164,4 @@ export function limitWarnings(threads: number, offeredBytes: number, read: ReadT
       const remedy = Number.isFinite(needed) ? `raise the limit to ${needed} ${unit}` : 'remove the limit';
       return `the worker is limited to ${limit} ${unit}, which can make it fail or crash; ${remedy} (${where})`;
     });
-}
-
-/** Returns a limit of getrlimit(2) by its name in /proc, or Infinity if there is none. */
-function softLimit(name: string, read: ReadTextFile): number {
-  const [, limit] = new RegExp(`^Max ${name} +(\\d+)`, 'm').exec(read('/proc/self/limits') ?? '') ?? [];
-  return Number(limit ?? Number.POSITIVE_INFINITY);
 }

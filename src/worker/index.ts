@@ -6,6 +6,7 @@ export {
   readBudget,
   requireAddressSpace,
   requireMemory,
+  THREAD_FILES,
 } from './budget.ts';
 export { type Clock, systemClock } from './clock.ts';
 export { readCpuUse } from './cpu-use.ts';

@@ -73,6 +73,23 @@ it('an address gets half of the connections that other addresses leave [mutant:g
   assert.deepEqual([await served('127.0.0.2'), await served('127.0.0.3'), await served('127.0.0.4')], [4, 2, 1]);
 });
 
+it('when many addresses hold every connection, a new address replaces an idle one', async (t) => {
+  const small = createHttpServer({ logger: silentLogger, service: 'test', connectionsMax: 3 });
+  t.after(() => small.close());
+  const accepted: Socket[] = [];
+  small.server.on('connection', (socket) => accepted.push(socket));
+  const { port } = await listenHttp(small, { host: '127.0.0.1', port: 0 });
+  for (const localAddress of ['127.0.0.2', '127.0.0.2', '127.0.0.3', '127.0.0.4']) {
+    const socket = connect({ port, host: '127.0.0.1', localAddress }).on('error', () => {});
+    t.after(() => socket.destroy());
+    await once(small.server, 'connection');
+  }
+  assert.deepEqual(
+    accepted.map(({ destroyed }) => destroyed),
+    [true, false, false, false],
+  );
+});
+
 function testIdentity() {
   const dir = temporaryDirectory('test-tls');
   const { cert, key } = createTestCa(dir, 'test').issue('server');

@@ -1,5 +1,6 @@
 /** The coordinator's HTTP endpoints, worker authentication, request validation and artifact downloads. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { connect } from 'node:net';
 import { describe, mock, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,6 +12,7 @@ import { COORDINATOR_METRICS } from '../../src/coordinator/index.ts';
 import type { Prover } from '../../src/prover/index.ts';
 import { RAFT_METRICS } from '../../src/raft/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
+import { FakeWorker } from './fake-worker.ts';
 import { CoordinatorFixture, digestBytes } from './fixture.ts';
 import { coordinatorTest, proofs } from './fixture-tests.ts';
 
@@ -254,4 +256,23 @@ coordinatorTest(
     assert.match(response.toString('latin1'), /zkraft\.v1\.CoordinatorService/);
   },
   { 'coordinator.grpc_reflection': true },
+);
+
+coordinatorTest(
+  'without a worker CA, the worker token keeps a connection from being replaced',
+  async (fixture) => {
+    const { grpcPort } = fixture.coordinator;
+    const worker = new FakeWorker(grpcPort, 'w1', 'a-token-of-16-chars');
+    const stranger = new FakeWorker(grpcPort, 'w2', 'wrong');
+    fixture.workers.push(worker, stranger);
+    await worker.join(1);
+    await assert.rejects(stranger.register(), { code: 'unauthenticated' });
+    const idle = connect(grpcPort, '127.0.0.1').resume();
+    // The port has room for this connection only if it replaces the stranger's.
+    assert.ok(await Promise.race([once(idle, 'data'), once(idle, 'close').then(() => false)]));
+    idle.destroy();
+    await worker.heartbeat();
+    assert.equal(worker.streamEnd, undefined);
+  },
+  { connectionsMax: 2, 'worker.token': 'a-token-of-16-chars' },
 );

@@ -13,6 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ChannelCredentials, Client, Metadata, status } from '@grpc/grpc-js';
 import { encodeJoinToken, parseJoinToken, sha256Hex, type WorkerPool } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { UNAUTHENTICATED_MAX } from '../../src/common/rpc/connections.ts';
 import {
   CoordinatorServiceClient,
   CoordinatorServiceService,
@@ -23,7 +24,6 @@ import {
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
-import { UNAUTHENTICATED_MAX } from '../../src/coordinator/service/connections.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
 import { Connection } from '../../src/worker/connection.ts';
 import { describeFault } from '../../src/worker/connection-faults.ts';

@@ -10,19 +10,21 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { ERROR_TABLE, type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import {
+  Connections,
   ERROR_DETAIL_KEY,
   fromServiceError,
   RemoteError,
   SendReportsRequest,
   type TaskProof,
   toServiceError,
+  UNAUTHENTICATED_MAX,
+  UNAUTHENTICATED_MS,
   WORKER_KEY_HEADER,
 } from '../../src/common/rpc/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { type ArtifactCall, ArtifactSender } from '../../src/coordinator/service/artifact-sender.ts';
 import { requireCertificateName } from '../../src/coordinator/service/auth.ts';
 import { CallLimits } from '../../src/coordinator/service/call-limits.ts';
-import { Connections, UNAUTHENTICATED_MAX, UNAUTHENTICATED_MS } from '../../src/coordinator/service/connections.ts';
 import { WorkerServiceDefinition } from '../../src/coordinator/service/report-streams.ts';
 import {
   createWorkerService,
@@ -275,7 +277,7 @@ describe('limits on calls and connections', () => {
 
   it('a connection is closed after its lifetime, unless it has authenticated', (t) => {
     t.mock.timers.enable({ apis: ['setTimeout'] });
-    const connections = new Connections();
+    const connections = new Connections(Number.POSITIVE_INFINITY, silentLogger);
     const sockets = [1, 2].map(socketFrom);
     for (const socket of sockets) connections.add(socket);
     connections.authenticated({ remotePort: 2 }, 'w1', 1);
@@ -287,14 +289,29 @@ describe('limits on calls and connections', () => {
     assert.deepEqual(closedAfter(1), [true, false]);
   });
 
-  it('an unauthenticated connection beyond the limit closes only the oldest one', () => {
-    const connections = new Connections();
-    const sockets = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, (_, port) => socketFrom(port));
-    for (const socket of sockets) connections.add(socket);
-    assert.deepEqual(
-      sockets.flatMap(({ destroyed, remotePort }) => (destroyed ? [remotePort] : [])),
-      [0],
-    );
+  /** Adds a connection from each address, authenticates those from `known`, and returns the positions of the closed ones. */
+  function closedOf(total: number, addresses: readonly string[], known?: string): number[] {
+    const connections = new Connections(total, silentLogger);
+    const sockets = addresses.map((value, i) => Object.defineProperty(socketFrom(i), 'remoteAddress', { value }));
+    for (const socket of sockets) {
+      connections.add(socket);
+      if (socket.remoteAddress === known) connections.authenticated(socket);
+    }
+    const closed = sockets.flatMap(({ destroyed }, i) => (destroyed ? [i] : []));
     connections.closeUnauthenticated();
+    return closed;
+  }
+  const [A, B] = ['192.0.2.1', '192.0.2.2'];
+
+  it('an unauthenticated connection beyond the limit closes only the oldest one', () => {
+    assert.deepEqual(closedOf(Number.POSITIVE_INFINITY, Array(UNAUTHENTICATED_MAX + 1).fill(A)), [0]);
+  });
+
+  it('at the limit of the port, the address with the most unauthenticated connections loses one', () => {
+    assert.deepEqual(closedOf(3, [A, B, B, B, B]), [1, 2]);
+  });
+
+  it('authenticated connections count against the limit of the port, and are never replaced', () => {
+    assert.deepEqual(closedOf(3, [A, A, B, B, A, B], A), [2, 3, 5]);
   });
 });

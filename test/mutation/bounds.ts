@@ -779,7 +779,7 @@ const COORDINATOR_PER_WORKER: readonly Mutant[] = [
   {
     id: 'worker-connections-unbounded',
     description: 'A certificate can open any number of connections.',
-    edits: [{ file: 'src/coordinator/service/connections.ts', find: 'sockets.size > max', replace: 'false' }],
+    edits: [{ file: 'src/common/rpc/connections.ts', find: 'sockets.size > max', replace: 'false' }],
   },
   {
     id: 'worker-streams-unbounded',

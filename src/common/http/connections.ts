@@ -4,10 +4,8 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import { type Grant, SharedResource } from '../admission.ts';
 import type { Logger } from '../logging/index.ts';
-import { addressKey } from '../network.ts';
-
-/** Minimum interval between log warnings about closed connections. */
-const WARN_INTERVAL_MS = 10_000;
+import { throttledWarning } from '../logging/throttled-warning.ts';
+import { addressKey, largestOf } from '../network.ts';
 
 export interface ConnectionLimits {
   readonly total: number;
@@ -26,7 +24,8 @@ interface Connection {
 /**
  * Bounds the open connections. At the bound, a new connection replaces the oldest one of its address that is not in use,
  * or is closed if there is none. An idle connection costs an attacker almost nothing, so rejecting the new connection
- * would let one client exclude all others at its address.
+ * would let one client exclude all others at its address. An address without connections replaces one of the address that
+ * has the most.
  *
  * Returns a function that destroys all connections, including those in the TLS handshake, which Node's
  * `closeAllConnections` misses.
@@ -50,10 +49,11 @@ export function limitConnections(server: Server, limits: ConnectionLimits, logge
     const endpoints = endpointsOf(socket);
     const connections = open.get(address) ?? new Map<string, Connection>();
     if (!shares.hasRoom(address)) warn({ address, open: shares.used });
-    for (const [key, oldest] of connections) {
+    const replaceable = connections.size > 0 || shares.hasRoom(address) ? connections : largestOf(open.values());
+    for (const [key, oldest] of replaceable) {
       if (shares.hasRoom(address)) break;
       if (isInUse?.(oldest.socket)) continue;
-      connections.delete(key);
+      replaceable.delete(key);
       oldest.grant.release();
       oldest.socket.destroy();
     }
@@ -76,17 +76,6 @@ export function limitConnections(server: Server, limits: ConnectionLimits, logge
   });
   return () => {
     for (const connections of open.values()) for (const { socket } of connections.values()) socket.destroy();
-  };
-}
-
-function throttledWarning(logger: Logger, message: string): (fields: object) => void {
-  let closed = 0;
-  let lastWarningMs = Number.NEGATIVE_INFINITY;
-  return (fields) => {
-    closed += 1;
-    if (performance.now() - lastWarningMs < WARN_INTERVAL_MS) return;
-    lastWarningMs = performance.now();
-    logger.warn({ ...fields, closed }, message);
   };
 }
 

@@ -9,5 +9,6 @@ export {
   type Listening,
   listenHttp,
   parseJsonRequest,
+  SERVICE_CONNECTIONS_MAX,
   type TlsIdentity,
 } from './server.ts';

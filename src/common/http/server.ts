@@ -107,6 +107,9 @@ export interface TlsIdentity {
   readonly key: string;
 }
 
+/** Connections of a port that serves only health checks and metrics. */
+export const SERVICE_CONNECTIONS_MAX = 64;
+
 const REQUEST_ID = /^[A-Za-z0-9._-]{1,64}$/;
 /**
  * Maximum amount of a rejected request's body to read and discard, as a multiple of the body size limit. Reading the
@@ -139,7 +142,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   const endConnections = limitConnections(
     app.server,
     {
-      total: options.connectionsMax ?? 1_024,
+      total: options.connectionsMax ?? SERVICE_CONNECTIONS_MAX,
       isPerAddress: !options.trustProxy?.length,
       isInUse: options.isConnectionInUse,
     },

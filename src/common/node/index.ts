@@ -8,3 +8,4 @@ export * from './git-ignore.ts';
 export * from './outputs.ts';
 export * from './package.ts';
 export * from './processes.ts';
+export * from './rlimits.ts';

@@ -1,5 +1,6 @@
 /** Generated gRPC messages and stubs, and error conversion for gRPC. See ../README.md. */
 export * from './channel-sockets.ts';
+export * from './connections.ts';
 export * from './errors.ts';
 export * as raftAdmin from './gen/zkraft/raft/v1/admin.ts';
 export * as raftPeer from './gen/zkraft/raft/v1/raft.ts';

@@ -9,17 +9,22 @@ import { WORKER_KEY, WORKER_KEY_HEADER } from '../../common/rpc/index.ts';
 import { hasRole, ROLES, type SubjectFields } from '../../common/x509/index.ts';
 import type { CoordinatorState, Worker } from '../state/index.ts';
 
-/**
- * Returns a check that throws `unauthenticated` unless a call carries the worker token. If no token is configured, all
- * calls pass.
- */
-export function createWorkerAuth(workerToken: string | undefined): (metadata: Metadata) => void {
-  if (workerToken === undefined) return () => {};
+/** Returns a function that tells whether a call carries the worker token. If no token is configured, all calls do. */
+export function createTokenCheck(workerToken: string | undefined): (metadata: Metadata) => boolean {
+  if (workerToken === undefined) return () => true;
   // Compare digests, because timingSafeEqual requires inputs of equal length.
   const expected = sha256(workerToken);
   return (metadata) => {
     const token = bearerToken(metadata);
-    if (token !== undefined && timingSafeEqual(sha256(token), expected)) return;
+    return token !== undefined && timingSafeEqual(sha256(token), expected);
+  };
+}
+
+/** Like `createTokenCheck`, but the returned function throws `unauthenticated` for a call without the token. */
+export function createWorkerAuth(workerToken: string | undefined): (metadata: Metadata) => void {
+  const hasWorkerToken = createTokenCheck(workerToken);
+  return (metadata) => {
+    if (hasWorkerToken(metadata)) return;
     throw new ZkraftError('unauthenticated', 'the worker token is missing or incorrect', {
       field: 'authorization',
       remedy: 'set worker.token to the value that the coordinators use',

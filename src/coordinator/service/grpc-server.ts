@@ -1,14 +1,22 @@
 /** The coordinator's gRPC server, with the worker, join and health services and optional reflection. */
 
-import { lookup } from 'node:dns/promises';
-import { once } from 'node:events';
-import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { Server, ServerCredentials, type ServerInterceptor } from '@grpc/grpc-js';
+import {
+  type Metadata,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  type ServerInterceptor,
+} from '@grpc/grpc-js';
 import { HealthImplementation } from 'grpc-health-check';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
-import { type CoordinatorServiceServer, type JoinServiceServer, JoinServiceService } from '../../common/rpc/index.ts';
-import type { Connections } from './connections.ts';
+import {
+  ConnectionListener,
+  type Connections,
+  type CoordinatorServiceServer,
+  type JoinServiceServer,
+  JoinServiceService,
+} from '../../common/rpc/index.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
 
 /** PEM-encoded TLS credentials. If `clientCa` is set, clients must present a certificate signed by that CA. */
@@ -23,17 +31,14 @@ export interface GrpcServerOptions {
   readonly port: number;
   readonly service: CoordinatorServiceServer;
   readonly tls: GrpcTls | undefined;
+  readonly connections: Connections;
+  /** Sees every call, and tells `connections` which ones are authenticated. */
+  readonly interceptor: ServerInterceptor;
   /**
-   * The join service and the interceptor that sees every call. If this is set, the TLS handshake also succeeds for a
-   * client without a trusted certificate, and the interceptor rejects its calls if a certificate is required.
+   * The join service. If this is set, the TLS handshake also succeeds for a client without a trusted certificate, and the
+   * interceptor must reject its calls if a certificate is required.
    */
-  readonly joining:
-    | {
-        readonly service: JoinServiceServer;
-        readonly interceptor: ServerInterceptor;
-        readonly connections: Connections;
-      }
-    | undefined;
+  readonly joining: JoinServiceServer | undefined;
   readonly reflection: boolean;
   /** Maximum size of a received message, in bytes. */
   readonly receiveBytesMax: number;
@@ -50,7 +55,7 @@ export interface GrpcServer {
 const SERVICE = 'zkraft.v1.CoordinatorService';
 /** Maximum size of a sent message. In practice, the largest message is a 256 KiB artifact chunk. */
 const SEND_BYTES_MAX = 4 * 1024 * 1024;
-/** Time after which a connection without calls, such as that of a revoked worker, is closed if there is a worker CA. */
+/** Time after which a connection without calls, such as that of a revoked worker, is closed. */
 const IDLE_MS_MAX = 30_000;
 
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
@@ -63,17 +68,17 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     'grpc.keepalive_time_ms': 20_000,
     'grpc.keepalive_timeout_ms': 10_000,
     'grpc.keepalive_permit_without_calls': 1,
-    ...(joining && { interceptors: [joining.interceptor], 'grpc.max_connection_idle_ms': IDLE_MS_MAX }),
+    'grpc.max_connection_idle_ms': IDLE_MS_MAX,
+    interceptors: [options.interceptor],
   });
   server.addService(WorkerServiceDefinition, options.service);
-  if (joining !== undefined) server.addService(JoinServiceService, joining.service);
+  if (joining !== undefined) server.addService(JoinServiceService, joining);
   const health = new HealthImplementation({ '': 'NOT_SERVING', [SERVICE]: 'NOT_SERVING' });
   health.addToServer(server);
   if (options.reflection) await addReflection(server);
-  const credentials = credentialsOf(options);
-  const listener = joining && new ConnectionListener(server, credentials, joining.connections);
+  const listener = new ConnectionListener(server, credentialsOf(options), options.connections);
   const address = `${options.host.includes(':') ? `[${options.host}]` : options.host}:${options.port}`;
-  const port = await (listener?.listen(options) ?? bind(server, address, credentials)).catch((error) => {
+  const port = await listener.listen(options.host, options.port).catch((error) => {
     throw listenError(error, address);
   });
   return {
@@ -85,8 +90,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     },
     close: (graceMs) =>
       new Promise((resolve) => {
-        listener?.close();
-        joining?.connections.closeUnauthenticated();
+        listener.close();
         const timer = setTimeout(() => {
           server.forceShutdown();
           resolve();
@@ -98,6 +102,20 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
       }),
   };
 }
+
+/** Returns the interceptor of a port without a worker CA, on which the worker token authenticates a connection. */
+export const tokenInterceptor =
+  (connections: Connections, hasWorkerToken: (metadata: Metadata) => boolean): ServerInterceptor =>
+  (_method, call) =>
+    new ServerInterceptingCall(call, {
+      start: (next) =>
+        next({
+          onReceiveMetadata: (metadata, proceed) => {
+            if (hasWorkerToken(metadata)) connections.authenticated(call.getConnectionInfo());
+            proceed(metadata);
+          },
+        }),
+    });
 
 /**
  * Credentials that request a client certificate without requiring one, which `createSsl` cannot express. grpc-js puts a
@@ -119,50 +137,6 @@ function credentialsOf({ tls, joining }: GrpcServerOptions): ServerCredentials {
   const pair = { cert_chain: Buffer.from(tls.cert), private_key: Buffer.from(tls.key) };
   const clientCa = tls.clientCa === undefined ? null : Buffer.from(tls.clientCa);
   return ServerCredentials.createSsl(clientCa, [pair], clientCa !== null);
-}
-
-/** Accepts TCP connections for the server, because grpc-js does not expose the connections that it accepts itself. */
-class ConnectionListener {
-  readonly #listeners: Listener[] = [];
-  readonly #accept: (socket: Socket) => void;
-
-  constructor(server: Server, credentials: ServerCredentials, connections: Connections) {
-    const injector = server.createConnectionInjector(credentials);
-    this.#accept = (socket) => {
-      // The TLS socket that wraps this socket reports the errors.
-      socket.on('error', () => {});
-      connections.add(socket);
-      injector.injectConnection(socket);
-    };
-  }
-
-  /** Listens on every address of the host and returns the port. Like grpc-js, rejects only if no address can be bound. */
-  async listen({ host, port }: GrpcServerOptions): Promise<number> {
-    let boundPort: number | undefined;
-    let firstError: unknown;
-    for (const { address } of await lookup(host, { all: true })) {
-      const listener = createServer({ noDelay: true }, this.#accept);
-      try {
-        await once(listener.listen(boundPort ?? port, address), 'listening');
-        this.#listeners.push(listener);
-        boundPort = (listener.address() as AddressInfo).port;
-      } catch (error) {
-        firstError ??= error;
-      }
-    }
-    if (boundPort === undefined) throw firstError ?? new Error('the host has no address');
-    return boundPort;
-  }
-
-  close(): void {
-    for (const listener of this.#listeners) listener.close();
-  }
-}
-
-function bind(server: Server, address: string, credentials: ServerCredentials): Promise<number> {
-  return new Promise((resolve, reject) => {
-    server.bindAsync(address, credentials, (error, port) => (error === null ? resolve(port) : reject(error)));
-  });
 }
 
 function listenError(error: Error, address: string): ZkraftError {

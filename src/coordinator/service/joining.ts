@@ -22,6 +22,7 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import {
+  type Connections,
   type JoinRequest,
   type JoinResponse,
   type JoinServiceServer,
@@ -44,7 +45,6 @@ import {
 } from '../state/index.ts';
 import { bearerToken, certificateName, revokedError, type TlsAuthContext } from './auth.ts';
 import type { CallLimits } from './call-limits.ts';
-import { Connections } from './connections.ts';
 import { notLeaderError } from './requests.ts';
 import type { JoinedIdentity, WorkerCa } from './worker-ca.ts';
 
@@ -52,8 +52,8 @@ export interface JoiningOptions {
   readonly ca: WorkerCa;
   /** Whether callers other than joining workers need a client certificate. */
   readonly requiresCertificate: boolean;
-  /** Throws unless a call has the worker token. */
-  readonly authenticate: (metadata: Metadata) => void;
+  readonly hasWorkerToken: (metadata: Metadata) => boolean;
+  readonly connections: Connections;
   /** Returns this node's replica of the state, or undefined until the Raft log is open. */
   readonly replica: () => Replica | undefined;
   /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
@@ -69,7 +69,6 @@ const NAME_CHARS_MAX = 48;
 const RENEWAL_FRACTION = 1 / 3;
 
 export class Joining {
-  readonly connections = new Connections();
   readonly #options: JoiningOptions;
   /** The calls in progress of each identity that has a certificate. */
   readonly #calls = new Map<string, Set<ServerInterceptingCallInterface>>();
@@ -87,9 +86,9 @@ export class Joining {
 
   readonly interceptor: ServerInterceptor = ({ path }, call) => {
     let untrack = (): void => {};
-    const { limits } = this.#options;
-    const authenticated = (name: string, max = limits.max('connections', name)): void =>
-      this.connections.authenticated(call.getConnectionInfo(), name, max);
+    const { limits, connections, hasWorkerToken } = this.#options;
+    const authenticated = (name: string): void =>
+      connections.authenticated(call.getConnectionInfo(), name, limits.max('connections', name));
     const admit = async (metadata: Metadata): Promise<void> => {
       if (path === JoinServiceService.join.path) return await this.#checkSecret(metadata);
       const context = call.getAuthContext() as TlsAuthContext;
@@ -100,7 +99,7 @@ export class Joining {
         if (context.sslPeerCertificate !== undefined) {
           untrack = this.#track(certificateName(context), call);
           authenticated(certificateName(context));
-        } else if (this.#hasWorkerToken(metadata)) authenticated('', Number.POSITIVE_INFINITY);
+        } else if (hasWorkerToken(metadata)) connections.authenticated(call.getConnectionInfo());
         return;
       }
       // Track the call first, so that no revocation can fall between the check and the tracking.
@@ -125,15 +124,6 @@ export class Joining {
   onEvent(event: StateEvent): void {
     if (event.kind !== 'worker_revoked') return;
     for (const call of [...(this.#calls.get(event.workerId) ?? [])]) call.sendStatus(toServiceError(revokedError()));
-  }
-
-  #hasWorkerToken(metadata: Metadata): boolean {
-    try {
-      this.#options.authenticate(metadata);
-      return true;
-    } catch {
-      return false;
-    }
   }
 
   async #checkSecret(metadata: Metadata): Promise<void> {

@@ -26,6 +26,8 @@ const SETTINGS = [
   'search_path=zkraft,public',
   'shared_buffers=32MB',
   'max_wal_size=256MB',
+  // These files count against the limit of the whole process; see DATABASE_FILES in src/dev/network.ts.
+  'max_files_per_process=128',
   'log_min_messages=fatal',
   'log_error_verbosity=terse',
 ];

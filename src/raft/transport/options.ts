@@ -1,6 +1,8 @@
 /** Transport limits, their defaults, and metrics hooks. */
 
 export interface TransportLimits {
+  /** Maximum number of incoming connections. A peer needs one for messages, and one while it sends a snapshot. */
+  readonly connectionsMax: number;
   /** Maximum number of queued messages per peer. */
   readonly queueMessagesMax: number;
   /**
@@ -34,6 +36,7 @@ export interface TransportLimits {
 const MIB = 1024 * 1024;
 
 export const TRANSPORT_LIMITS: TransportLimits = {
+  connectionsMax: 128,
   queueMessagesMax: 4_096,
   queueBytesMax: 32 * MIB,
   frameBytes: MIB,

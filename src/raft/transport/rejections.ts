@@ -50,7 +50,7 @@ type FailureListener = (from: string, detail: string) => void;
 type HandshakeSocket = Pick<TLSSocket, 'authorizationError' | 'remoteAddress'> & { readonly _parent?: Socket };
 
 /**
- * Calls `onFailure` for failed TLS handshakes, which gRPC does not report. Call this function after `bindAsync`.
+ * Calls `onFailure` for failed TLS handshakes, which gRPC does not report. Call this function once the server listens.
  * Failures without a recognized TLS cause, such as port scans, are ignored.
  *
  * The function relies on a private field of the gRPC server and returns false if that field is missing. Invalid clients

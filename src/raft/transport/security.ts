@@ -111,10 +111,15 @@ export function authenticatedName(security: TransportSecurity, context: AuthCont
   );
 }
 
-/** With TLS, throws `forbidden` unless the client's certificate is an operator's or a coordinator's. */
-export function requireAdministrator(security: TransportSecurity, context: AuthContext): void {
+/** Returns whether the client's certificate is an operator's or a coordinator's. Without TLS, every client qualifies. */
+export function isAdministrator(security: TransportSecurity, context: AuthContext): boolean {
   const subject = context.sslPeerCertificate?.subject;
-  if (security.mode === 'insecure' || hasRole(subject, 'operator') || hasRole(subject, 'coordinator')) return;
+  return security.mode === 'insecure' || hasRole(subject, 'operator') || hasRole(subject, 'coordinator');
+}
+
+/** Throws `forbidden` unless `isAdministrator` holds. */
+export function requireAdministrator(security: TransportSecurity, context: AuthContext): void {
+  if (isAdministrator(security, context)) return;
   throw new ZkraftError('forbidden', lacksRole('the client certificate', 'operator'), { field: 'cert-file' });
 }
 

@@ -6,9 +6,9 @@
  * the Hello message of its open incoming stream, or else from the member list. A joining node can therefore respond to
  * the leader before receiving a member list.
  */
-import { Metadata, Server } from '@grpc/grpc-js';
+import { Metadata, Server, type ServerInterceptingCall } from '@grpc/grpc-js';
 import { type Logger, ZkraftError } from '../../common/index.ts';
-import { raftPeer } from '../../common/rpc/index.ts';
+import { ConnectionListener, Connections, raftPeer } from '../../common/rpc/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
 import type { Member } from '../membership/members.ts';
 import type { ConnectTransport, NodeTransport, PeerIdentity, PeerLink, Refusal, TransportHost } from '../node/ports.ts';
@@ -21,7 +21,13 @@ import { Link, type LinkTarget } from './link.ts';
 import type { TransportObserver } from './options.ts';
 import { SNAPSHOT_CHUNK_BYTES_MAX, TRANSPORT_LIMITS, type TransportLimits } from './options.ts';
 import { onTlsHandshakeFailure } from './rejections.ts';
-import { checkSecurity, serverCredentials, type TransportSecurity } from './security.ts';
+import {
+  type AuthContext,
+  checkSecurity,
+  isAdministrator,
+  serverCredentials,
+  type TransportSecurity,
+} from './security.ts';
 import { SnapshotSender } from './snapshots.ts';
 
 export interface GrpcTransportOptions {
@@ -62,6 +68,7 @@ class GrpcTransport implements NodeTransport {
   readonly #limits: TransportLimits;
   readonly #observer: TransportObserver;
   readonly #server: Server;
+  readonly #listener: ConnectionListener;
   readonly #incoming: IncomingStreams;
   readonly #snapshots: SnapshotSender;
   readonly #links = new Map<NodeId, Link>();
@@ -77,12 +84,21 @@ class GrpcTransport implements NodeTransport {
     const shared = { host, security, logger, limits: this.#limits, observer: this.#observer };
     this.#snapshots = new SnapshotSender(shared);
     this.#incoming = new IncomingStreams({ ...shared, onStreamChange: (nodeId) => this.#onStreamChange(nodeId) });
+    const connections = new Connections(this.#limits.connectionsMax, logger);
     this.#server = new Server({
       ...keepaliveOptions(this.#limits),
       'grpc.max_receive_message_length':
         Math.max(this.#limits.messageBytesMax, SNAPSHOT_CHUNK_BYTES_MAX) + FRAME_OVERHEAD_BYTES,
       'grpc.max_concurrent_streams': STREAMS_MAX,
+      interceptors: [
+        (_method, call) => {
+          const context = call.getAuthContext() as AuthContext;
+          if (isAdministrator(security, context)) connections.authenticated(call.getConnectionInfo());
+          return call as ServerInterceptingCall;
+        },
+      ],
     });
+    this.#listener = new ConnectionListener(this.#server, serverCredentials(security), connections);
     this.#server.addService(raftPeer.RaftPeerServiceService, this.#incoming.service);
     options.addServices?.(this.#server);
     if (security.mode === 'insecure') {
@@ -97,21 +113,18 @@ class GrpcTransport implements NodeTransport {
 
   async listen(): Promise<void> {
     const { listen, security, onListening } = this.#options;
-    const port = await new Promise<number>((resolve, reject) => {
-      this.#server.bindAsync(listen, serverCredentials(security), (error, bound) => {
-        if (error === null) return resolve(bound);
-        const field = 'coordinator.raft.raft_port';
-        reject(
-          /EADDRINUSE/.test(error.message)
-            ? new ZkraftError('port_in_use', `${listen} is in use`, {
-                field,
-                remedy: `stop the process that uses it or change ${field}`,
-              })
-            : new ZkraftError('config_invalid', `cannot listen on ${listen}: ${error.message}`, {
-                field,
-                cause: error,
-              }),
-        );
+    const colon = listen.lastIndexOf(':');
+    const host = listen.slice(0, colon).replace(/^\[(.*)\]$/, '$1');
+    const port = await this.#listener.listen(host, Number(listen.slice(colon + 1))).catch((error) => {
+      const field = 'coordinator.raft.raft_port';
+      if (error.code !== 'EADDRINUSE')
+        throw new ZkraftError('config_invalid', `cannot listen on ${listen}: ${error.message}`, {
+          field,
+          cause: error,
+        });
+      throw new ZkraftError('port_in_use', `${listen} is in use`, {
+        field,
+        remedy: `stop the process that uses it or change ${field}`,
       });
     });
     if (security.mode === 'mutual-tls') {
@@ -202,6 +215,7 @@ class GrpcTransport implements NodeTransport {
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
     await Promise.all([this.#snapshots.close(), this.#incoming.close()]);
+    this.#listener.close();
     await new Promise<void>((resolve) => {
       const timeout = setTimeout(() => {
         this.#server.forceShutdown();

@@ -227,3 +227,16 @@ describe('transport startup and shutdown', () => {
     assert.deepEqual([code, output.join('')], [0, 'closed']);
   });
 });
+
+it("idle connections on the Raft port replace one another, and not a peer's", async (t) => {
+  const security = certificates();
+  const b = await Peer.start(t, { name: 'b', nodeId: 2, security: security('b'), limits: { connectionsMax: 3 } });
+  const a = await Peer.start(t, { name: 'a', nodeId: 1, security: security('a') });
+  a.transport.setMembers([a.member, b.member]);
+  await eventually('a connects', () => a.connects.length === 1);
+  const idle = Array.from({ length: 10 }, () => connect(b.port, '127.0.0.1').on('error', () => {}));
+  await eventually('two remain', () => idle.filter(({ destroyed }) => !destroyed).length === 2);
+  a.transport.send(heartbeat(1, 2));
+  await eventually('b receives', () => b.received.length === 1);
+  assert.deepEqual([a.connects, a.disconnects], [['b'], []]);
+});

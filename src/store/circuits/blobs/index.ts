@@ -13,7 +13,7 @@ import type { Database } from '../../database.ts';
 import type { Objects, StoredObject } from './objects.ts';
 
 export { Objects } from './objects.ts';
-export { S3Bucket, type S3Options } from './s3.ts';
+export { S3_SOCKETS_MAX, S3Bucket, type S3Options } from './s3.ts';
 export { UploadStore } from './uploads.ts';
 
 /**

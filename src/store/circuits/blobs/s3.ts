@@ -21,7 +21,7 @@ export interface S3Options {
 const URL_LIFETIME_SECONDS = 300;
 const CONNECT_MS = 5_000;
 const IDLE_MS = 60_000;
-const SOCKETS_MAX = 256;
+export const S3_SOCKETS_MAX = 256;
 
 /** S3 error names which mean that an object, a multipart upload or one of its parts does not exist. */
 const MISSING = /^(NoSuchKey|NotFound|NoSuchUpload|InvalidPart)$/;
@@ -152,8 +152,8 @@ export class S3Bucket {
         requestHandler: {
           connectionTimeout: CONNECT_MS,
           socketTimeout: IDLE_MS,
-          httpAgent: { maxSockets: SOCKETS_MAX },
-          httpsAgent: { maxSockets: SOCKETS_MAX },
+          httpAgent: { maxSockets: S3_SOCKETS_MAX },
+          httpsAgent: { maxSockets: S3_SOCKETS_MAX },
         },
         // Without a logger, the SDK writes warnings to the console.
         logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
