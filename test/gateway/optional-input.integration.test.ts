@@ -101,7 +101,7 @@ test('null is removed from optional fields at any depth, and kept everywhere els
     [proveBody, { circuit_id: null, misspelt: null, constructor: null, metadata: { order: null } }],
     [proveBody, { input: { a: null, b: { priority: null } }, inputs: [{ a: null }], expected_public_signals: [null] }],
     [addBody, { sample_input: { a: null } }],
-  ] as const) {
+  ] as [object, object][]) {
     assert.deepEqual(await cleaned(schema, given), given);
   }
 });
