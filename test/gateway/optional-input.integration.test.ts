@@ -33,6 +33,7 @@ const cancelRoute = async (): Promise<string> =>
 
 test('a route that needs no body accepts an empty one with any content type', async () => {
   const cancel = await cancelRoute();
+  assert.equal((await send(cancel, FORM_TYPES[0], ['Content-Length: 0\r\n\r\n'])).status, 202);
   for (const type of TYPES) {
     for (const ending of EMPTY_ENDINGS) {
       const codes = [
@@ -41,7 +42,7 @@ test('a route that needs no body accepts an empty one with any content type', as
         // The body of this route is optional.
         (await send('POST /circuits/missing/suspend', type, ending)).json.code,
       ];
-      assert.deepEqual(codes, [202, 'tree_not_found', 'circuit_not_found'], JSON.stringify([type, ending]));
+      assert.deepEqual(codes, [200, 'tree_not_found', 'circuit_not_found'], JSON.stringify([type, ending]));
     }
   }
 });
