@@ -139,8 +139,8 @@ function credentialsOf({ tls, joining }: GrpcServerOptions): ServerCredentials {
   return ServerCredentials.createSsl(clientCa, [pair], clientCa !== null);
 }
 
-function listenError(error: Error, address: string): ZkraftError {
-  const inUse = /EADDRINUSE/.test(error.message);
+function listenError(error: NodeJS.ErrnoException, address: string): ZkraftError {
+  const inUse = error.code === 'EADDRINUSE';
   return new ZkraftError(
     inUse ? 'port_in_use' : 'config_invalid',
     inUse
