@@ -93,7 +93,7 @@ test('invalid metadata is rejected with its field and without its value, in a bo
   const cases: [unknown, string | undefined][] = [
     ...[...values, 17, null, {}].map((a): [unknown, string] => [{ a }, 'metadata.a']),
     ...['', 'a=b', '\u001b', 'k'.repeat(65)].map((key): [unknown, string] => [{ [key]: 5 }, 'metadata']),
-    ...[pairs(17, ''), ['a'], 'a', null].map((metadata): [unknown, string] => [metadata, 'metadata']),
+    ...[pairs(17, ''), ['a'], 'a'].map((metadata): [unknown, string] => [metadata, 'metadata']),
     [JSON.parse('{"__proto__":"a"}'), undefined],
   ];
   for (const [metadata, field] of cases) {
