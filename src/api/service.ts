@@ -16,6 +16,7 @@ export const problem = Type.Object(
         'no_master_key',
         'no_circuit_key',
         'circuit_suspended',
+        'circuit_file_damaged',
         'certificate_expiring',
         'certificate_expired',
         'clock_skew',

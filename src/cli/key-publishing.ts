@@ -10,7 +10,10 @@ export interface NetworkKeys {
   has(circuitId: string, version?: string): Promise<boolean>;
   /** Copies the network's default version to the local store, unless that store already has the circuit. */
   download(circuitId: string): Promise<void>;
-  /** Publishes the local keys, unless the network already has the circuit. Returns the network's default version. */
+  /**
+   * Publishes the local keys. If the network already has the circuit, only repairs damaged copies of the same files.
+   * Returns the network's default version.
+   */
   publish(circuitId: string, onProgress: (fraction: number, stage: string) => void): Promise<string>;
 }
 
@@ -38,6 +41,7 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
       (error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)),
     );
   };
+  const downloaded = new Set<string>();
   return {
     has: async (circuitId, version) => (await find(circuitId, version)) !== undefined,
     async download(circuitId) {
@@ -49,12 +53,17 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
         await local.blobs.write(file, read(name === 'wireNames' ? 'wire_names' : name));
       }
       await local.circuits.pin(circuitId, await local.blobs.put(bytes));
+      downloaded.add(circuitId);
     },
     async publish(circuitId, onProgress) {
       const published = await find(circuitId);
-      if (published !== undefined) return published;
       const circuit = await local.circuits.find(circuitId);
       invariant(circuit, `the keys of ${circuitId} must exist before they are published`);
+      if (published !== undefined) {
+        // A download has just shown that the network's files are intact.
+        const canRepair = !downloaded.has(circuitId) && (await find(circuitId, circuit.digest)) !== undefined;
+        if (!canRepair) return published;
+      }
       const pathOf = ({ digest }: { digest: string }) => local.blobs.pathOf?.(digest) as string;
       const files = Object.entries(circuit.manifest.files).map(([name, file]) => [name, pathOf(file)]);
       const { circuit_version } = await client.publishCircuit(

@@ -1074,6 +1074,7 @@ export interface Problem {
     | 'no_master_key'
     | 'no_circuit_key'
     | 'circuit_suspended'
+    | 'circuit_file_damaged'
     | 'certificate_expiring'
     | 'certificate_expired'
     | 'clock_skew'

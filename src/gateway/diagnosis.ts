@@ -95,6 +95,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     backendProblem(status, 'gpu_stopped'),
     exclusionProblem(status?.workers ?? []),
     facts.hasLeader && invitationProblem(facts),
+    damageProblem(facts),
     ...circuitProblems(facts, gateway),
     certificateProblem(known, gateway.nowMs),
     workerCertificateProblem(status?.workers ?? [], gateway.nowMs),
@@ -455,10 +456,36 @@ function masterKeyProblem(live: readonly ServiceFacts[], { keyError }: GatewayFa
   };
 }
 
+function damageProblem({ damagedFiles }: HealthFacts): Problem | undefined {
+  const [first] = damagedFiles;
+  if (first === undefined) return undefined;
+  const names = damagedFiles.map(
+    (one) => `the ${one.file} file of ${circuitText(one)} (version ${one.version.slice(0, 8)})`,
+  );
+  return {
+    code: 'circuit_file_damaged',
+    severity: 'warning',
+    summary: 'A stored circuit file is damaged',
+    detail: `The storage has lost or changed ${listOf(names)}. Tasks fail on workers that have not cached the file.`,
+    remedy: `Repeat the command that added that version of ${first.id}, with the original files and options${asOwner(first)}. Then requeue the failed tasks with zkraft admin tasks requeue --since TIME, and check the disks of PostgreSQL or the S3 bucket.`,
+    command: repairCommand(first),
+  };
+}
+
+function repairCommand({ id, owner, file, isDefault, isVerified }: HealthFacts['damagedFiles'][number]): string {
+  const stage = isDefault ? '' : ' --stage';
+  if (owner)
+    return `zkraft circuits add ${id} --zkey FILE --wasm FILE${isVerified ? ' --r1cs FILE --ptau FILE' : ''}${stage}`;
+  // A key rotation keeps the other files that zkraft setup published.
+  const isFromRotation = isVerified && ['zkey', 'vkey', 'manifest'].includes(file);
+  return isFromRotation
+    ? `zkraft circuits set-key ${id} --zkey FILE --ptau FILE${stage}`
+    : `zkraft setup --circuit ${id} --publish --data-dir DIR`;
+}
+
 function circuitProblems({ hasCircuit, circuits, treeShapes }: HealthFacts, gateway: GatewayFacts): Problem[] {
   const base = { code: 'no_circuit_key', severity: hasCircuit ? 'warning' : 'error' } as const;
   const allow = 'set circuits.allow_single_party_keys on the gateways if every verifier trusts that party';
-  const asOwner = ({ owner }: OwnedCircuit): string => owner && ` and an API key of the owner ${owner}`;
   const problems: Problem[] = [];
   const rejected = circuits.filter(({ isSingleParty }) => isSingleParty && !gateway.allowsSingleParty);
   if (rejected[0] !== undefined) {
@@ -595,6 +622,7 @@ const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
 const toleranceText = (count: number): string =>
   `${count > 0 ? plural(count, 'more coordinator') : 'No further coordinator'} can be lost.`;
 const circuitText = ({ id, owner }: OwnedCircuit): string => (owner ? `${id} of the owner ${owner}` : id);
+const asOwner = ({ owner }: OwnedCircuit): string => owner && ` and an API key of the owner ${owner}`;
 const nameOf = ({ role, name }: ServiceFacts): string => (name.startsWith(role) ? name : `${role} ${name}`);
 const sentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 

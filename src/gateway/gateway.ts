@@ -177,6 +177,13 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     };
     metrics.clockSkew.remove({});
     report().catch(() => {});
+    const maintenance = {
+      intervalMs: options.maintenanceIntervalMs,
+      clock,
+      signal: app.closing,
+      logger: options.logger,
+      metrics,
+    };
     void runMaintenance(
       {
         byAge: {
@@ -198,8 +205,19 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
         },
         others: { report, purge_trees: () => options.trees.purge() },
       },
-      { intervalMs: options.maintenanceIntervalMs, clock, signal: app.closing, logger: options.logger, metrics },
+      maintenance,
     );
+    const checkFile = async (): Promise<boolean> => {
+      const check = await options.uploads.checkSuspectBlob();
+      if (check?.isDamaged)
+        options.logger.error(
+          { digest: check.digest },
+          'a stored circuit file is damaged; zkraft status shows how to repair it',
+        );
+      return check !== undefined;
+    };
+    // Checking a large file takes minutes, which must not delay the other operations.
+    void runMaintenance({ byAge: {}, others: { check_files: checkFile } }, maintenance);
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {
     await close();

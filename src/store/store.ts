@@ -207,7 +207,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     trees: new TreeStore(database, treeWriter, keyring),
     keys: new ApiKeyStore(database),
     owners: new OwnerStore(database),
-    uploads: new UploadStore(database, objects),
+    uploads: new UploadStore(database, objects, blobs),
     notifications: {
       events: new EventStore(database, listener),
       webhooks: new WebhookStore(database, keyring),

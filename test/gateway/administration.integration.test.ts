@@ -11,7 +11,12 @@ import { parseJoinToken, sha256Hex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { launchGateway } from '../../src/launch/gateway.ts';
-import { type CircuitManifest, encodeManifest, openDirectoryArtifacts } from '../../src/prover/internal.ts';
+import {
+  type CircuitManifest,
+  encodeManifest,
+  openDirectoryArtifacts,
+  publishCircuit,
+} from '../../src/prover/internal.ts';
 import { DEFAULT_SCOPES, type Store, type WorkerRequest, type WorkerResponse } from '../../src/store/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
@@ -20,6 +25,7 @@ import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { sampleWorker } from '../support/store-samples.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { damageBlob } from '../support/uploads.ts';
 import { parseRaw, raw } from './support.ts';
 
 const CLUSTER_ID = 'cluster-1';
@@ -332,5 +338,22 @@ describe('zkraft setup --publish', () => {
     assert.equal((await operator.getCircuit('merkle-4')).circuit_version, circuit.digest);
     const downloaded = await openDirectoryArtifacts(join(root, 'second', 'artifacts'));
     for (const { digest } of Object.values(circuit.manifest.files)) assert.ok(await downloaded.blobs.has(digest));
+  });
+
+  test('publishing the same keys again repairs reported files, through the gateway and through the database', async () => {
+    const { local, circuit } = await localKeys('first');
+    const publishers = [
+      async () => assert.equal((await setUp('first')).code, 0),
+      () => publishCircuit(local, store.artifacts, 'merkle-4'),
+    ];
+    await publishers[0]?.();
+    const digests = [circuit, ...Object.values(circuit.manifest.files)].map(({ digest }) => digest);
+    // The database makes the files permanent, so the gateway gets a second turn.
+    for (const publish of [...publishers, ...publishers]) {
+      for (const digest of digests) await damageBlob(pg, digest);
+      await store.artifacts.circuits.suspectFiles(circuit.digest);
+      await publish();
+      for (const digest of digests) await store.artifacts.blobs.get(digest);
+    }
   });
 });

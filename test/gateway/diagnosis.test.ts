@@ -28,7 +28,14 @@ function problemsOf(
   const all = {
     ...{ nowMs: 0, allowsSingleParty: true, keyProvider: undefined, keyError: undefined },
     ...{ awaitsStandby: false },
-    ...{ hasLeader: true, capacity: ['merkle'], hasCircuit: true, circuits: [MERKLE], treeShapes: [] },
+    ...{
+      hasLeader: true,
+      capacity: ['merkle'],
+      hasCircuit: true,
+      circuits: [MERKLE],
+      treeShapes: [],
+      damagedFiles: [],
+    },
     services: [...NAMES, 'g'].map((name) => ({
       role: name === 'g' ? ('gateway' as const) : ('coordinator' as const),
       ...{ name, address: `${name}:9090`, isLeader: name === 'a', certificates: [], ageMs: 0, skewMs: 0 },
@@ -61,6 +68,11 @@ const backend = (problem: 'test_failed' | 'gpu_stopped') => ({
   published: { backend_problems: [{ worker_id: 'w9', problem }] },
 });
 const AGE = { id: 'age', owner: 'acme' };
+const damaged = (fields: Partial<HealthFacts['damagedFiles'][number]>) => ({
+  damagedFiles: [
+    { id: 'merkle-4', owner: '', file: 'zkey', version: 'ab', isDefault: true, isVerified: false, ...fields },
+  ],
+});
 const DELAYED = { task_id: 't', worker_id: 'w0', ms: 61_000 };
 const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', worker_id: 'w0' };
 const unserved = { capacity: [], workers: [] };
@@ -177,6 +189,13 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     /key of the owner acme.*resume age$/,
     { hasCircuit: false, circuits: [{ ...MERKLE, ...AGE, isSuspended: true }] },
   ],
+  [
+    'warning circuit_file_damaged',
+    /zkey file of age.*key of the owner acme.*add age --zkey FILE --wasm FILE$/,
+    damaged(AGE),
+  ],
+  ['warning circuit_file_damaged', /setup --circuit merkle-4 --publish/, damaged({ file: 'wasm', isVerified: true })],
+  ['warning circuit_file_damaged', /set-key merkle-4 .* --stage$/, damaged({ isVerified: true, isDefault: false })],
   ['error no_majority', /No leader has used.*another cluster/, { hasLeader: false, status: null, capacity: [] }],
   ['warning coordinator_unreachable', /cannot reach b\..*Check the Raft port/, { inactive: 'b' }],
   ['error no_worker', /zkraft worker --worker-coordinator-address a:9090$/, unserved],

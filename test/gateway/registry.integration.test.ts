@@ -39,7 +39,7 @@ import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts'
 import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { upload } from '../support/uploads.ts';
+import { damageBlob, upload } from '../support/uploads.ts';
 import { assertError, gatewayOn, type JsonResponse } from './support.ts';
 
 const fileOf = (bytes: Uint8Array) => ({ digest: sha256Hex(bytes), bytes: bytes.length });
@@ -212,6 +212,14 @@ const expireLeases = () =>
 const lease = async () => (await store.artifacts.registrations.lease(HOUR_MS)) ?? assert.fail('nothing to lease');
 const failTask = (id: string) =>
   database.query(`UPDATE tasks SET status = 'failed', error_code = 'internal' WHERE id = $1`, [id]);
+const reportFailure = (taskId: string, code = 'artifact_corrupt') =>
+  database.query(
+    `INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, code, request_id)
+     SELECT $1, 1, count(*) + 1, 'retried', now(), 1, $2, 'r' FROM task_events`,
+    [taskId, code],
+  );
+const damagedFiles = async () =>
+  (await store.monitoring.healthFacts(true, true)).damagedFiles.map(({ id, file }) => `${id} ${file}`);
 const auditOf = async (target: string) =>
   (await auditRows(connectionString, { target })).map(({ action }) => action.replace('circuit.', ''));
 
@@ -290,6 +298,49 @@ describe('validation of registrations', () => {
     await database.query('DELETE FROM uploads');
     assert.equal(await alice.add('c'), version);
     assert.equal(validate.mock.callCount(), 2);
+  });
+
+  test('after a report, an identical registration repairs any file of the version, before or after the check', async () => {
+    alice = alice.via(await start());
+    const files = { zkey: randomUUID(), wasm: randomUUID() };
+    const version = await alice.add('c', files);
+    const { manifest } = (await store.artifacts.circuits.findVersion(alice.owner, 'c')) ?? assert.fail();
+    const digests = { manifest: { digest: version }, ...manifest.files };
+    for (const isChecked of [false, true]) {
+      for (const [name, { digest }] of Object.entries(digests)) {
+        await damageBlob(database, digest);
+        await reportFailure((await alice.prove('c')).json.task_id);
+        await database.query(`UPDATE blob_objects SET checked_at = '-infinity'`);
+        while (isChecked && (await store.uploads.checkSuspectBlob()));
+        assert.deepEqual(await damagedFiles(), isChecked ? [`c ${name}`] : []);
+        assert.equal(await alice.add('c', files), version);
+        await store.artifacts.blobs.get(digest);
+        assert.deepEqual(await damagedFiles(), []);
+      }
+    }
+    assert.equal((await alice.register('c', files)).json.status, 'ready');
+  });
+
+  test('a gateway checks the files of a version only after an attempt could not obtain them', async () => {
+    const zkey = randomUUID();
+    await alice.via(await start({ maintenanceIntervalMs: 10 })).add('c', { zkey });
+    await damageBlob(database, sha256Hex(zkey));
+    const { task_id: id } = (await alice.prove('c')).json;
+    await reportFailure(id, 'prover_crashed');
+    assert.equal(await store.artifacts.blobs.needsRepair?.(sha256Hex(zkey)), false);
+    await reportFailure(id, 'download_failed');
+    await until(async () => (await damagedFiles()).includes('c zkey'));
+    await alice.add('c', { zkey });
+  });
+
+  test('a key rotation that meets a damaged r1cs file lets the next registration repair it', async () => {
+    alice = alice.via(await start());
+    const r1cs = randomUUID();
+    await alice.add('c', { r1cs });
+    await damageBlob(database, sha256Hex(r1cs));
+    assert.equal((await alice.outcome(await alice.setKey('c', 'new'))).code, 'artifact_corrupt');
+    await alice.add('c', { r1cs });
+    await alice.version(await alice.setKey('c', 'new'));
   });
 
   test("another gateway takes over an expired lease and removes the crashed gateway's files", async () => {

@@ -8,8 +8,9 @@ import { buffer } from 'node:stream/consumers';
 import { after, before, describe, type TestContext, test } from 'node:test';
 import { Client } from 'pg';
 import { createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
-import { fromHex, sha256Hex, type ZkraftError } from '../../src/common/index.ts';
+import { fromHex, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
+import { verifyBlob } from '../../src/prover/internal.ts';
 import { Objects } from '../../src/store/circuits/blobs/index.ts';
 import { type S3Options, UPLOAD_PART_BYTES } from '../../src/store/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';
@@ -19,7 +20,7 @@ import { listeningSockets } from '../support/open-ports.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { S3_SKIP, startS3, type TestS3 } from '../support/s3.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { upload } from '../support/uploads.ts';
+import { damageBlob, upload } from '../support/uploads.ts';
 import { type JsonResponse, testGateway } from './support.ts';
 
 const dir = temporaryDirectory('test-uploads');
@@ -66,6 +67,14 @@ async function open(t: TestContext, s3?: S3Options, url?: string) {
         content.length,
       ]);
     },
+    /** Marks the file of alice's circuit as a failed attempt does. */
+    report: () => database.query('UPDATE circuit_files SET is_suspect = true'),
+    blobObject: async () =>
+      (
+        await database.query('SELECT o.* FROM blobs JOIN blob_objects o ON id = object_id WHERE digest = $1', [
+          fromHex(digest),
+        ])
+      ).rows[0],
     async cleanUpAfter(hours: number) {
       await database.query(`UPDATE uploads SET used_at = used_at - $1 * interval '1 hour'`, [hours]);
       while (await uploads.removeUnused());
@@ -202,8 +211,131 @@ function commonTests(s3: () => S3Options | undefined): void {
   });
 }
 
+function repairTests(s3: () => TestS3 | undefined): void {
+  /** Opens a store in which alice has uploaded and registered `content`. */
+  async function registered(t: TestContext) {
+    const opened = await open(t, s3()?.options);
+    await opened.add('alice');
+    await opened.register();
+    const damage = async () => {
+      const { s3_key: key } = await opened.blobObject();
+      if (key === null) return damageBlob(opened.database, digest);
+      await s3()?.client.putObject({ Bucket: s3()?.options.bucket, Key: key, Body: Buffer.alloc(file.bytes) });
+    };
+    const makeCheckDue = () =>
+      opened.database.query(`UPDATE blob_objects SET checked_at = now() - interval '6 minutes'`);
+    return { ...opened, damage, makeCheckDue };
+  }
+
+  test('after a report, an upload by any owner replaces a damaged file, before or after the check', async (t) => {
+    const { add, damage, report, uploads, blobs, makeCheckDue, cleanUpAfter, count } = await registered(t);
+    for (const isChecked of [true, false]) {
+      for (const owner of ['alice', isChecked ? 'bob' : 'carol']) {
+        await damage();
+        await report();
+        await makeCheckDue();
+        if (isChecked) assert.deepEqual(await uploads.checkSuspectBlob(), { digest, isDamaged: true });
+        await add(owner);
+        await verifyBlob(blobs, file);
+        assert.equal(await blobs.needsRepair?.(digest), false);
+      }
+    }
+    await cleanUpAfter(25);
+    // The file and the manifest remain.
+    assert.equal(await count('blob_objects'), 2);
+    await verifyBlob(blobs, file);
+  });
+
+  test('false reports cause one check in each interval, and change no object', async (t) => {
+    const { add, report, uploads, blobObject, makeCheckDue, connectionString } = await registered(t);
+    const second = await open(t, s3()?.options, connectionString);
+    const { id } = await blobObject();
+    assert.equal(await uploads.checkSuspectBlob(), undefined);
+    await report();
+    const checks = await Promise.all([uploads.checkSuspectBlob(), second.uploads.checkSuspectBlob()]);
+    assert.deepEqual(checks.filter(Boolean), [{ digest, isDamaged: false }]);
+    await add('bob');
+    assert.equal((await blobObject()).id, id);
+    await report();
+    assert.equal(await uploads.checkSuspectBlob(), undefined);
+    await makeCheckDue();
+    assert.deepEqual(await uploads.checkSuspectBlob(), { digest, isDamaged: false });
+  });
+
+  test('a check that meets an outage records nothing, and is repeated', async (t) => {
+    const { report, uploads, blobObject, makeCheckDue } = await registered(t);
+    await report();
+    t.mock.method(Objects.prototype, 'read').mock.mockImplementationOnce(async function* () {
+      yield content.subarray(0, 9);
+      throw new ZkraftError('storage_unavailable', 'the connection was reset');
+    });
+    await assert.rejects(uploads.checkSuspectBlob(), { code: 'storage_unavailable' });
+    assert.equal((await blobObject()).is_damaged, false);
+    await makeCheckDue();
+    assert.deepEqual(await uploads.checkSuspectBlob(), { digest, isDamaged: false });
+  });
+
+  test('a check and a download that began before a repair do not suffer from it or undo it', async (t) => {
+    const { add, damage, report, uploads, blobs, cleanUpAfter } = await registered(t);
+    const { read } = Objects.prototype;
+    const { mock } = t.mock.method(Objects.prototype, 'read');
+    const repairDuringNextRead = () =>
+      mock.mockImplementationOnce(async function* (this: Objects, object) {
+        yield content.subarray(0, 9);
+        await add('alice');
+        await cleanUpAfter(0);
+        yield* read.call(this, object, 9);
+      });
+    await damage();
+    await report();
+    repairDuringNextRead();
+    await uploads.checkSuspectBlob();
+    assert.equal(await blobs.needsRepair?.(digest), false);
+    await report();
+    repairDuringNextRead();
+    await verifyBlob(blobs, file);
+  });
+
+  test("uploads do not reveal another owner's report, or who had the file first [mutant:report-visible-to-others]", async (t) => {
+    const { add, register, report, uploads, blobObject } = await open(t, s3()?.options);
+    const first = await add('bob');
+    await add('alice');
+    await register();
+    await report();
+    assert.deepEqual((await uploads.start('bob', file, Infinity)).missingParts, []);
+    // The quota has room for only one copy.
+    assert.deepEqual((await uploads.start('alice', file, 1.5 * file.bytes)).missingParts, [0]);
+    const { mock } = t.mock.method(Objects.prototype, 'read');
+    assert.equal((await blobObject()).id, first);
+    const second = await add('alice');
+    assert.deepEqual(
+      mock.calls.map((call) => call.arguments[0].id),
+      [second],
+    );
+  });
+
+  test('a commit that finds its earlier upload damaged lets the next upload replace the blob', async (t) => {
+    const { add, damage, blobs } = await registered(t);
+    await damage();
+    await assert.rejects(add('alice'), { code: 'upload_digest_mismatch' });
+    await add('alice');
+    await verifyBlob(blobs, file);
+  });
+
+  test('a permanent blob that a read found damaged is repaired by an upload, and stays in PostgreSQL', async (t) => {
+    const { add, blobs, database, blobObject } = await open(t, s3()?.options);
+    await blobs.put(content);
+    await damageBlob(database, digest);
+    await assert.rejects(blobs.get(digest), { code: 'artifact_corrupt' });
+    await add('alice');
+    await verifyBlob(blobs, file);
+    assert.equal((await blobObject()).s3_key, null);
+  });
+}
+
 describe('uploads to PostgreSQL', () => {
   commonTests(() => undefined);
+  repairTests(() => undefined);
 
   test('the gateway rejects invalid parts and conflicting file sizes, and lets only the owner delete an upload', async (t) => {
     const { call } = await (await open(t)).serve();
@@ -281,6 +413,21 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
   after(() => s3?.stop());
 
   commonTests(() => s3.options);
+  repairTests(() => s3);
+
+  test('a check finds that an object has disappeared, and a later check that it has been restored', async (t) => {
+    const { add, register, report, uploads, blobs, blobObject, database } = await open(t, s3.options);
+    await add('alice');
+    await register();
+    const object = { Bucket: s3.options.bucket, Key: (await blobObject()).s3_key };
+    await s3.client.deleteObject(object);
+    await report();
+    assert.deepEqual(await uploads.checkSuspectBlob(), { digest, isDamaged: true });
+    await s3.client.putObject({ ...object, Body: content });
+    await database.query(`UPDATE blob_objects SET checked_at = '-infinity'`);
+    await uploads.checkSuspectBlob();
+    assert.equal(await blobs.needsRepair?.(digest), false);
+  });
 
   test('the S3 test server listens only on loopback', { skip: process.platform !== 'linux' }, () => {
     const hosts = listeningSockets(s3.pid)?.map((address) => address.split(':')[0]);

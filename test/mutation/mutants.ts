@@ -737,6 +737,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    id: 'report-visible-to-others',
+    description: "An owner's upload shows that a task of another owner has failed on the same file.",
+    edits: [
+      {
+        file: 'src/store/circuits/blobs/uploads.ts',
+        find: "needsRepair('u.digest', '$2')",
+        replace: "needsRepair('u.digest', '$2, reported.owner')",
+      },
+    ],
+  },
+  {
     id: 'group-crosses-owners',
     description: 'Tasks of different owners share proving work.',
     edits: [{ file: 'src/store/tasks/inputs.ts', find: "'task group', owner,", replace: "'task group'," }],

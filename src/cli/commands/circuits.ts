@@ -12,6 +12,7 @@ import {
   plural,
   setupLabel,
   sha256Hex,
+  systemCodeOf,
   ZkraftError,
 } from '../../common/index.ts';
 import {
@@ -192,7 +193,7 @@ async function addSource(
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
   await client.checkRegistration({ circuit_id: id, files: {} }, { signal });
-  const { parseR1cs } = await import('../../prover/internal.ts');
+  const { parseR1cs, verifyChunks } = await import('../../prover/internal.ts');
 
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
   try {
@@ -229,12 +230,22 @@ async function addSource(
           'to change its calculator, names, sample input or time limit, also pass that key with --zkey FILE --ptau FILE';
         throw new ZkraftError('already_set_up', message, { field: 'circom', remedy });
       }
-      terminal.warn(`${id} already has this source and a key that is not a development key, so nothing was changed`);
+      terminal.warn(
+        `${id} already has this source and a key that is not a development key, so nothing was changed. To repair a damaged file, also pass that key with --zkey FILE --ptau FILE`,
+      );
       return printSummary(terminal, current);
     }
     if (same) {
       terminal.note(`The constraints are unchanged; keeping the key of version ${same.circuit_version}`);
-      await writeFile(files.zkey, client.circuitFile(id, 'zkey', same.circuit_version, { signal }));
+      const key = client.circuitFile(id, 'zkey', same.circuit_version, { signal });
+      await writeFile(files.zkey, verifyChunks(same.files.zkey, key)).catch((cause: unknown) => {
+        if (systemCodeOf(cause) !== 'artifact_corrupt') throw cause;
+        const remedy = `repeat the command with --zkey FILE if you have a copy of that key. Otherwise, run zkraft circuits rm ${id} and repeat the command, which generates a key that existing verifiers reject`;
+        throw new ZkraftError('artifact_corrupt', `the network's copy of the key of ${id} is damaged`, {
+          cause,
+          remedy,
+        });
+      });
     } else {
       await build.generateKeys(compiled.r1cs);
     }

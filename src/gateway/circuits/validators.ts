@@ -202,7 +202,12 @@ export class Validators {
       };
       for (const [name, file] of Object.entries({ ...(wasm && { wasm }), r1cs })) {
         paths[name] = join(directory, name);
-        await this.#resume(attempt, directory, () => saveBlob(source, file, join(directory, name), signal));
+        await this.#resume(attempt, directory, () => saveBlob(source, file, join(directory, name), signal)).catch(
+          async (error) => {
+            if (ZkraftError.from(error).code === 'artifact_corrupt') await artifacts.circuits.suspectFiles(base.digest);
+            throw error;
+          },
+        );
       }
     }
     invariant(paths.zkey, 'every registration has a zkey file');

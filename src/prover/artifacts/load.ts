@@ -171,8 +171,8 @@ export async function circuitFromFiles(options: CircuitFromFilesOptions): Promis
 
 /**
  * Copies a circuit's files from the store `from` to the store `to`, and pins the circuit ID in `to`. Blobs that `to`
- * already has are skipped; the others are checked against their digests. If `to` already pins this ID, copies nothing
- * and returns the circuit that is pinned there. Rejects with `circuit_not_found` if neither store has the circuit.
+ * already has are skipped, unless they need repair; the others are checked against their digests. If `to` already pins
+ * this ID, only repairs, and returns the circuit that is pinned there. Rejects with `circuit_not_found` if neither store has the circuit.
  */
 export async function publishCircuit(
   from: ArtifactStore,
@@ -180,15 +180,17 @@ export async function publishCircuit(
   circuitId: string,
 ): Promise<PinnedCircuit> {
   const existing = await to.circuits.find(circuitId);
-  if (existing) return existing;
+  if (existing && !to.blobs.needsRepair) return existing;
   const pinned = await from.circuits.find(circuitId);
-  if (!pinned) throw noKeys(circuitId);
+  if (!pinned) return existing ?? Promise.reject(noKeys(circuitId));
   const { r1cs, ...files } = pinned.manifest.files;
   // Copy the r1cs file only if `from` has it. Proving does not need this file, and workers do not store it.
   const hasR1cs = r1cs !== undefined && (await from.blobs.has(r1cs.digest));
   const manifest = { digest: pinned.digest, bytes: await from.blobs.size(pinned.digest) };
   for (const file of [...Object.values(files), ...(hasR1cs ? [r1cs] : []), manifest]) {
-    if (!(await to.blobs.has(file.digest))) await to.blobs.write(file, from.blobs.read(file.digest));
+    const isMissing = !existing && !(await to.blobs.has(file.digest));
+    if (isMissing || (await to.blobs.needsRepair?.(file.digest)))
+      await to.blobs.write(file, from.blobs.read(file.digest));
   }
   return to.circuits.pin(circuitId, pinned.digest);
 }

@@ -110,6 +110,8 @@ export interface BlobStore {
   read(digest: string, offset?: number, owner?: string): AsyncIterable<Uint8Array>;
   /** Reads the entire blob. Rejects with `artifact_corrupt` if it does not match its digest. */
   get(digest: string): Promise<Uint8Array>;
+  /** @internal Returns whether the stored copy is or may be damaged, in which case `write` replaces it. */
+  needsRepair?(digest: string): Promise<boolean>;
   /** Returns a short-lived URL if the blob is in S3. The URL grants access to the blob and must not be logged. */
   downloadUrl?(digest: string): Promise<string | undefined>;
   /** Returns the path of the blob if the store keeps it in a local file. */

@@ -167,6 +167,16 @@ export interface ServiceFacts extends ServiceReport {
 }
 
 /** The input of the gateway's diagnosis. */
+/** A file of a circuit version whose stored copy does not match its digest, or is missing. */
+interface DamagedFile extends OwnedCircuit {
+  /** The file's name in the manifest, or `manifest`. */
+  readonly file: string;
+  readonly version: string;
+  readonly isDefault: boolean;
+  /** Whether the version's key was verified against a powers-of-tau file. */
+  readonly isVerified: boolean;
+}
+
 export interface HealthFacts {
   readonly hasLeader: boolean;
   /** The `capacityKey` of each pool and task kind that has an eligible worker. */
@@ -178,6 +188,8 @@ export interface HealthFacts {
   readonly hasCircuit: boolean;
   /** The built-in circuits, and up to 100 registered ones that accept no tasks. */
   readonly circuits: readonly (OwnedCircuit & { readonly isSingleParty: boolean; readonly isSuspended: boolean })[];
+  /** Up to 100 files, with those of default versions first. Empty without `withDetail`. */
+  readonly damagedFiles: readonly DamagedFile[];
   /** The leader's last status, however old. */
   readonly status: PublishedStatus | null;
   /** The stored trees that only a built-in circuit can prove. Empty without `withDetail`. */
@@ -390,6 +402,14 @@ const DEFAULT_VERSIONS = `SELECT circuit_id AS id, owner, ${IS_SINGLE_PARTY} AS 
 const IS_USABLE = `suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})`;
 
 /** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
+const DAMAGED_FILES = `
+SELECT circuit_id AS id, v.owner, encode(v.digest, 'hex') AS version, is_default AS "isDefault",
+  manifest ->> 'setupCheck' = 'verified' AS "isVerified",
+  coalesce((SELECT min(key) FROM jsonb_each(manifest -> 'files') WHERE value ->> 'digest' = encode(b.digest, 'hex')), 'manifest') AS file
+FROM blob_objects o JOIN blobs b ON b.object_id = o.id JOIN circuit_files f ON f.blob_digest = b.digest
+  JOIN circuit_versions v ON v.digest = f.version_digest
+WHERE $1 AND is_damaged AND retired_at IS NULL ORDER BY is_default DESC, v.owner, circuit_id, file LIMIT 100`;
+
 const HEALTH_FACTS = `
 WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${IS_USABLE} ORDER BY owner, circuit_id LIMIT 1)
 SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SERVICES},
@@ -400,6 +420,7 @@ SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SE
   ${arrayOf(`${DEFAULT_VERSIONS} AND owner = '' UNION ALL (
     ${DEFAULT_VERSIONS} AND owner > '' AND ($1 OR NOT EXISTS (TABLE usable)) AND NOT (${IS_USABLE}) ORDER BY 2, 1 LIMIT 100
   ) ORDER BY 2, 1`)} AS circuits,
+  ${arrayOf(DAMAGED_FILES)} AS "damagedFiles",
   ${arrayOf(`SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE $1 LIMIT 10000) AS trees
     WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
       AND owner NOT IN (SELECT owner FROM circuit_versions WHERE is_default) ORDER BY 1, 2`)} AS "treeShapes"`;

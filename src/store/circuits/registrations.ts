@@ -12,6 +12,7 @@ import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
+import { needsRepair } from './blobs/damage.ts';
 import {
   audit,
   type CircuitName,
@@ -124,7 +125,7 @@ export class RegistrationStore {
 
   /**
    * Queues a registration, or returns an identical unfinished one. If an identical validation has already produced a
-   * version that is not retired, and none of the version's files has been uploaded again, applies the request to that
+   * version that is not retired, and none of the version's files has been uploaded again or needs repair, applies the request to that
    * version and returns a ready registration. `admit` runs only if a new validation is needed. Can reject with
    * `circuit_limit_exceeded`, or with `circuit_suspended` if the request would make a suspended version the default.
    */
@@ -152,12 +153,13 @@ export class RegistrationStore {
         values,
       );
       if (queued) return registrationOf(queued);
-      // Do not reuse a version if the actor has an uncommitted upload of one of the version's files. A new validation
-      // commits that upload, which restores the file if it has disappeared from S3.
+      // Do not reuse a version if the actor has an uncommitted upload of one of the version's files, or if a file needs
+      // repair. A new validation commits the uploads, and stores the manifest and the verification key again.
       const [validated] = await run(
         `SELECT digest FROM circuit_versions v WHERE ${isSame} AND retired_at IS NULL AND NOT EXISTS (
            SELECT FROM circuit_files f JOIN uploads u ON u.digest = f.blob_digest
-           WHERE f.version_digest = v.digest AND u.owner = $4 AND u.blob_digest IS NULL)`,
+           WHERE f.version_digest = v.digest AND u.owner = $4 AND u.blob_digest IS NULL)
+         AND NOT EXISTS (SELECT FROM circuit_files f WHERE f.version_digest = v.digest AND ${needsRepair('f.blob_digest', '$1')})`,
         values.slice(0, 4),
       );
       if (!validated) return undefined;

@@ -200,6 +200,12 @@ export class CircuitStore implements CircuitRegistry {
     return new Map(versions.map((version) => [version.digest, version]));
   }
 
+  /** Marks the files of a version as suspect, so that a gateway checks them and a new upload replaces them. */
+  async suspectFiles(digest: string): Promise<void> {
+    const text = 'UPDATE circuit_files SET is_suspect = true WHERE version_digest = $1';
+    await this.#database.query('reporting a damaged file', text, [fromHex(digest)]);
+  }
+
   /** Suspends one version on behalf of the coordinator. */
   async suspendVersion(digest: string, reason: string): Promise<void> {
     const version = (await this.byDigests([digest])).get(digest);

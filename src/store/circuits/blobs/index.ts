@@ -9,7 +9,8 @@ import {
   uniformChunks,
   verifyChunks,
 } from '../../../prover/internal.ts';
-import type { Database } from '../../database.ts';
+import type { Database, Run } from '../../database.ts';
+import { needsRepair, recordCheck, showsDamage } from './damage.ts';
 import type { Objects, StoredObject } from './objects.ts';
 
 export { Objects } from './objects.ts';
@@ -18,11 +19,13 @@ export { UploadStore } from './uploads.ts';
 
 /**
  * Reads blobs from PostgreSQL or S3. `put` and `write` always store a blob permanently in PostgreSQL, even if an upload
- * has placed the same content in S3, so that manifests and verification keys never depend on S3.
+ * has placed the same content in S3, so that manifests and verification keys never depend on S3. They replace
+ * a permanent copy only if it is damaged or suspect.
  */
 export class PgBlobStore implements BlobStore {
   readonly #database: Database;
   readonly #objects: Objects;
+  readonly #run: Run = (text, values) => this.#database.query('checking a blob', text, values);
 
   constructor(database: Database, objects: Objects) {
     this.#database = database;
@@ -41,7 +44,7 @@ export class PgBlobStore implements BlobStore {
     const [created] = await this.#database.query(
       'storing a blob',
       `INSERT INTO blob_objects (id, bytes, keep_until) SELECT $1, $2, now() + interval '1 day'
-       WHERE NOT EXISTS (SELECT FROM blobs WHERE digest = $3 AND permanent) RETURNING id`,
+       WHERE NOT EXISTS (SELECT FROM blobs WHERE digest = $3 AND permanent) OR ${needsRepair('$3')} RETURNING id`,
       [id, file.bytes, digest],
     );
     if (!created) return;
@@ -49,9 +52,14 @@ export class PgBlobStore implements BlobStore {
     await this.#database.query(
       'storing a blob',
       `INSERT INTO blobs (digest, object_id, permanent) VALUES ($1, $2, true)
-       ON CONFLICT (digest) DO UPDATE SET object_id = $2, permanent = true WHERE NOT blobs.permanent`,
+       ON CONFLICT (digest) DO UPDATE SET object_id = $2, permanent = true WHERE NOT blobs.permanent OR ${needsRepair('$1')}`,
       [digest, id],
     );
+    await recordCheck(this.#run, id, false);
+  }
+
+  async needsRepair(digest: string): Promise<boolean> {
+    return (await this.#run(`SELECT WHERE ${needsRepair('$1')}`, [fromHex(digest)])).length > 0;
   }
 
   async has(digest: string): Promise<boolean> {
@@ -71,12 +79,26 @@ export class PgBlobStore implements BlobStore {
         { field: 'offset' },
       );
     }
-    yield* this.#objects.read(object, offset, owner);
+    let at = offset;
+    try {
+      for await (const chunk of this.#objects.read(object, offset, owner)) {
+        at += chunk.length;
+        yield chunk;
+      }
+    } catch (error) {
+      // A repair may have replaced the object, after which cleanup deletes it.
+      const isReplaced = showsDamage(error) && (await this.#require(digest)).id !== object.id;
+      if (!isReplaced) throw error;
+      yield* this.read(digest, at, owner);
+    }
   }
 
   async get(digest: string): Promise<Uint8Array> {
     const object = await this.#require(digest);
-    return collectChunks({ digest, bytes: object.bytes }, this.#objects.read(object));
+    return collectChunks({ digest, bytes: object.bytes }, this.#objects.read(object)).catch(async (error) => {
+      if (showsDamage(error)) await recordCheck(this.#run, object.id, true);
+      throw error;
+    });
   }
 
   async downloadUrl(digest: string): Promise<string | undefined> {

@@ -6,11 +6,19 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { formatBytes, fromHex, systemCodeOf, ZkraftError } from '../../../common/index.ts';
-import { type ByteChunks, CHUNK_BYTES, type ManifestFile, saveBlob, verifyBlob } from '../../../prover/internal.ts';
+import {
+  type BlobStore,
+  type ByteChunks,
+  CHUNK_BYTES,
+  type ManifestFile,
+  saveBlob,
+  verifyBlob,
+} from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { isDiskFull } from '../../pg-errors.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
+import { type BlobCheck, checkSuspectBlob, needsRepair, recordCheck, showsDamage } from './damage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
 
 /** The default and largest size of an upload's parts. */
@@ -37,6 +45,9 @@ const REMOVE_STEPS_MAX = 8;
 const COUNT = `SELECT count(*)::int AS uploads FROM (
   SELECT id FROM uploads WHERE owner = $1 UNION SELECT id FROM blob_objects WHERE uploader = $1 AND NOT is_blob) AS objects`;
 
+/** An object that a repair makes unused counts against no quota. The repair then needs no room, and shows in nobody's usage. */
+const RELEASE_QUOTA = 'UPDATE blob_objects SET uploader = NULL WHERE id = $1';
+
 interface UploadObject extends StoredObject {
   readonly isVerified: boolean;
   readonly partBytes: number;
@@ -49,11 +60,13 @@ interface UploadObject extends StoredObject {
 export class UploadStore {
   readonly #database: Database;
   readonly #objects: Objects;
+  readonly #blobs: Pick<BlobStore, 'write'>;
   readonly #run: Run = (text, values) => this.#database.query('accessing an upload', text, values);
 
-  constructor(database: Database, objects: Objects) {
+  constructor(database: Database, objects: Objects, blobs: Pick<BlobStore, 'write'>) {
     this.#database = database;
     this.#objects = objects;
+    this.#blobs = blobs;
   }
 
   /**
@@ -74,7 +87,7 @@ export class UploadStore {
       await this.#discard(earlier.id);
       await this.#removeObject(earlier.id);
     }
-    if (earlier?.isVerified && (await this.#objects.isLost(earlier))) await this.#discard(earlier.id);
+    if (earlier?.isVerified) await this.#discardForRepair(owner, earlier);
     const upload = await this.#database.transaction('starting an upload', (run) =>
       this.#findOrCreate(run, owner, file, partBytes, ownerBytesMax),
     );
@@ -209,28 +222,44 @@ export class UploadStore {
       // could otherwise replace an upload by other content with the same digest, and the earlier copy would pass the check.
       else await saveBlob(source, { digest, bytes }, join(directory, id), signal);
     } catch (error) {
-      const code = systemCodeOf(error);
-      if (code !== 'artifact_corrupt' && code !== 'artifact_not_found') throw error;
-      if (!(await this.#discard(id)) || code === 'artifact_not_found') throw notFound(digest);
+      if (!showsDamage(error)) throw error;
+      // An earlier commit may have made this object the blob.
+      await recordCheck(this.#run, id, true);
+      if (!(await this.#discard(id)) || systemCodeOf(error) === 'artifact_not_found') throw notFound(digest);
       throw new ZkraftError(
         'upload_digest_mismatch',
         `the uploaded content does not have the SHA-256 digest ${digest} and was discarded`,
         { remedy: 'upload the file again' },
       );
     }
-    // Keep the object of an existing blob, which may have readers, unless that object has disappeared from S3.
-    const existing = await this.#objects.ofBlob(fromHex(digest));
-    const lostId = existing && (await this.#objects.isLost(existing)) ? existing.id : null;
+    // Keep the object of an existing blob, unless it is damaged, suspect or has disappeared from S3. Never read it here,
+    // because the duration would show that another owner has the file.
+    const [row] = await this.#run(
+      `SELECT o.*, permanent, ${needsRepair('$1')} AS needs_repair
+       FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = $1`,
+      [fromHex(digest)],
+    );
+    const isLost = await this.#objects.isLost(row ? objectOf(row) : upload);
+    const replacedId = row && (isLost || row.needs_repair) ? row.id : null;
+    // A permanent blob must stay in PostgreSQL, so it gets a copy of the upload.
+    if (replacedId && row?.permanent) await this.#blobs.write({ digest, bytes }, this.#objects.read(upload, 0, owner));
     await this.#database.transaction('committing an upload', async (run) => {
       if (!(await touch(run, owner, 'id', id))) throw notFound(digest);
       await run(
         `INSERT INTO blobs (digest, object_id) VALUES ($1, $2)
-         ON CONFLICT (digest) DO UPDATE SET object_id = $2 WHERE blobs.object_id = $3`,
-        [fromHex(digest), id, lostId],
+         ON CONFLICT (digest) DO UPDATE SET object_id = $2 WHERE blobs.object_id = $3 AND NOT blobs.permanent`,
+        [fromHex(digest), id, replacedId],
       );
+      await run(`${RELEASE_QUOTA} AND NOT is_blob`, [replacedId]);
+      await recordCheck(run, id, false);
       await run('UPDATE uploads SET blob_digest = digest WHERE id = $1', [id]);
     });
     return id;
+  }
+
+  /** See `checkSuspectBlob` in src/store/circuits/blobs/damage.ts. */
+  checkSuspectBlob(): Promise<BlobCheck | undefined> {
+    return checkSuspectBlob(this.#database.runner('checking a blob'), this.#objects);
   }
 
   /** Deletes some expired uploads and unreferenced blobs. Returns whether more may remain. */
@@ -269,6 +298,21 @@ export class UploadStore {
     const stored = new Set(rows.map(({ part }) => part));
     const missing = [...Array(partCountOf(upload)).keys()].filter((part) => !stored.has(part));
     return { missing, etags: rows.map(({ etag }) => etag) };
+  }
+
+  /**
+   * Deletes a verified upload if the owner must send the file again. The decision ignores whether the upload's object is
+   * the blob, because that shows whether another owner had the file first.
+   */
+  async #discardForRepair(owner: string, upload: StoredObject): Promise<void> {
+    const [inDoubt] = await this.#run(
+      `SELECT FROM uploads u JOIN blob_objects o USING (id)
+       WHERE id = $1 AND (o.is_damaged OR ${needsRepair('u.digest', '$2')})`,
+      [upload.id, owner],
+    );
+    if (!inDoubt && !(await this.#objects.isLost(upload))) return;
+    await this.#run(RELEASE_QUOTA, [upload.id]);
+    await this.#discard(upload.id);
   }
 
   /** Deletes an upload and returns whether it existed. */

@@ -24,8 +24,12 @@ CREATE TABLE blob_objects (
   -- Cleanup skips the object until this time, even if no blob or upload refers to it.
   keep_until timestamptz NOT NULL DEFAULT '-infinity',
   -- Whether a blob refers to the object. A trigger maintains it, so that quotas and cleanup need not read those objects.
-  is_blob boolean NOT NULL DEFAULT false
+  is_blob boolean NOT NULL DEFAULT false,
+  -- The start of the last check that followed a report, and whether the content was found not to match its digest.
+  checked_at timestamptz NOT NULL DEFAULT '-infinity',
+  is_damaged boolean NOT NULL DEFAULT false
 );
+CREATE INDEX blob_objects_damaged_idx ON blob_objects (id) WHERE is_damaged;
 CREATE INDEX blob_objects_uploader_idx ON blob_objects (uploader) WHERE NOT is_blob;
 
 CREATE TABLE blobs (
@@ -142,8 +146,11 @@ CREATE TABLE circuit_files (
   -- The version's owner and the blob's size, for the storage quota. NULL if the blob was permanent when it was added.
   owner text,
   bytes bigint,
+  -- Whether a file of the version could not be used, and this blob has not been found intact or replaced since then.
+  is_suspect boolean NOT NULL DEFAULT false,
   PRIMARY KEY (version_digest, blob_digest)
 );
+CREATE INDEX circuit_files_suspect_idx ON circuit_files (blob_digest) WHERE is_suspect;
 CREATE INDEX circuit_files_owner_idx ON circuit_files (owner, blob_digest, bytes) WHERE owner IS NOT NULL;
 CREATE INDEX circuit_files_blob_digest_idx ON circuit_files (blob_digest);
 
@@ -161,13 +168,14 @@ END $$;
 CREATE CONSTRAINT TRIGGER blobs_check_size AFTER INSERT OR UPDATE ON blobs
   FOR EACH ROW WHEN (NEW.permanent) EXECUTE FUNCTION zkraft_check_blob_size();
 
--- A permanent blob is immutable.
+-- A permanent blob keeps its digest and stays permanent. A repair can replace its object.
 CREATE FUNCTION zkraft_reject_blob_update() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   RAISE EXCEPTION 'a permanent blob cannot change'
     USING ERRCODE = 'check_violation', CONSTRAINT = 'blobs_immutable_check';
 END $$;
-CREATE TRIGGER blobs_reject_update BEFORE UPDATE ON blobs FOR EACH ROW WHEN (OLD.permanent) EXECUTE FUNCTION zkraft_reject_blob_update();
+CREATE TRIGGER blobs_reject_update BEFORE UPDATE ON blobs FOR EACH ROW
+  WHEN (OLD.permanent AND (NOT NEW.permanent OR NEW.digest <> OLD.digest)) EXECUTE FUNCTION zkraft_reject_blob_update();
 
 -- Batches and tasks. content_hash, group_key and body_hash are keyed hashes that also cover the owner.
 
@@ -420,6 +428,19 @@ BEGIN
 END $$;
 CREATE TRIGGER task_events_preempted AFTER INSERT ON task_events FOR EACH ROW
   WHEN (NEW.kind = 'preempted') EXECUTE FUNCTION zkraft_forget_preemption();
+
+-- Marks the files of a version as suspect when an attempt could not obtain them. A gateway then checks them, with
+-- `checkSuspectBlob` in src/store/circuits/blobs/damage.ts. The projection must not wait, so locked rows are skipped.
+CREATE FUNCTION zkraft_suspect_files() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  UPDATE circuit_files SET is_suspect = true WHERE (version_digest, blob_digest) IN (
+    SELECT version_digest, blob_digest FROM circuit_files
+    WHERE version_digest = (SELECT circuit_digest FROM tasks WHERE id = NEW.task_id) AND NOT is_suspect
+    FOR NO KEY UPDATE SKIP LOCKED);
+  RETURN NULL;
+END $$;
+CREATE TRIGGER task_events_suspect_files AFTER INSERT ON task_events FOR EACH ROW
+  WHEN (NEW.code IN ('artifact_corrupt', 'artifact_not_found', 'download_failed')) EXECUTE FUNCTION zkraft_suspect_files();
 
 -- An owner's idempotency key identifies one task or batch. body_hash detects reuse with a different request.
 CREATE TABLE idempotency_keys (

@@ -1,0 +1,77 @@
+/**
+ * Tracks the blobs whose stored copy is or may be damaged. See "Repairing a damaged file" in docs/design/circuits.md.
+ *
+ * A file becomes suspect through `zkraft_suspect_files` in src/store/migrations/sql/0003_initial_schema.up.sql, and a
+ * check finds its object intact or damaged. Neither mark deletes an object or stops its readers. A mark only lets the
+ * next verified copy of the file replace the object.
+ */
+import { systemCodeOf, toHex } from '../../../common/index.ts';
+import { verifyBlob } from '../../../prover/internal.ts';
+import { ago } from '../../clock.ts';
+import type { Run } from '../../database.ts';
+import { type Objects, objectOf } from './objects.ts';
+
+/**
+ * The time between two checks of an object is `minMs` plus its size at `bytesPerMs`. It limits the cost of false reports,
+ * and keeps other gateways from repeating a check that is in progress.
+ */
+const CHECK_INTERVAL = { minMs: 300_000, bytesPerMs: 1_000 };
+
+const CLAIM_CHECK = `
+UPDATE blob_objects claimed SET checked_at = now() FROM blobs WHERE object_id = claimed.id AND claimed.id = (
+  SELECT o.id FROM blobs b JOIN blob_objects o ON o.id = b.object_id
+  WHERE b.digest IN (SELECT blob_digest FROM circuit_files WHERE is_suspect)
+    AND o.checked_at NOT BETWEEN ${ago(`(${CHECK_INTERVAL.minMs} + o.bytes / ${CHECK_INTERVAL.bytesPerMs})`)} AND clock_timestamp()
+  ORDER BY o.checked_at, o.bytes LIMIT 1 FOR NO KEY UPDATE OF o SKIP LOCKED)
+RETURNING claimed.*, digest`;
+
+/**
+ * Builds the condition that a blob is damaged or suspect. The arguments are SQL expressions. If an owner can observe the
+ * result, pass `owner`, so that reports about other owners' circuits do not count.
+ */
+export const needsRepair = (digest: string, owner?: string): string => `(
+  EXISTS (SELECT FROM blobs stored JOIN blob_objects ON id = object_id WHERE stored.digest = ${digest} AND is_damaged)
+  OR EXISTS (SELECT FROM circuit_files suspect JOIN circuit_versions reported ON reported.digest = version_digest
+             WHERE suspect.blob_digest = ${digest} AND is_suspect ${owner ? `AND reported.owner IN (${owner}, '')` : ''}))`;
+
+/** Returns whether an error of reading an object is about its content, and not about an outage or a setting. */
+export function showsDamage(error: unknown): boolean {
+  const code = systemCodeOf(error);
+  return code === 'artifact_corrupt' || code === 'artifact_not_found';
+}
+
+/**
+ * Records the result of reading an entire object. It affects no blob if another object has replaced this one. A damaged
+ * file stays suspect, so that a later check notices if an operator has restored the object.
+ */
+export async function recordCheck(run: Run, objectId: string, isDamaged: boolean): Promise<void> {
+  await run(
+    `WITH files AS (
+       UPDATE circuit_files SET is_suspect = $2
+       WHERE blob_digest = (SELECT digest FROM blobs WHERE object_id = $1) AND is_suspect <> $2)
+     UPDATE blob_objects SET is_damaged = $2 WHERE id = $1 AND is_damaged <> $2`,
+    [objectId, isDamaged],
+  );
+}
+
+export interface BlobCheck {
+  readonly digest: string;
+  readonly isDamaged: boolean;
+}
+
+/** Checks one suspect blob, or returns undefined if no check is due. If the object cannot be read, rejects and records nothing. */
+export async function checkSuspectBlob(run: Run, objects: Objects): Promise<BlobCheck | undefined> {
+  const [row] = await run(CLAIM_CHECK, []);
+  if (!row) return undefined;
+  const object = objectOf(row);
+  const digest = toHex(row.digest);
+  let isDamaged = false;
+  try {
+    await verifyBlob({ read: () => objects.read(object) }, { digest, bytes: object.bytes });
+  } catch (error) {
+    if (!showsDamage(error)) throw error;
+    isDamaged = true;
+  }
+  await recordCheck(run, object.id, isDamaged);
+  return { digest, isDamaged };
+}
