@@ -346,8 +346,8 @@ export interface CircuitClient {
   checkRegistration(planned: PlannedRegistration, options?: CallOptions): Promise<RegistrationLimits>;
   /**
    * Publishes the first keys of a built-in circuit: the manifest that `zkraft setup` wrote, and every file that it lists,
-   * under any names. Returns the circuit's default version, which differs if the network already had keys. Requires the
-   * `admin` and `access` scopes.
+   * under any names. Returns the circuit's default version, which differs if the network already had keys. Publishing
+   * the same files again repairs damaged copies of them. Requires the `admin` and `access` scopes.
    */
   publishCircuit(
     keys: {

@@ -467,7 +467,7 @@ function damageProblem({ damagedFiles }: HealthFacts): Problem | undefined {
     severity: 'warning',
     summary: 'A stored circuit file is damaged',
     detail: `The storage has lost or changed ${listOf(names)}. Tasks fail on workers that have not cached the file.`,
-    remedy: `Repeat the command that added that version of ${first.id}, with the original files and options${asOwner(first)}. Then requeue the failed tasks with zkraft admin tasks requeue --since TIME, and check the disks of PostgreSQL or the S3 bucket.`,
+    remedy: `Repeat the command that added that version of ${first.id}, with its original options and files${asOwner(first)}. Then requeue the failed tasks with zkraft admin tasks requeue --since TIME, and check the disks of PostgreSQL or the S3 bucket.`,
     command: repairCommand(first),
   };
 }

@@ -1,12 +1,15 @@
 /** Tests `zkraft circuits add --circom` and the signal names of its circuit on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { createServer, request as httpRequest } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Circuit, Client } from '../../src/client/node.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { compile } from '../prover/witness/compilers.ts';
-import type { DevProcess } from '../support/cli.ts';
+import { callCli, type DevProcess } from '../support/cli.ts';
 import { scaled } from '../support/scale.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject, writeSource } from './circom-project.ts';
 import { devNetwork } from './dev-network.ts';
@@ -156,6 +159,22 @@ describe('a circuit that is registered from its source', () => {
     const named = await client.getCircuit('bare');
     assert.deepEqual([named.inputs, named.verification_key_id], [first.inputs, bare.verification_key_id]);
     assert.match(named.public_signals.join(), /^(tag|label),limit$/);
+  });
+
+  it('circuits add --circom does not register a damaged download of the key that it keeps', async (t) => {
+    const proxy = createServer((request, response) => {
+      if (request.url?.includes('/files/zkey')) return void response.end('damaged');
+      const { method, headers } = request;
+      const forward = httpRequest(`${network.gatewayUrl}${request.url}`, { method, headers }, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode as number, answer.headers)),
+      );
+      request.pipe(forward);
+    }).listen(0, '127.0.0.1');
+    await once(proxy, 'listening');
+    t.after(() => proxy.close());
+    const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const { stderr } = await callCli([...ADD.split(' '), '--url', url], {}, dir);
+    assert.match(stderr, /--zkey FILE.*circuits rm tag.*\[artifact_corrupt\]/s);
   });
 
   it('circuits add --from takes the directory of setup --circom, and names the flags for any other', async () => {
