@@ -6,7 +6,15 @@ import { createReadStream, existsSync } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { calldataToJson, fileHead, isLockEntry, plural, systemCodeOf, toCalldata, ZkraftError } from '../common/index.ts';
+import {
+  calldataToJson,
+  fileHead,
+  isLockEntry,
+  plural,
+  systemCodeOf,
+  toCalldata,
+  ZkraftError,
+} from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
 import { readJson } from './inputs.ts';
 
