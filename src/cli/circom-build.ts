@@ -1,9 +1,10 @@
 /** Compiles a circom file and generates development keys, for `setup --circom` and `circuits add --circom`. */
-import { copyFile, mkdir, mkdtemp, open, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import {
   checkOutputs,
+  fileChunks,
   fileDigest,
   hasDigest,
   plural,
@@ -11,9 +12,10 @@ import {
   sha256Hex,
   UNRECOGNIZED_PTAU,
   UNRECOGNIZED_PTAU_RISK,
+  writeOutputs,
   ZkraftError,
 } from '../common/index.ts';
-import { writeJson, writeOut } from './inputs.ts';
+import { jsonText, makeOutDirectory } from './inputs.ts';
 import { stringOption, usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Terminal } from './terminal.ts';
@@ -103,7 +105,7 @@ export class CircomBuild {
     }
     const { terminal, signal } = this.#context;
     const { compileCircuit } = await import('../prover/internal.ts');
-    await writeOut(this.#directory, (directory) => mkdir(directory, { recursive: true }).then(() => {}));
+    await makeOutDirectory(this.#directory);
     const simplification = ([0, 1] as const).find((level) => args[`O${level}`]) ?? 2;
     terminal.note(`Compiling ${file} with --O${simplification}`);
     const main = template === undefined ? undefined : { template, publicInputs: publicInputNames(args) };
@@ -130,14 +132,20 @@ export class CircomBuild {
         `the compiler gave ${plural(warnings.length, 'warning')}${shown}. A prover can choose the value of an unconstrained signal. Constrain it with <== or ===, or write _ <== NAME if it is unused on purpose`,
       );
     }
+    const isSameR1cs = hasDigest([sha256Hex(r1cs)], signal);
+    const isSameWasm = hasDigest([sha256Hex(wasm)], signal);
+    const isSameSym = hasDigest([await fileDigest(options.symPath, signal)], signal);
     await checkOutputs(this.#directory, {
-      'circuit.r1cs': (path) => hasDigest([sha256Hex(r1cs)], signal)(path),
-      'circuit.wasm': (path) => hasDigest([sha256Hex(wasm)], signal)(path),
-      'circuit.sym': async (path) => hasDigest([await fileDigest(options.symPath, signal)], signal)(path),
+      'circuit.r1cs': isSameR1cs,
+      'circuit.wasm': isSameWasm,
+      'circuit.sym': isSameSym,
     });
-    await writeOut(this.files.sym, (path) => copyFile(options.symPath, path));
-    await writeOut(this.files.r1cs, (path) => writeFile(path, r1cs));
-    await writeOut(this.files.wasm, (path) => writeFile(path, wasm));
+    await using sym = await open(options.symPath);
+    await writeOutputs(
+      { path: this.files.sym, isEarlier: isSameSym, content: fileChunks(sym) },
+      { path: this.files.r1cs, isEarlier: isSameR1cs, content: r1cs },
+      { path: this.files.wasm, isEarlier: isSameWasm, content: wasm },
+    );
     return { r1cs, wasm };
   }
 
@@ -164,7 +172,9 @@ export class CircomBuild {
       signal,
       onProgress: ({ stage, done, total }) => progress.update(total && done / total, stage),
     }).finally(progress.stop);
-    await writeOut(this.files.verification_key, (path) => writeJson(path, verificationKey));
-    await writeOut(this.files.zkey, (path) => writeFile(path, zkey));
+    await writeOutputs(
+      { path: this.files.verification_key, content: jsonText(verificationKey) },
+      { path: this.files.zkey, content: zkey },
+    );
   }
 }

@@ -25,7 +25,7 @@ function describeEstimate({ seconds, gain }: FoldingEstimate): string {
 /** Implements `setup --fold`. */
 export async function foldFile({ zkey, r1cs, out }: FoldFiles, context: KeyContext): Promise<void> {
   const { terminal, threads } = context;
-  await checkNewKey(out);
+  await checkNewKey(out, context);
   const { estimateFolding, foldKey, openFile } = await loadProver();
   const plain = { zkey: await plainPath(zkey, 'zkey', context), r1cs: await plainPath(r1cs, 'r1cs', context) };
   // Report a missing key before the estimate.

@@ -1,24 +1,29 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
 
-import { createReadStream, fstatSync, type Stats } from 'node:fs';
-import { constants, open, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { createReadStream, fstatSync } from 'node:fs';
+import { constants, open, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import {
+  checkOutput,
   checkRowLength,
   describeJsonError,
+  diskFailure,
   type ErrorCode,
-  fileHead,
   hashLeaf,
   hasWrongChecksum,
+  makeDirectory,
+  type Output,
   POSEIDON_INPUTS_MAX,
   parseElement,
   SPARSE_DEPTH_MAX,
   sha256Hex,
   THREADS_MAX,
+  writeOutputs,
   ZkraftError,
 } from '../common/index.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
+import type { Terminal } from './terminal.ts';
 
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
@@ -183,74 +188,47 @@ export function parseIndex(text: string, flag: string): number {
   });
 }
 
-/** The flags that name input files. `--state` is absent, because `trees verify` can update that file in place. */
-const INPUT_FLAGS = 'leaves entries append changes chain vkey items path zkey wasm input wtns config'.split(' ');
+/** Returns whether `output` is, under any name, standard input or one of the files `inputs`. */
+export async function isInput(output: string, inputs: readonly (string | undefined)[]): Promise<boolean> {
+  const { ino, dev } = await stat(output);
+  const found = await Promise.all(inputs.map((path) => stat(path ?? '').catch(() => undefined)));
+  return [...found, fstatSync(0)].some((input) => input?.ino === ino && input.dev === dev);
+}
 
-/** Returns the flag of the input that is the file `output` under any name, if there is one. */
-export async function inputFlagOf(argv: object, output: string): Promise<string | undefined> {
-  const target = await stat(output).catch(() => undefined);
-  const isTarget = (input?: Stats) => target?.isFile() && input?.ino === target.ino && input.dev === target.dev;
-  for (const flag of INPUT_FLAGS) {
-    const value = Reflect.get(argv, flag);
-    if (typeof value !== 'string') continue;
-    for (const path of flag === 'vkey' ? value.split(',').map((entry) => entry.replace(/^.*?=/, '')) : [value]) {
-      if (isTarget(await stat(path).catch(() => undefined))) return `--${flag}`;
-    }
+/** Applies `checkOutput` to the file of a flag, if the flag is set. Keeps the command's result out of that file. */
+export async function checkOut(
+  { path, ...rule }: Omit<Output, 'path'> & { readonly path: string | undefined },
+  terminal: Terminal,
+): Promise<void> {
+  if (path !== undefined && (await checkOutput({ path, ...rule })).descriptor === 1) terminal.reserveStdout();
+}
+
+/** Creates a directory for output, and returns its absolute path. Rejects with `file_invalid` or `disk_full`. */
+export async function makeOutDirectory(dir: string, mode?: number): Promise<string> {
+  await makeDirectory(dir, mode).catch((error: unknown) => {
+    throw diskFailure(error, dir, 'file_invalid');
+  });
+  return resolve(dir);
+}
+
+/**
+ * Writes private lines to an output. The lines go to a partial file until they are complete. A later call with the same
+ * `identity`, which must determine the lines, continues that file and passes the number of its lines to `linesFrom`.
+ */
+export async function writeLines(
+  output: Output,
+  identity: string,
+  linesFrom: (start: number) => AsyncIterable<string>,
+): Promise<void> {
+  const { path: file, method } = await checkOutput(output);
+  if (method !== 'rename') return await writeOutputs({ ...output, content: linesFrom(0) });
+  await writeOutputs({ ...output, content: completePartial });
+  for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
+    if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
+      await rm(path).catch(() => {});
   }
-  return isTarget(fstatSync(0)) ? 'standard input' : undefined;
-}
 
-/** Recognizes a file by its start. 64 characters count as a hexadecimal key only with a letter, because a leaf can have 64 digits. */
-const IRREPLACEABLE: readonly (readonly [RegExp, string])[] = [
-  [/^(zkey|zky[b-k])/, 'a proving key'],
-  [/^ptau/, 'a powers-of-tau file'],
-  [/^wtns/, 'a witness'],
-  [/^\s*(?=\d*[a-f])[0-9a-f]{64}\b/i, 'a secret key'],
-  [/PRIVATE KEY-----|\b(zkr_|zkj1\.|whsec_)[\w+/-]{32}|postgres(ql)?:\/\/[^\s:/]*:[^\s@]+@/, 'a file with a secret'],
-];
-/** The names of compressed keys, which have no signature of their own. */
-const PACKED_KEY = /zkey[b-k]?\.(gz|br)$/;
-
-/**
- * Checks the file that `--out` names, if any. It may exist, but rejects with `file_exists` if it is an input of the
- * command, a proving key or a secret.
- */
-export async function checkOut(argv: object): Promise<void> {
-  const out = Reflect.get(argv, 'out');
-  if (typeof out !== 'string' || !(await stat(out).catch(() => undefined))?.isFile()) return;
-  const input = await inputFlagOf(argv, out);
-  const head = PACKED_KEY.test(out) ? 'zkey' : await fileHead(out).catch(() => '');
-  const contents = input ? `the same file as ${input}` : IRREPLACEABLE.find(([start]) => start.test(head))?.[1];
-  if (contents === undefined) return;
-  const message = `--out ${out} ${input ? 'is' : 'looks like'} ${contents}, and was not changed`;
-  throw new ZkraftError('file_exists', message, { field: 'out', remedy: 'choose another file name' });
-}
-
-/**
- * Calls `write` with the absolute path of `out` and returns that path. Converts errors other than ZkraftError to
- * `file_invalid`.
- */
-export async function writeOut(out: string, write: (path: string) => Promise<void>, flag = 'out'): Promise<string> {
-  const path = resolve(out);
-  try {
-    await write(path);
-    return path;
-  } catch (cause) {
-    if (cause instanceof ZkraftError) throw cause;
-    const message = `--${flag} ${out} cannot be written: ${(cause as Error).message}`;
-    throw new ZkraftError('file_invalid', message, { field: flag, cause });
-  }
-}
-
-/**
- * Writes private lines to `out`, as `writeOut` does. A truncated list would look like a shorter one, so they go to a
- * partial file until they are complete. A later call with the same `identity`, which must determine the lines, continues
- * that file and passes the number of its lines to `linesFrom`.
- */
-export const writeLines = (out: string, identity: string, linesFrom: (start: number) => AsyncIterable<string>) =>
-  writeOut(out, async (file) => {
-    const existing = await stat(file).catch(() => undefined);
-    if (existing?.isFile() === false) throw new Error('it is not a regular file');
+  async function completePartial(): Promise<string> {
     const partial = `${file}.${sha256Hex(identity).slice(0, 16)}.partial`;
     // Writes have explicit positions, so that two processes which share the file write the same bytes.
     await using handle = await open(partial, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
@@ -258,6 +236,8 @@ export const writeLines = (out: string, identity: string, linesFrom: (start: num
     const { uid, nlink } = await handle.stat();
     if (uid !== (process.getuid?.() ?? uid) || nlink > 1)
       throw new Error(`${partial} is a link or another user's file`);
+    // Some file systems have no modes.
+    await handle.chmod(0o600).catch(() => {});
     let lines = 0;
     let start = 0;
     let offset = 0;
@@ -276,13 +256,10 @@ export const writeLines = (out: string, identity: string, linesFrom: (start: num
       start += bytes.length;
     }
     await handle.truncate(start);
-    await rename(partial, file);
-    for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
-      if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
-        await rm(path).catch(() => {});
-    }
-  });
+    await handle.sync();
+    return partial;
+  }
+}
 
-/** Writes `value` to a file as indented JSON. */
-export const writeJson = async (path: string, value: unknown, spaces = 1): Promise<void> =>
-  await writeFile(path, `${JSON.stringify(value, null, spaces)}\n`);
+/** Formats the contents of a JSON file. */
+export const jsonText = (value: unknown, spaces = 1): string => `${JSON.stringify(value, null, spaces)}\n`;

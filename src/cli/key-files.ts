@@ -1,6 +1,7 @@
 /** What the commands that read a proving key have in common: `prove`, `ceremony`, `circuits`, `info` and `setup --fold`. */
 import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
 import type { CeremonyOptions } from '../prover/internal.ts';
+import { checkOut } from './inputs.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Progress } from './terminal.ts';
@@ -40,9 +41,9 @@ export async function plainPath(path: string, kind: PackedKind, { terminal, sign
 }
 
 /** Rejects, before any slow step, unless a new key can be written to `out`. A contribution cannot be repeated, so no file is replaced. */
-export async function checkNewKey(out: string): Promise<void> {
+export async function checkNewKey(out: string, { terminal }: Pick<KeyContext, 'terminal'>): Promise<void> {
   if (out === '') throw usageError('--out is empty', 'out', 'give the name of a new file');
-  (await import('../prover/internal.ts')).outputPath(out);
+  await checkOut({ path: out }, terminal);
 }
 
 /** Runs an operation under a progress bar. The prover's errors name no paths, so this function adds them from `files`. */

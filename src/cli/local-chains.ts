@@ -1,12 +1,20 @@
 /** `zkraft trees prove` without a tree name, and `zkraft trees verify`: transition chains without a network. */
-import { appendFile, writeFile } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
-import { describeJsonError, plural, THREADS_MAX, ZkraftError } from '../common/index.ts';
+import {
+  describeJsonError,
+  hasFields,
+  plural,
+  startsLike,
+  THREADS_MAX,
+  writeOutputs,
+  ZkraftError,
+} from '../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/internal.ts';
 import { defineCommand } from './command.ts';
 import { integerFlag } from './gateway-calls.ts';
-import { checkOut, parseDepth, readBytes, readJson, writeJson, writeOut } from './inputs.ts';
+import { checkOut, jsonText, parseDepth, readBytes, readJson } from './inputs.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
@@ -15,6 +23,11 @@ import type { CommandContext } from './run.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
+
+/** The file of `trees prove`, for a local tree or a stored one. */
+export const CHAIN_OUTPUT = { isEarlier: startsLike(/^\{(?=.*"position":0\b).*"link":\{/) };
+/** The file of `trees verify`. */
+const STATE_OUTPUT = { isEarlier: hasFields('depth', 'root', 'size', 'sequence') };
 
 export interface LocalChainArgs extends LocalTreeArgs {
   readonly append?: string | undefined;
@@ -96,17 +109,19 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
     throw new ZkraftError('file_invalid', `--${flag} ${argv[flag]} has no change to prove`, { field: flag });
   }
   const circuitOf = (circuitId: string) => loadCircuit(artifacts, circuitId, { signal });
-  const out = await writeOut(argv.out, (path) => writeFile(path, ''));
+  const out = resolve(argv.out);
   const progress = terminal.progress('Proving');
   let position = 0;
   progress.count(0, planned.length, 'links');
   const proved = proveTransition(prover, planned, circuitOf, { signal });
-  for await (const { link, proof, publicSignals, calldata } of proved) {
-    const line = JSON.stringify({ position, link, proof, public_signals: publicSignals, calldata });
-    await writeOut(out, (path) => appendFile(path, `${line}\n`));
-    position += 1;
-    progress.count(position, planned.length, 'links');
+  async function* lines(): AsyncGenerator<string> {
+    for await (const { link, proof, publicSignals, calldata } of proved) {
+      yield `${JSON.stringify({ position, link, proof, public_signals: publicSignals, calldata })}\n`;
+      position += 1;
+      progress.count(position, planned.length, 'links');
+    }
   }
+  await writeOutputs({ path: argv.out, ...CHAIN_OUTPUT, content: lines() });
   const state = { depth: tree.depth, root: String(tree.root), size: tree.leafCount, sequence: tree.sequence };
   terminal.result({ success: true, links: position, state, out }, [
     `Proved ${plural(position, 'link')} and wrote ${out}`,
@@ -120,7 +135,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
   if ((argv.depth ?? argv.state) === undefined) {
     throw usageError('specify the state to start from: --depth for an empty tree, or --state');
   }
-  await checkOut(argv);
+  await checkOut({ path: argv.out, ...STATE_OUTPUT }, terminal);
   // The casts are safe, because verifyTransition validates the state, the links and the keys.
   const initial =
     argv.depth === undefined
@@ -152,7 +167,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
   }
   const verifier = await createVerifier();
   const state = await verifyTransition(verifier, keys, initial, claims()).finally(() => verifier.close());
-  if (argv.out !== undefined) await writeOut(argv.out, (path) => writeJson(path, state));
+  if (argv.out !== undefined) await writeOutputs({ path: argv.out, ...STATE_OUTPUT, content: jsonText(state) });
   terminal.result({ success: true, links: lines.length, state }, [
     `Verified ${plural(lines.length, 'link')}.`,
     describeState(state),

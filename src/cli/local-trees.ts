@@ -1,9 +1,18 @@
 /** Builds a Merkle tree from a file, for `zkraft prove` and the `zkraft trees` commands that need no network. */
-import { writeFile } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../common/index.ts';
+import {
+  checkExportedShape,
+  checkRoot,
+  hasFields,
+  hasJson,
+  parseElement,
+  type Shape,
+  writeOutputs,
+  ZkraftError,
+} from '../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/internal.ts';
-import { parseDepth, parseIndex, parseThreads, readKey, writeOut } from './inputs.ts';
+import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from './inputs.ts';
 import {
   ENTRY_FLAGS,
   entryFileOf,
@@ -28,8 +37,18 @@ interface OutputArgs extends LocalTreeArgs {
   readonly out?: string | undefined;
 }
 
-/** Files that contain leaves are readable only by their owner. */
-const PRIVATE_FILE = { mode: 0o600 };
+/** The file of `trees root`, for a local tree (with `seconds`) or a stored one. */
+export const ROOT_OUTPUT = {
+  isEarlier: hasJson((saved) =>
+    [
+      ['root', 'kind', 'depth', 'seconds'],
+      ['root', 'size', 'version', 'created_at'],
+    ].some((names) => names.every((name) => name in saved)),
+  ),
+};
+
+/** The file of `trees path` and `trees lookup`. */
+export const PATH_OUTPUT = { isEarlier: hasFields('success', 'root', 'siblings'), isPrivate: true };
 
 export const POSITION_OPTIONS = {
   index: { ...stringOption('Zero-based index of the leaf'), conflicts: 'entries' },
@@ -180,7 +199,7 @@ export async function printRoot<Result extends { readonly root: string | null }>
   { terminal }: CommandContext,
 ): Promise<void> {
   if (result.root === null) throw new ZkraftError('forbidden', 'the root of this tree requires the leaves scope');
-  if (out !== undefined) await writeOut(out, (file) => writeFile(file, `${JSON.stringify(result, null, 2)}\n`));
+  if (out !== undefined) await writeOutputs({ path: out, ...ROOT_OUTPUT, content: jsonText(result, 2) });
   terminal.result(result, [result.root]);
 }
 
@@ -188,7 +207,8 @@ export async function printRoot<Result extends { readonly root: string | null }>
 export async function printPath(path: object, out: string | undefined, { terminal }: CommandContext): Promise<void> {
   const json = JSON.stringify(path, null, 2);
   if (out === undefined) return terminal.result(path, [json]);
-  const file = await writeOut(out, (target) => writeFile(target, `${json}\n`, PRIVATE_FILE));
+  await writeOutputs({ path: out, ...PATH_OUTPUT, content: `${json}\n` });
+  const file = resolve(out);
   const version = 'version' in path ? path.version : undefined;
   terminal.result({ success: true, version, out: file }, [
     `Wrote the path${version === undefined ? '' : ` at version ${version}`} to ${file}.`,

@@ -2,7 +2,6 @@
  * Waits for submitted tasks, then verifies and saves their proofs. Each proof is verified locally with the key of its
  * task's circuit version.
  */
-import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type {
   Batch,
@@ -13,10 +12,11 @@ import type {
   TaskOrBatch,
   VerificationKey,
 } from '../client/index.ts';
-import { addsNothing, checkOutputs, hasJson, makeDirectory, plural, ZkraftError } from '../common/index.ts';
+import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
 import type { GatewayContext } from './gateway-calls.ts';
-import { writeJson, writeOut } from './inputs.ts';
+import { jsonText, makeOutDirectory } from './inputs.ts';
+import { CHAIN_OUTPUT } from './local-chains.ts';
 import { usageError } from './options.ts';
 import { PROOF_INFO } from './saved-proofs.ts';
 
@@ -218,8 +218,9 @@ export class ProofCollector {
     ];
     if (unproved.length > 0) lines.push(`To retry the other links, run zkraft trees prove ${treeId} --task ${taskId}`);
     else if (this.#options.out !== undefined) {
-      const text = results.map((link) => `${JSON.stringify(link)}\n`);
-      lines.push(`Written to ${await writeOut(this.#options.out, (file) => writeFile(file, text))}.`);
+      const content = results.map((link) => `${JSON.stringify(link)}\n`);
+      await writeOutputs({ path: this.#options.out, ...CHAIN_OUTPUT, content });
+      lines.push(`Written to ${resolve(this.#options.out)}.`);
     }
     terminal.result({ success: unproved.length === 0, ...identity, results }, lines);
     return unproved.length === 0 ? 0 : 1;
@@ -312,13 +313,16 @@ export class ProofCollector {
   /** Writes each entry of `files` to `<out>/<subdirectory>/<name>.json`. Does nothing if `--out` is not set. */
   async #save(subdirectory: string, files: Readonly<Record<string, unknown>>): Promise<void> {
     if (this.#options.out === undefined) return;
-    await writeOut(join(this.#options.out, subdirectory), async (dir) => {
-      for (const [name, value] of Object.entries(files)) {
-        await checkOutputs(dir, { [`${name}.json`]: hasJson((saved) => addsNothing(saved, value as object)) });
-      }
-      await makeDirectory(dir);
-      for (const [name, value] of Object.entries(files)) await writeJson(join(dir, `${name}.json`), value);
-    });
+    const dir = join(this.#options.out, subdirectory);
+    const outputs = Object.entries(files).map(([name, value]) => ({
+      name: `${name}.json`,
+      isEarlier: hasJson((saved) => addsNothing(saved, value as object)),
+      content: jsonText(value),
+    }));
+    await checkOutputs(dir, Object.fromEntries(outputs.map(({ name, isEarlier }) => [name, isEarlier])));
+    await makeOutDirectory(dir);
+    // A task has only one proof, so its files need not be replaced together.
+    for (const { name, ...output } of outputs) await writeOutputs({ path: join(dir, name), ...output });
   }
 }
 

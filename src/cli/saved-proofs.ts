@@ -12,6 +12,7 @@ import {
   isLockEntry,
   plural,
   systemCodeOf,
+  TEMPORARY_SUFFIX,
   toCalldata,
   ZkraftError,
 } from '../common/index.ts';
@@ -53,8 +54,7 @@ const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.json
 const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json'];
 const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
 /** Files that an interrupted command leaves behind. */
-const UNFINISHED_FILE =
-  /^(retry-[0-9a-f]{16}\.jsonl|proofs\.json\.part|(job\.json|results\.jsonl|verification_key\.json)\.tmp)$/;
+const UNFINISHED_FILE = new RegExp(`^retry-[0-9a-f]{16}\\.jsonl$|${TEMPORARY_SUFFIX.source}`);
 /** The directories to which `--restart` moves a job. */
 const REPLACED_JOB = /^previous(-\d+|\.partial)$/;
 const POSITION = /^(0|[1-9]\d*)$/;

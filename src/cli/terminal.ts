@@ -34,6 +34,7 @@ const LINE_INTERVAL_MS_MAX = 30_000;
 export class Terminal {
   readonly json: boolean;
   readonly #streams: Streams;
+  #resultStream: keyof Streams = 'stdout';
   readonly #bars = new Set<Pick<Progress, 'stop'>>();
 
   constructor(json: boolean, streams: Streams = process) {
@@ -44,7 +45,12 @@ export class Terminal {
   /** Prints the command's result: `value` as JSON if `--json` is set, and `lines` otherwise. */
   result(value: unknown, lines: readonly string[]): void {
     this.stopProgress();
-    this.#write('stdout', this.json ? JSON.stringify(value, null, 2) : lines.join('\n'));
+    this.#write(this.#resultStream, this.json ? JSON.stringify(value, null, 2) : lines.join('\n'));
+  }
+
+  /** Sends the result to standard error, because standard output carries an output file. */
+  reserveStdout(): void {
+    this.#resultStream = 'stderr';
   }
 
   /** Prints one page of a list as the result, and says how to get the next page. */

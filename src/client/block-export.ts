@@ -25,6 +25,7 @@ import {
   replaceFile,
   sha256Hex,
   syncDirectory,
+  TEMPORARY_SUFFIX,
 } from '../common/node/index.ts';
 import type { Tree, TreeVersion } from './api-types.ts';
 import {
@@ -47,7 +48,7 @@ import type { TreeClient } from './types.ts';
 
 const LOCK_FILE = '.zkraft-export.lock';
 /** The names of the exporter's files in each subdirectory, in the order of their removal. */
-const OWN_FILES = { roots: /^\d{1,78}\.json(\.tmp)?$/, blocks: /^[0-9a-f]{64}\.bin(\.tmp)?$/ };
+const OWN_FILES = { roots: /^\d{1,78}\.json$/, blocks: /^[0-9a-f]{64}\.bin$/ };
 /**
  * Limits on the roots that have been replaced. An hour is the time for which Semaphore accepts such a root by default.
  * Their files may take `bytes` in addition to the size of the current tree, which a sync can rewrite completely.
@@ -326,7 +327,8 @@ export class BlockExport {
       for (const [directory, pattern] of Object.entries(OWN_FILES)) {
         for (const entry of await readdir(join(this.#dir, directory), { withFileTypes: true })) {
           const file = `${directory}/${entry.name}`;
-          if (entry.isFile() && pattern.test(entry.name) && !kept.has(file)) await rm(join(this.#dir, file));
+          if (entry.isFile() && pattern.test(entry.name.replace(TEMPORARY_SUFFIX, '')) && !kept.has(file))
+            await rm(join(this.#dir, file));
         }
       }
     } catch (error) {
@@ -379,9 +381,5 @@ async function readIndex(dir: string, treeId: string): Promise<Index> {
   for (const name of [INDEX_FILE, ...Object.keys(OWN_FILES)]) {
     if ((await textOf(name)) !== undefined) throw refuse(`${name}, which is not part of a readable export`);
   }
-  const empty: Index = { format: FORMAT, tree_id: treeId, root: null, earlier: [] };
-  // An exporter that was killed during its first write leaves a part of that file.
-  const temporary = `${INDEX_FILE}.tmp`;
-  if (!JSON.stringify(empty).startsWith((await textOf(temporary)) ?? '')) throw refuse(temporary);
-  return empty;
+  return { format: FORMAT, tree_id: treeId, root: null, earlier: [] };
 }

@@ -1,7 +1,7 @@
 /** Circuit files on disk (Node.js only): reads them for uploads and writes them for exports, in bounded memory. */
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdtemp, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { open, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pickSetupStatus, ZkraftError } from '../common/core/index.ts';
 import { declarationOf, isPackedKind, unpackFile } from '../common/inputs/index.ts';
@@ -14,6 +14,7 @@ import {
   makeDirectory,
   passes,
   type Replaceable,
+  writeOutputs,
 } from '../common/node/index.ts';
 import type { Circuit } from './api-types.ts';
 import { cancelled } from './transport.ts';
@@ -163,14 +164,17 @@ export async function exportCircuit(
   };
   await checkOutputs(out, Object.fromEntries(Object.entries(replaceable).filter(([file]) => files.includes(file))));
 
-  let staging: string | undefined;
+  const outputOf = (file: string) => ({
+    path: join(out, file),
+    isEarlier: replaceable[file],
+    isPrivate: file === SAMPLE,
+  });
   try {
     await makeDirectory(out);
-    staging = await mkdtemp(join(out, '.export-'));
-    for (const [name, file] of downloads) await writeFile(join(staging, file), checkedChunks(name, file));
-    for (const [file, text] of Object.entries(texts)) {
-      await writeFile(join(staging, file), text, file === SAMPLE ? { mode: 0o600 } : {});
-    }
+    await writeOutputs(
+      ...downloads.map(([name, file]) => ({ ...outputOf(file), content: checkedChunks(name, file) })),
+      ...Object.entries(texts).map(([file, content]) => ({ ...outputOf(file), content })),
+    );
     for (const file of [...OPTIONAL_FILES, 'circuit.sym']) {
       const path = join(out, file);
       const test = file === SAMPLE ? undefined : replaceable[file];
@@ -182,12 +186,9 @@ export async function exportCircuit(
       const version = `version ${earlier.circuit_version.slice(0, 8)} of ${earlier.circuit_id}`;
       warnings.push(`the export replaced that of ${version}, which the network still has`);
     }
-    for (const file of files) await rename(join(staging, file), join(out, file));
     return { circuit, files, warnings };
   } catch (error) {
     throw diskFailure(error, out, 'file_invalid');
-  } finally {
-    if (staging !== undefined) await rm(staging, { recursive: true, force: true });
   }
 }
 

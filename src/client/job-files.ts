@@ -27,6 +27,7 @@ import {
   replaceFile,
   startsLike,
   syncDirectory,
+  TEMPORARY_SUFFIX,
 } from '../common/node/index.ts';
 import { type DigestWithout, FailedRows, type FailedRowsRecord } from './job-corrections.ts';
 import { parseObject } from './transport.ts';
@@ -190,21 +191,14 @@ export class JobDirectory {
       await makeDirectory(dir);
       const lock = await lockDir(dir, { file: 'job.lock', field: 'out', code: 'file_invalid', signal });
       job = new JobDirectory(dir, count, lock, options);
+      await checkJobFiles(dir, restart);
       if (await exists(join(dir, MOVING_DIR))) await job.#moveAside();
       const path = join(dir, 'job.json');
       const hasPins = await exists(path);
       const saved = hasPins ? parseObject<Pins>(await readFile(path, 'utf8')) : undefined;
       const isUsed = hasPins || (await exists(job.resultsPath));
       const isOwnKey = hasJson(async (value) => addsNothing(value, await key?.()));
-      if (!isUsed) {
-        // `replaceFile` writes the temporary files. A crash can leave the first one before there is a job.
-        const temporary = {
-          'job.json.tmp': startsLike(/^\{\s*"rows": "/),
-          [`${KEY_FILE}.tmp`]: isOwnKey,
-          'results.jsonl.tmp': () => false,
-        };
-        await checkOutputs(dir, { ...temporary, ...(!restart && { [KEY_FILE]: isOwnKey }) });
-      }
+      if (!isUsed && !restart) await checkOutputs(dir, { [KEY_FILE]: isOwnKey });
       if (restart) {
         const keyPath = join(dir, KEY_FILE);
         job.#holdsPrevious = isUsed || ((await exists(keyPath)) && !(await passes(isOwnKey, keyPath)));
@@ -506,6 +500,20 @@ const anotherJob = (dir: string, reason: string): ZkraftError =>
     `${dir} holds a different job: ${reason}. To replace that job, ${RESTART}. To keep it in place, choose another output directory`,
     { field: 'out' },
   );
+
+/**
+ * Removes the temporary files of a run that was killed. Rejects with `file_exists` if results would be appended through
+ * a link to something else. A restart moves a link aside instead, unless its target is missing.
+ */
+async function checkJobFiles(dir: string, restart: boolean): Promise<void> {
+  for (const entry of await readdir(dir, { withFileTypes: true })) {
+    const { name } = entry;
+    if (!JOB_FILE.test(name.replace(TEMPORARY_SUFFIX, ''))) continue;
+    if (TEMPORARY_SUFFIX.test(name)) await rm(join(dir, name));
+    else if (name.endsWith('.jsonl') && !entry.isFile())
+      await checkOutputs(dir, { [name]: restart ? () => true : startsLike(/^\{"row":\d+,"status":/) });
+  }
+}
 
 const exists = (path: string): Promise<boolean> => stat(path).then(Boolean, () => false);
 

@@ -168,7 +168,7 @@ function checkOverwrite(
   ...others: string[]
 ): void {
   if (force) return;
-  const file = [certFile, keyFile, ...others].flatMap((path) => [path, `${path}.tmp`]).find((path) => existsSync(path));
+  const file = [certFile, keyFile, ...others].find((path) => existsSync(path));
   if (file === undefined) return;
   throw new ZkraftError('file_exists', `${file} already exists`, {
     field: 'force',

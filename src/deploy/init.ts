@@ -12,6 +12,7 @@ import { dirname, join, relative } from 'node:path';
 import { unescape as decode } from 'node:querystring';
 import { Document, parse, stringify } from 'yaml';
 import {
+  checkOutputs,
   diskFailure,
   hideFromGit,
   isLoopback,
@@ -83,7 +84,7 @@ const SHARED = [INTERNAL_CA, 'worker-ca.crt', 'worker-ca.key', 'encryption.key',
 /** Files of the package's systemd directory that every host gets. */
 const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 'system.conf'];
 
-/** Rejects with `usage` or `config_invalid` before it writes anything if an argument or a needed file is unusable. */
+/** Rejects with `usage`, `file_exists` or `config_invalid` before it writes anything if an argument or a needed file is unusable. */
 export async function initHosts(options: InitOptions): Promise<InitResult> {
   const operatorDir = join(options.out, OPERATOR);
   const own = (name: string): string => join(operatorDir, name);
@@ -105,6 +106,16 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
   const required = options.newCa ? ['encryption.key'] : SHARED.slice(0, 4);
   if (previous || hasHostFolder || options.newCa) for (const name of required) requireFile(own(name));
   const extra = loadConfig({ file: existsSync(own('host-settings.yaml')) ? own('host-settings.yaml') : undefined });
+
+  if (!existsSync(own('encryption.key')))
+    await checkOutputs(operatorDir, { 'api-key': undefined, 'settings.yaml': undefined });
+  for (const host of choices.hosts) {
+    // The CA is the first file that a host's folder gets. Without it, the folder's files are the user's.
+    const dir = join(options.out, nodeId(host));
+    if (previous?.hosts.includes(host) || existsSync(join(dir, INTERNAL_CA))) continue;
+    const names = [...SHARED, ...UNITS, 'database-url', 'settings.yaml'];
+    await checkOutputs(dir, Object.fromEntries(names.map((name) => [name, undefined])));
+  }
 
   const output = new Output(options);
   await output.keepReplaced([OPERATOR, ...choices.hosts.map(nodeId)]);
@@ -290,6 +301,7 @@ const PASSWORDS = ['database-password', 'worker-token', 'metrics-token', 'grafan
 export async function initContainers(options: OutputOptions): Promise<readonly string[]> {
   const at = (name: string): string => join(options.out, name);
   if (options.newCa || PASSWORDS.some((name) => existsSync(at(name)))) requireFile(at('encryption-key'));
+  if (!existsSync(at('encryption-key'))) await checkOutputs(options.out, { 'api-key': undefined });
   const output = new Output(options);
   await output.keepReplaced(['.', 'raft', 'grpc']);
   // The master key comes first, so that it exists whenever another secret does.

@@ -1,8 +1,5 @@
 /** Reads and writes master keys in the format of the `encryption.key` setting, and checks them at startup. */
-import { randomUUID } from 'node:crypto';
-import { link, rm, writeFile } from 'node:fs/promises';
-import { dirname } from 'node:path';
-import { diskFailure, hideFromGit, type Logger, syncDirectory, systemCodeOf, ZkraftError } from '../common/index.ts';
+import { hideFromGit, type Logger, writeOutputs, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import { noMasterKey, type StoreHealth } from '../store/index.ts';
 
@@ -24,22 +21,10 @@ export function parseMasterKeys(text: string, source: string): Buffer[] {
 export const masterKeysOf = (config: Config): Buffer[] =>
   parseMasterKeys(config.get('encryption.key'), config.sourceOf('encryption.key'));
 
-/** Creates a key file with mode 600, atomically and durably. Never replaces an existing file. */
+/** Creates a key file with mode 600, atomically and durably. Never replaces a file that has contents. */
 export async function createKeyFile(path: string, key: string): Promise<void> {
-  const temporary = `${path}.${randomUUID()}.tmp`;
-  try {
-    await writeFile(temporary, `${key}\n`, { mode: 0o600, flag: 'wx', flush: true });
-    await link(temporary, path);
-  } catch (error) {
-    if (systemCodeOf(error) !== 'EEXIST') throw diskFailure(error, path, 'file_invalid');
-    throw new ZkraftError('file_exists', `${path} already exists and was not changed`, {
-      remedy: 'choose another file name',
-    });
-  } finally {
-    await rm(temporary, { force: true }).catch(() => {});
-  }
+  await writeOutputs({ path, isPrivate: true, content: `${key}\n` });
   await hideFromGit(path);
-  await syncDirectory(dirname(path));
 }
 
 /**

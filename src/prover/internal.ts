@@ -61,7 +61,6 @@ export {
   estimateFolding,
   type FoldingEstimate,
   LEGACY_HASH_NOTE,
-  outputPath,
   type PtauIdentity,
   publicPtauFor,
   recognizePtau,

@@ -5,9 +5,9 @@
  * the key cannot be stored, each process generates a new one, and may have to wait for that registration to expire.
  */
 import { randomBytes } from 'node:crypto';
-import { link, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { hideFromGit, type Logger, syncDirectory } from '../common/index.ts';
+import { exclusively, hideFromGit, type Logger, replaceFile, syncDirectory, systemCodeOf } from '../common/index.ts';
 import { WORKER_KEY } from '../common/rpc/index.ts';
 
 const FILE = 'worker.key';
@@ -20,12 +20,7 @@ export async function openWorkerKey(dir: string | undefined, logger: Logger): Pr
   const fresh = randomBytes(32).toString('hex');
   if (dir === undefined) return fresh;
   try {
-    const stored = await loadOrStore(dir, fresh);
-    if (WORKER_KEY.test(stored)) return stored;
-    // Replace a corrupt file. Otherwise, the worker would have a different identity after every restart.
-    logger.warn({ file: join(dir, FILE) }, 'the worker key file is corrupt; generating a new key');
-    await removeCorrupt(dir, fresh);
-    return await loadOrStore(dir, fresh);
+    return await loadOrStore(dir, fresh, logger);
   } catch (error) {
     logger.warn(
       { err: error },
@@ -35,36 +30,26 @@ export async function openWorkerKey(dir: string | undefined, logger: Logger): Pr
   }
 }
 
-/**
- * Stores `fresh` unless a key exists, and returns the stored key. If several workers do this concurrently, all of them
- * get the key of the worker whose link(2) call succeeds.
- */
-async function loadOrStore(dir: string, fresh: string): Promise<string> {
+/** Stores `fresh` unless a valid key exists, and returns the stored key. Concurrent callers all get the same key. */
+async function loadOrStore(dir: string, fresh: string, logger: Logger): Promise<string> {
   const path = join(dir, FILE);
-  // Read before writing, so that an existing key can be loaded even if the disk is full.
-  const existing = await readFile(path, 'utf8').catch(() => undefined);
-  if (existing !== undefined) return existing.trim();
+  const read = () =>
+    readFile(path, 'utf8').then(
+      (text) => text.trim(),
+      (error: unknown) => (systemCodeOf(error) === 'ENOENT' ? undefined : Promise.reject(error)),
+    );
+  // Read before locking, so that an existing key can be loaded even if the disk is full.
+  const existing = await read();
+  if (existing !== undefined && WORKER_KEY.test(existing)) return existing;
   await mkdir(dir, { recursive: true, mode: 0o700 });
   await hideFromGit(path);
-  const tempPath = `${path}.${fresh.slice(0, 8)}.tmp`;
-  await writeFile(tempPath, fresh, { mode: 0o600, flush: true });
-  try {
-    await link(tempPath, path);
+  return await exclusively(path, 'data.dir', async () => {
+    const stored = await read();
+    if (stored !== undefined && WORKER_KEY.test(stored)) return stored;
+    // Replace a corrupt file. Otherwise, the worker would have a different identity after every restart.
+    if (stored !== undefined) logger.warn({ file: path }, 'the worker key file is corrupt; generating a new key');
+    await replaceFile(path, fresh);
     await syncDirectory(dir);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
-  } finally {
-    await rm(tempPath, { force: true });
-  }
-  return (await readFile(path, 'utf8')).trim();
-}
-
-/** Removes a corrupt key file. If another worker has just stored a valid key in that file, restores the file. */
-async function removeCorrupt(dir: string, fresh: string): Promise<void> {
-  const path = join(dir, FILE);
-  const claimedPath = `${path}.${fresh.slice(0, 8)}.taken`;
-  await rename(path, claimedPath).catch(() => undefined);
-  const text = await readFile(claimedPath, 'utf8').catch(() => '');
-  if (WORKER_KEY.test(text.trim())) await link(claimedPath, path).catch(() => undefined);
-  await rm(claimedPath, { force: true });
+    return fresh;
+  });
 }

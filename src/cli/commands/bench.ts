@@ -1,12 +1,11 @@
 /** `zkraft bench`: one subcommand for each entry of the benchmark registry, and the timing page. */
-import { access, constants, mkdir, stat, writeFile } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timingPage } from '../../../bench/index.ts';
-import { ZkraftError } from '../../common/index.ts';
+import { diskFailure, writeOutputs, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
 import { connect } from '../gateway-calls.ts';
-import { writeJson, writeOut } from '../inputs.ts';
+import { checkOut, jsonText, makeOutDirectory } from '../inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
 import { type CommandContext, stopped } from '../run.ts';
@@ -45,8 +44,7 @@ export const bench: CommandModule = {
   handler: () => {},
 };
 
-const createDataDirectory = (directory: string): Promise<string> =>
-  writeOut(directory, (path) => mkdir(path, { recursive: true, mode: 0o700 }).then(() => {}), 'data-dir');
+const createDataDirectory = (directory: string): Promise<string> => makeOutDirectory(directory, 0o700);
 
 const page = defineCommand(
   'page',
@@ -66,7 +64,10 @@ const page = defineCommand(
     const onStage = (stage: string) => progress.update(0, stage);
     const site = await siteWithSample(cacheDir, { signal, onStage }).finally(() => progress.stop());
     if (out !== undefined) {
-      const path = await writeOut(out, (directory) => writeTimingPage(site, directory));
+      const path = resolve(out);
+      await writeTimingPage(site, path).catch((error: unknown) => {
+        throw diskFailure(error, out, 'file_invalid');
+      });
       terminal.result({ path }, [`Wrote the timing page to ${path}`]);
       return 0;
     }
@@ -96,24 +97,14 @@ export const commandOf = (benchmark: Benchmark): CommandModule =>
     (argv, context) => runBenchmark(benchmark, argv, context),
   );
 
-/** Rejects with `file_invalid` if `file` cannot be created, and with `file_exists` if a report would replace its contents. */
-async function checkNewFile(file: string, flag: string): Promise<void> {
-  await writeOut(file, (path) => access(dirname(path), constants.W_OK), flag);
-  const existing = await stat(file).catch(() => undefined);
-  const hasContents = existing?.isFile() && existing.size > 0;
-  if (!hasContents) return;
-  throw new ZkraftError('file_exists', `--${flag} ${file} already exists, and was not changed`, {
-    field: flag,
-    remedy: 'choose another file name, or delete that file',
-  });
-}
-
 async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal }: CommandContext): Promise<number> {
   const { html } = argv;
   let { out } = argv;
   // Check the paths first, so that a mistake does not cost a whole run.
-  if (out !== undefined) await checkNewFile(out, 'out');
-  if (html !== undefined) await checkNewFile(html, 'html');
+  await checkOut({ path: out }, terminal);
+  await checkOut({ path: html, field: 'html' }, terminal);
+  // A measurement cannot be made again, so a report replaces only a partial report of this run.
+  const written = new Set<string>();
   const config = settingsOf(argv);
   const dataDir = resolve(config.get('data.dir'));
   const save = async (report: Report): Promise<void> => {
@@ -121,9 +112,14 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
     if (out === undefined && report.gpu !== undefined) {
       await createDataDirectory(dataDir);
       out = resolve(dataDir, 'gpu-report.json');
+      written.add('out');
     }
-    if (out !== undefined) await writeOut(out, (path) => writeJson(path, report, 2));
-    if (html !== undefined) await writeOut(html, (path) => writeFile(path, reportHtml(report)), 'html');
+    const write = async (path: string, field: string, content: string): Promise<void> => {
+      await writeOutputs({ path, field, content, isEarlier: written.has(field) ? () => true : undefined });
+      written.add(field);
+    };
+    if (out !== undefined) await write(out, 'out', jsonText(report, 2));
+    if (html !== undefined) await write(html, 'html', reportHtml(report));
   };
   const progress = terminal.progress(`Bench ${benchmark.name}`, { logsStages: true });
   let reminder: NodeJS.Timeout | undefined;

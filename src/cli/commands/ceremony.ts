@@ -61,7 +61,7 @@ const init = defineCommand(
       .example('$0 ceremony init --circuit merkle-20 --ptau pot.ptau --out key-0.zkey', 'For a built-in circuit'),
   async (argv, context) => {
     const { out, ptau } = argv;
-    await checkNewKey(out);
+    await checkNewKey(out, context);
     const { initCeremony } = await loadProver();
     const { result, identity } = await withOrigin(argv, context, (r1cs, options) =>
       initCeremony({ r1cs, ptau, out }, options),
@@ -261,7 +261,7 @@ async function runStep(
   context: CommandContext,
   operation: (zkey: string, options: CeremonyOptions) => Promise<ContributionResult>,
 ): Promise<void> {
-  await checkNewKey(out);
+  await checkNewKey(out, context);
   const keyContext = { ...context, threads: parseThreads(threads) };
   const plain = await plainPath(zkey, 'zkey', context);
   const result = await runOnKey({ zkey }, keyContext, (options) => operation(plain, options));

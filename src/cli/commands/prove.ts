@@ -1,17 +1,15 @@
 /** `zkraft prove`: generates proofs locally, for Merkle leaves or for any circom circuit. */
 
-import { createWriteStream, existsSync } from 'node:fs';
-import { rename } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import {
   AbortScope,
   addsNothing,
   bindLeafItems,
   checkOutputs,
+  type FileContent,
   hasJson,
-  makeDirectory,
   parseDurationMs,
   parseElement,
   passes,
@@ -19,6 +17,7 @@ import {
   type Replaceable,
   setupStatusOf,
   startsLike,
+  writeOutputs,
   ZkraftError,
 } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
@@ -38,15 +37,15 @@ import type {
 } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../command.ts';
 import {
-  inputFlagOf,
+  isInput,
+  jsonText,
+  makeOutDirectory,
   parseIndex,
   parseRanges,
   type Range,
   readJson,
   readKey,
   readMember,
-  writeJson,
-  writeOut,
 } from '../inputs.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
 import { plainPath } from '../key-files.ts';
@@ -155,7 +154,7 @@ export const prove = defineCommand(
     // Create the prover first, so that its threads start while the main thread opens the circuit.
     await using prover = await createProver(proverConfig(argv, context.terminal));
     const { circuit, start } = await (hasInput ? circuitProof(argv, context) : merkleProof(argv, context));
-    await checkProofFiles(argv, context, circuit);
+    const tests = await checkProofFiles(argv, context, circuit);
     const progress = context.terminal.progress('Proving');
     const result = await start(prover, {
       timeoutMs,
@@ -164,7 +163,12 @@ export const prove = defineCommand(
         progress.update(fraction, phase === 'load' ? 'loading the key' : 'computing the proof'),
       onStage: (stage) => stage === 'prove' && progress.update(0, 'computing the proof'),
     });
-    const out = await writeProof(argv.out, result, circuit);
+    const out = await writeProofFiles(argv.out, tests, {
+      'verification_key.json': jsonText(circuit.verificationKey),
+      [`${PROOF_INFO}.json`]: jsonText({ circuit_id: circuit.circuitId }),
+      'proof.json': jsonText(result.proof),
+      'public.json': jsonText(result.publicSignals),
+    });
     context.terminal.result(
       {
         success: true,
@@ -333,36 +337,45 @@ async function readInput(file: string): Promise<CircuitInput> {
 function proofFilesOf({ indices, bundle }: Args): Record<string, RegExp> {
   if (indices === undefined) return { 'proof.json': /^\{\s*"pi_a"/, 'public.json': /^\[[\s\d",]*(\]\s*)?$/ };
   const bundled = /^\{"circuit_id":"merkle-\d+","merkle_root"/;
-  return bundle
-    ? { 'proofs.json': bundled, 'proofs.json.part': bundled }
-    : { 'proofs.ndjson': /^\{"leaf_index":\d+,"(proof|error)"/ };
+  return bundle ? { 'proofs.json': bundled } : { 'proofs.ndjson': /^\{"leaf_index":\d+,"(proof|error)"/ };
 }
 
 /**
  * Rejects if the command would replace anything but proofs for the same key, which can be generated again. Without
- * `circuit`, whose keys can take long to generate, any key counts as the same.
+ * `circuit`, whose keys can take long to generate, any key counts as the same. Returns the test of each file.
  */
-async function checkProofFiles(argv: Args, { terminal }: CommandContext, circuit?: CircuitArtifacts): Promise<void> {
+async function checkProofFiles(
+  argv: Args,
+  { terminal }: CommandContext,
+  circuit?: CircuitArtifacts,
+): Promise<Record<string, Replaceable>> {
   const isSameKey = hasJson((key) => 'IC' in key && addsNothing(key, circuit?.verificationKey ?? key));
   const hasKey = await passes(isSameKey, join(argv.out, 'verification_key.json'));
+  const inputs = [argv.leaves, argv.entries, argv.input, argv.path];
   const files: Record<string, Replaceable> = {};
   for (const [name, start] of Object.entries(proofFilesOf(argv))) {
-    files[name] = async (path) => hasKey && (await startsLike(start)(path)) && !(await inputFlagOf(argv, path));
+    files[name] = async (path) => hasKey && (await startsLike(start)(path)) && !(await isInput(path, inputs));
   }
   const info = argv.indices === undefined && { [`${PROOF_INFO}.json`]: startsLike(/^\{\s*"circuit_id": "[^"]*"\s*\}/) };
-  await checkOutputs(argv.out, { 'verification_key.json': () => hasKey, ...files, ...info });
+  const tests = { 'verification_key.json': isSameKey, ...files, ...info };
+  await checkOutputs(argv.out, tests);
   const replaced = Object.keys(files).filter((name) => existsSync(join(argv.out, name)));
   if (circuit && replaced.length > 0) terminal.note(`Replacing the earlier ${replaced.join(' and ')} in ${argv.out}`);
+  return tests;
 }
 
-const writeProof = (out: string, result: ProveResult, circuit: CircuitArtifacts): Promise<string> =>
-  writeOut(out, async (dir) => {
-    await makeDirectory(dir);
-    await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
-    await writeJson(join(dir, `${PROOF_INFO}.json`), { circuit_id: circuit.circuitId });
-    await writeJson(join(dir, 'proof.json'), result.proof);
-    await writeJson(join(dir, 'public.json'), result.publicSignals);
-  });
+/** Writes `files` to the directory `out` together, and returns its absolute path. */
+async function writeProofFiles(
+  out: string,
+  tests: Record<string, Replaceable>,
+  files: Record<string, FileContent>,
+): Promise<string> {
+  const dir = await makeOutDirectory(out);
+  await writeOutputs(
+    ...Object.entries(files).map(([name, content]) => ({ path: join(dir, name), isEarlier: tests[name], content })),
+  );
+  return dir;
+}
 
 /** Warns of proofs that another form of the command left in `dir`, because a job's restart can replace their key. */
 function warnOfOtherProofs(dir: string, { terminal }: CommandContext): void {
@@ -508,7 +521,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
     throw new ZkraftError('invalid_leaves', message, { field: 'leaves' });
   }
   const circuit = await loadBuiltIn(argv, merkleCircuitId(tree.depth), context);
-  await checkProofFiles(argv, context, circuit);
+  const tests = await checkProofFiles(argv, context, circuit);
   const progress = terminal.progress('Proving');
   await using prover = await createProver(proverConfig(argv, context.terminal));
   progress.count(0, count, 'proofs');
@@ -529,20 +542,12 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
     }
   }
   const head = { circuit_id: circuit.circuitId, merkle_root: tree.root.toString(), external_hash: `${externalHash}` };
-  const written = await writeOut(argv.out, async (dir) => {
-    await makeDirectory(dir);
-    await writeJson(join(dir, 'verification_key.json'), circuit.verificationKey);
-    if (argv.bundle) {
-      const path = join(dir, 'proofs.json');
-      const key = { ...head, verification_key: circuit.verificationKey };
-      await pipeline(asBundle(key, lines()), createWriteStream(`${path}.part`));
-      await rename(`${path}.part`, path);
-    } else {
-      await pipeline(asLines(lines()), createWriteStream(join(dir, 'proofs.ndjson')));
-    }
+  const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
+  const written = await writeProofFiles(argv.out, tests, {
+    'verification_key.json': jsonText(circuit.verificationKey),
+    [file]: argv.bundle ? asBundle({ ...head, verification_key: circuit.verificationKey }, lines()) : asLines(lines()),
   });
   const seconds = (performance.now() - startedMs) / 1000;
-  const file = argv.bundle ? 'proofs.json' : 'proofs.ndjson';
   terminal.result(
     {
       success: counts.failed === 0,

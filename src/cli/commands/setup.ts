@@ -1,13 +1,13 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
 
 import { existsSync } from 'node:fs';
-import { checkOutputs, makeDirectory, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
+import { checkOutputs, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
 import { defineCommand } from '../command.ts';
 import { foldFile } from '../folding.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
-import { parseDepths, parseThreads, readBytes, writeOut } from '../inputs.ts';
+import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../inputs.ts';
 import { THREADS_OPTION } from '../key-files.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { artifactsDir, localArtifacts } from '../local-prover.ts';
@@ -202,9 +202,9 @@ async function setUpSource(
     const remedy = 'choose another --out, or delete the files of that setup if no verifier depends on its key';
     throw new ZkraftError('already_set_up', message, { field: 'out', remedy });
   }
-  await checkOutputs(out, { 'verification_key.json': () => false });
+  await checkOutputs(out, { 'verification_key.json': undefined, 'circuit.zkey': undefined });
 
-  await writeOut(out, makeDirectory);
+  await makeOutDirectory(out);
   await build.generateKeys(
     r1cs === undefined ? (await build.compile(file, circom)).r1cs : await readBytes(file, 'r1cs', R1CS_BYTES_MAX),
   );

@@ -8,7 +8,7 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { AbortScope, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
+import { AbortScope, checkOutputs, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
@@ -100,6 +100,7 @@ export const submit = gatewayCommand(
       );
     }
     const collector = new ProofCollector(context, { wait, timeoutMs, out });
+    if (out !== undefined) await checkOutputs(out, {});
     return await collector.run(
       () =>
         circuit === undefined

@@ -1,5 +1,6 @@
 /** `zkraft trees`: manages the Merkle trees that a network stores. Without a tree name, some commands work on files. */
 import { fstatSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
 import type { Exported } from '../../client/block-export.ts';
@@ -19,6 +20,7 @@ import {
   parseElement,
   plural,
   shellWord,
+  startsLike,
   systemCodeOf,
   type Wording,
   ZkraftError,
@@ -39,16 +41,18 @@ import {
   writeLines,
 } from '../inputs.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
-import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
+import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
   LOCAL_TREE_FLAGS,
   localTreeFlags,
+  PATH_OUTPUT,
   POSITION_OPTIONS,
   positionOf,
   printLocalPath,
   printLocalRoot,
   printPath,
   printRoot,
+  ROOT_OUTPUT,
   shapeOf,
 } from '../local-trees.ts';
 import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../members.ts';
@@ -550,7 +554,7 @@ const prove = defineCommand(
       ),
   async (argv, context) => {
     const { tree } = argv;
-    await checkOut(argv);
+    await checkOut({ path: argv.out, ...CHAIN_OUTPUT }, context.terminal);
     if (tree === undefined) return await proveLocalChain(argv, context);
     const client = await connect(argv);
     const { signal } = context;
@@ -625,7 +629,7 @@ const root = defineCommand(
       ),
   async (argv, context) => {
     const { tree } = argv;
-    await checkOut(argv);
+    await checkOut({ path: argv.out, ...ROOT_OUTPUT }, context.terminal);
     if (tree === undefined) return await printLocalRoot(argv, context);
     const client = await connect(argv);
     const { signal } = context;
@@ -651,7 +655,7 @@ const path = defineCommand(
       .example('$0 trees path --leaves examples/leaves.json --index 3', 'Compute a path locally'),
   async (argv, context) => {
     const { tree } = argv;
-    await checkOut(argv);
+    await checkOut({ path: argv.out, ...PATH_OUTPUT }, context.terminal);
     if (tree === undefined) return await printLocalPath(argv, context);
     const at = await positionOf(argv, context);
     const client = await connect(argv);
@@ -678,7 +682,7 @@ const lookup = gatewayCommand(
       .example('$0 trees lookup denied --key - < key.txt', 'Show whether a sparse tree has a key'),
   async (argv, context) => {
     const { client, signal } = context;
-    await checkOut(argv);
+    await checkOut({ path: argv.out, ...PATH_OUTPUT }, context.terminal);
     const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
     const found =
       argv.key === undefined
@@ -687,6 +691,10 @@ const lookup = gatewayCommand(
     await printPath(found, argv.out, context);
   },
 );
+
+/** The start of an export, whose last line may be cut off. */
+const EXPORTED_LEAVES = /^(\d+\n)+\d*$/;
+const EXPORTED_ENTRIES = /^(\d+,\d+\n)+[\d,]*$/;
 
 const exportTree = gatewayCommand(
   'export <tree>',
@@ -716,12 +724,16 @@ const exportTree = gatewayCommand(
     const { client, terminal, signal } = context;
     const number = integerFlag(argv, 'tree-version');
     if (argv.blocks !== undefined) return await exportBlocks(argv, argv.blocks, number, context);
-    await checkOut(argv);
     const tree = await client.getTree(argv.tree, { signal });
     const id = tree.tree_id;
     const { version, size, root, sync_base } =
       number === undefined ? tree : await client.treeVersion(id, number, { signal });
     checkSynced({ ...tree, version, sync_base });
+    const exported = {
+      isEarlier: startsLike(tree.kind === 'sparse' ? EXPORTED_ENTRIES : EXPORTED_LEAVES),
+      isPrivate: true,
+    };
+    await checkOut({ path: argv.out, ...exported }, terminal);
     const one = tree.kind === 'sparse' ? 'entry' : 'leaf';
     const many = tree.kind === 'sparse' ? 'entries' : 'leaves';
     // A pipe can end on the terminal, where the lines would mix with the progress.
@@ -743,7 +755,8 @@ const exportTree = gatewayCommand(
       });
     }
     // The root identifies the lines. A version number does not, because it can recur after a database restore.
-    const out = await writeLines(argv.out, `${id} ${size} ${root}`, lines).catch((error: unknown) => {
+    const out = resolve(argv.out);
+    await writeLines({ path: argv.out, ...exported }, `${id} ${size} ${root}`, lines).catch((error: unknown) => {
       if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}.`);
       throw error;
     });

@@ -1,6 +1,6 @@
 /** File system helpers: directory creation and fsync, atomic replacement, reads and error conversion. */
 
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { type FileHandle, mkdir, open, rename, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -46,27 +46,36 @@ export async function syncDirectory(path: string): Promise<void> {
   await handle?.close();
 }
 
+export type FileContent = string | Uint8Array | Iterable<string> | AsyncIterable<string | Uint8Array>;
+
+/** The ending that `writeBeside` adds to a name. A process that is killed can leave such a file behind. */
+export const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/;
+
 /**
- * Replaces a file atomically: writes `PATH.tmp` with `mode`, fsyncs it and renames it. Rejects with the system error.
- * A power failure can undo the rename until the caller has synced the directory.
+ * Writes a new file beside `path` and returns its path. The name is random, so that it is not that of a user's file, of a
+ * planted link or of a concurrent writer's file. Rejects with the system error, and then leaves no file.
  */
-export async function replaceFile(
-  path: string,
-  content: string | Uint8Array | AsyncIterable<Uint8Array>,
-  mode = 0o600,
-): Promise<void> {
-  const temporaryPath = `${path}.tmp`;
-  const file = await open(temporaryPath, 'w', mode);
+export async function writeBeside(path: string, content: FileContent, mode: number, flush = true): Promise<string> {
+  const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
   try {
-    await writeFile(file, content);
-    await file.sync();
+    await writeFile(temporary, content, { flag: 'wx', mode, flush });
+    return temporary;
   } catch (error) {
-    await file.close().catch(() => {});
-    await rm(temporaryPath, { force: true }).catch(() => {});
+    await rm(temporary, { force: true }).catch(() => {});
     throw error;
   }
-  await file.close();
-  await rename(temporaryPath, path);
+}
+
+/**
+ * Atomically replaces a file that belongs to zkraft. For a file that may be the user's, use `writeOutputs`. Rejects with
+ * the system error. A power failure can undo the replacement until the caller has synced the directory.
+ */
+export async function replaceFile(path: string, content: FileContent, mode = 0o600): Promise<void> {
+  const temporary = await writeBeside(path, content, mode);
+  await rename(temporary, path).catch(async (error: unknown) => {
+    await rm(temporary, { force: true });
+    throw error;
+  });
 }
 
 /**

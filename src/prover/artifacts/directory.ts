@@ -2,29 +2,19 @@
  * An artifact store in a directory. Blobs are stored at `blobs/<first two hex digits>/<digest>`. The file
  * `circuits/<id>` pins a circuit ID by storing the digest of the manifest that the ID permanently refers to.
  *
- * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created with `link`, which fails if the
- * name exists, so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
+ * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created under a
+ * lock, so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
  * 0700, because a proving key may be confidential. An unfinished download is `<digest>.partial`, beside its blob.
  */
 import { randomUUID } from 'node:crypto';
-import {
-  type FileHandle,
-  link,
-  mkdir,
-  open,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  stat,
-  unlink,
-  writeFile,
-} from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { type FileHandle, mkdir, open, readdir, readFile, rename, rm, stat, unlink, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { messageOf, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
 import {
   DIGEST_HEX,
   diskFailure,
+  exclusively,
   freeDiskBytes,
   lockDir,
   slicedSha256Hex,
@@ -264,14 +254,14 @@ class DirectoryCircuits implements CircuitRegistry {
     const path = join(this.#root, 'circuits', circuitId);
     const temporary = await writeTemporary(this.#root, new TextEncoder().encode(`${digest}\n`));
     try {
-      await link(temporary, path);
+      await exclusively(path, 'data.dir', async () => {
+        if (!existsSync(path)) await rename(temporary, path);
+      });
       await syncDirectory(dirname(path));
     } catch (cause) {
-      if (!hasCode(cause, 'EEXIST')) {
-        throw new ZkraftError('file_not_found', `${path} cannot be written: ${messageOf(cause)}`, { cause });
-      }
+      throw new ZkraftError('file_not_found', `${path} cannot be written: ${messageOf(cause)}`, { cause });
     } finally {
-      await unlink(temporary);
+      await rm(temporary, { force: true });
     }
     const pinned = await this.find(circuitId);
     if (!pinned)

@@ -3,11 +3,12 @@
  * files, exit codes and result lines of snarkjs 0.7.6, except that every failure exits with 1. The original command handles
  * everything else, including help and usage errors.
  */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describeJsonError, ZkraftError } from '../../common/core/index.ts';
+import { checkOutput, type Output, startsLike, writeOutputs } from '../../common/node/index.ts';
 import { findSnarkjs } from '../backends/snarkjs/locate.ts';
 import { looksLikeContents } from '../formats/binary-file.ts';
 import { fflonk, groth16, plonk, zKey } from './index.ts';
@@ -48,10 +49,25 @@ function readJson(path: string) {
   }
 }
 
-function writeProof(result: { proof: object; publicSignals: string[] }, proofPath: string, publicPath: string): true {
-  writeFileSync(proofPath, JSON.stringify(result.proof, null, 1));
-  // snarkjs writes an empty array on two lines.
-  writeFileSync(publicPath, JSON.stringify(result.publicSignals, null, 1).replace('[]', '[\n]'));
+/** Unlike snarkjs, the command replaces only files of the same kind, so that a misplaced argument destroys nothing. */
+const keyOutput = (path: string): Output => ({ path, isEarlier: startsLike(/^zkey/) });
+
+async function writeProof(
+  prove: () => Promise<{ proof: object; publicSignals: string[] }>,
+  proofPath: string,
+  publicPath: string,
+): Promise<true> {
+  const proofOutput = { path: proofPath, isEarlier: startsLike(/^\s*\{.*"(pi_a|eval_a|evaluations)"/s) };
+  // Some releases of rapidsnark pad their output files with NUL bytes.
+  const publicOutput = { path: publicPath, isEarlier: startsLike(/^(\[[\s\d",]*\]?|null)[\s\0]*$/) };
+  await checkOutput(proofOutput);
+  await checkOutput(publicOutput);
+  const { proof, publicSignals } = await prove();
+  await writeOutputs(
+    { ...proofOutput, content: JSON.stringify(proof, null, 1) },
+    // snarkjs writes an empty array on two lines.
+    { ...publicOutput, content: JSON.stringify(publicSignals, null, 1).replace('[]', '[\n]') },
+  );
   return true;
 }
 
@@ -85,13 +101,17 @@ const OPERATIONS: readonly Operation[] = [
   {
     names: ['groth16 setup', 'g16s', 'zkn', 'zkey new'],
     defaults: [R1CS, PTAU, INITIAL_KEY],
-    // For an unsuitable ptau file, snarkjs writes no key, but exits with 0.
-    run: async (r1cs, ptau, out) => (await zKey.newZKey(r1cs, ptau, out, logger)) !== -1,
+    async run(r1cs, ptau, out) {
+      await checkOutput(keyOutput(out));
+      // For an unsuitable ptau file, snarkjs writes no key, but exits with 0.
+      return (await zKey.newZKey(r1cs, ptau, out, logger)) !== -1;
+    },
   },
   {
     names: ['zkey contribute', 'zkc'],
     defaults: ['', ''],
     async run(zkey, out) {
+      await checkOutput(keyOutput(out));
       // Report a mistyped path without asking first.
       const entropy = option('entropy') ?? (existsSync(zkey) ? await askForEntropy() : '');
       await zKey.contribute(zkey, out, option('name'), entropy, logger);
@@ -101,9 +121,11 @@ const OPERATIONS: readonly Operation[] = [
   {
     names: ['zkey beacon', 'zkb'],
     defaults: ['', '', '', ''],
-    // snarkjs exits with 0 even if it rejects the hash or the exponent.
-    run: async (zkey, out, hash, exponent) =>
-      (await zKey.beacon(zkey, out, option('name'), hash, exponent, logger)) !== false,
+    async run(zkey, out, hash, exponent) {
+      await checkOutput(keyOutput(out));
+      // snarkjs exits with 0 even if it rejects the hash or the exponent.
+      return (await zKey.beacon(zkey, out, option('name'), hash, exponent, logger)) !== false;
+    },
   },
   {
     // The help of snarkjs also lists `zkey verify r1cs` and `zkey verify init`, but it takes their last word for a file.
@@ -119,13 +141,13 @@ const OPERATIONS: readonly Operation[] = [
   {
     names: ['groth16 prove', 'g16p', 'zpw', 'zksnark proof', 'proof'],
     defaults: [FINAL_KEY, 'witness.wtns', PROOF, PUBLIC],
-    run: async (zkey, wtns, proof, signals) => writeProof(await groth16.prove(zkey, wtns, logger), proof, signals),
+    run: (zkey, wtns, proof, signals) => writeProof(() => groth16.prove(zkey, wtns, logger), proof, signals),
   },
   {
     names: ['groth16 fullprove', 'g16f', 'g16i'],
     defaults: ['input.json', 'circuit.wasm', FINAL_KEY, PROOF, PUBLIC],
-    run: async (input, wasm, zkey, proof, signals) =>
-      writeProof(await groth16.fullProve(readJson(input), wasm, zkey, logger), proof, signals),
+    run: (input, wasm, zkey, proof, signals) =>
+      writeProof(() => groth16.fullProve(readJson(input), wasm, zkey, logger), proof, signals),
   },
   {
     names: ['groth16 verify', 'g16v', 'verify'],

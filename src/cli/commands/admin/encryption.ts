@@ -1,6 +1,7 @@
 /** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
 import type { Store } from '../../../store/index.ts';
 import { defineCommand } from '../../command.ts';
+import { checkOut } from '../../inputs.ts';
 import { stringOption, usageError } from '../../options.ts';
 import { type Terminal, table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
@@ -41,6 +42,7 @@ async function generate(file: string | undefined, terminal: Terminal): Promise<n
     terminal.result({ success: true, key_id: id, key }, [key]);
     return 0;
   }
+  await checkOut({ path: file }, terminal);
   await createKeyFile(file, key);
   terminal.result({ success: true, key_id: id, file }, [
     `Wrote the master key with ID ${id} to ${file}.`,

@@ -1,5 +1,5 @@
 /** `zkraft admin workers`: invites, inspects and manages workers through a gateway. */
-import { writeFile } from 'node:fs/promises';
+
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import {
@@ -7,16 +7,16 @@ import {
   describeBackend,
   describeFigures,
   describeNotes,
-  diskFailure,
   hideFromGit,
   invitationName,
   parseDurationMs,
   plural,
-  systemCodeOf,
+  writeOutputs,
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../command.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
+import { checkOut } from '../../inputs.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { fleetNoteLines } from '../../status-view.ts';
 import { table } from '../../terminal.ts';
@@ -76,6 +76,7 @@ const invite = gatewayCommand(
     const { ttl, out, ephemeral } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
     const owners = argv.owners?.split(',').map((owner) => owner.trim());
+    await checkOut({ path: out }, terminal);
     const { invitation, token, addresses } = await client.createInvitation(
       {
         uses: integerFlag(argv, 'uses'),
@@ -88,14 +89,10 @@ const invite = gatewayCommand(
       { signal },
     );
     if (out !== undefined) {
-      await writeFile(out, `${token}\n`, { mode: 0o600, flag: 'wx' }).catch(async (error: unknown) => {
+      await writeOutputs({ path: out, isPrivate: true, content: `${token}\n` }).catch(async (error: unknown) => {
         // Nobody has seen the token, so it is harmless if the caller lacks the scope to cancel it.
         await client.cancelInvitation(invitation.id).catch(() => {});
-        if (systemCodeOf(error) !== 'EEXIST') throw diskFailure(error, `--out ${out}`, 'usage');
-        throw new ZkraftError('file_exists', `--out ${out} already exists`, {
-          field: 'out',
-          remedy: 'delete the file or choose another name',
-        });
+        throw error;
       });
       await hideFromGit(out);
     }

@@ -16,7 +16,7 @@ import {
   writeInteger,
   ZkraftError,
 } from '../../../common/core/index.ts';
-import { sha256 } from '../../../common/node/index.ts';
+import { checkOutput, sha256 } from '../../../common/node/index.ts';
 import { type G1Point, G2 } from '../../bn254/index.ts';
 import {
   type Beacon,
@@ -41,7 +41,7 @@ import {
   type KeyOutput,
   keyPoints,
   openKey,
-  outputPath,
+  outputOf,
   type Report,
   reportTo,
   SCALED_POINTS,
@@ -143,7 +143,7 @@ async function contribute(
     throw invalid('name', `has ${name.length} characters; the limit is ${NAME_CHARS_MAX}`);
   }
   // A beacon can take hours, so check the output first.
-  if (typeof out !== 'function') outputPath(out);
+  if (typeof out !== 'function') await checkOutput(outputOf(out));
   await using pool = await SetupPool.create(options);
   const { kernels } = pool;
   const key = openKey(zkey);

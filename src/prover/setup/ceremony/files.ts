@@ -1,10 +1,6 @@
 /** The inputs, outputs and progress reports that all ceremony steps share. */
-import { randomBytes } from 'node:crypto';
-import { accessSync, constants, existsSync, lstatSync, realpathSync, renameSync, statSync } from 'node:fs';
-import { rm, writeFile } from 'node:fs/promises';
-import { dirname } from 'node:path';
-import { messageOf, ZkraftError } from '../../../common/core/index.ts';
-import { diskFailure, syncDirectory } from '../../../common/node/index.ts';
+import { ZkraftError } from '../../../common/core/index.ts';
+import { type Output, writeOutputs } from '../../../common/node/index.ts';
 import {
   type BinaryFile,
   containerHeader,
@@ -40,7 +36,7 @@ export interface CeremonyOptions extends SetupPoolOptions {
 
 /**
  * Where a new key goes:
- * - the path of a new file. If a file exists there, the step rejects with `file_exists`. A failure leaves no file behind.
+ * - the path of a new file. If a file with contents exists there, the step rejects with `file_exists`. A failure leaves no file behind.
  * - `{ replace: path }`, which atomically replaces any file at that path. A contribution cannot be made again.
  * - a function, which must consume each chunk before it requests the next, because chunks share memory.
  */
@@ -146,36 +142,11 @@ export function copiedSection({ file, ranges }: ZkeyFile, name: ZkeySectionName)
   return { name, length: range.length, chunks: readChunks(file, range, 2 ** 22) };
 }
 
-/** Returns the file that an output names, following symbolic links. Throws unless that file may be written now. */
-export function outputPath(out: string | { readonly replace: string }): string {
+/** Describes the file that an output names. */
+export function outputOf(out: string | { readonly replace: string }): Output {
   const path = typeof out === 'string' ? out : out?.replace;
-  if (typeof path !== 'string' || path === '') {
-    throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
-  }
-  const ifPresent = { throwIfNoEntry: false };
-  // Only lstat finds a link to a missing file, which the key must not replace either.
-  if (!existsSync(path) && !lstatSync(checkDirectoryOf(path), ifPresent)) return path;
-  const options = { field: 'out', remedy: 'choose another file name' };
-  if (path === out) throw new ZkraftError('file_exists', `${path} already exists and was not changed`, options);
-  if (!statSync(path, ifPresent)?.isFile())
-    throw new ZkraftError('file_invalid', `${path} is not a regular file`, options);
-  return checkDirectoryOf(realpathSync(path));
-}
-
-/** Returns `path`. Throws `file_invalid` unless the temporary file of `writeKey` can be created beside it. */
-function checkDirectoryOf(path: string): string {
-  try {
-    // The final slash makes the call fail for a file.
-    accessSync(`${dirname(`${path}.tmp`)}/`, constants.W_OK);
-    return path;
-  } catch (cause) {
-    const remedy = 'create the directory, or choose a file in a writable one';
-    throw new ZkraftError('file_invalid', `${path} cannot be written (${messageOf(cause)})`, {
-      field: 'out',
-      cause,
-      remedy,
-    });
-  }
+  if (typeof path === 'string' && path !== '') return { path, isEarlier: path === out ? undefined : () => true };
+  throw new ZkraftError('invalid_input', 'out must be a path, { replace: path } or a function', { field: 'out' });
 }
 
 /** Writes a key. Rejects with the error of a section, `cancelled`, `disk_full`, `file_exists` or `file_invalid`. */
@@ -198,18 +169,7 @@ export async function writeKey(
     }
   }
   if (typeof out === 'function') return await out(chunks());
-  const path = outputPath(out);
-  // The random name keeps concurrent steps with the same output apart.
-  const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
-  try {
-    await writeFile(temporary, chunks(), { flag: 'wx', flush: true });
-    // A hard link would make the check atomic, but the file systems of removable drives have none.
-    renameSync(temporary, outputPath(out));
-  } catch (error) {
-    await rm(temporary, { force: true }).catch(() => {});
-    throw diskFailure(error, path, 'file_invalid');
-  }
-  await syncDirectory(dirname(path));
+  await writeOutputs({ ...outputOf(out), content: chunks() });
 }
 
 /** Receives the completed fraction of some work, from 0 to 1. `stage` names the part of it that is running. */
