@@ -1,7 +1,8 @@
 /** The files of the timing page, which `zkraft bench circuits --browser` also uses. */
+import { existsSync } from 'node:fs';
 import { cp, mkdir, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
+import { checkOutputs, PACKAGE_ROOT, ZkraftError } from '../../src/common/index.ts';
 import { builtInCircuit, type FixtureContext } from '../circuits/fixtures.ts';
 import { count, usage } from '../harness/flags.ts';
 import { snarkjsFile } from '../prover/snarkjs-curve.ts';
@@ -35,13 +36,18 @@ export async function serveTimingPage(site: Site, flag: string | undefined): Ret
   });
 }
 
-/** Copies the page to a directory. Rejects with `file_exists` if the directory is not empty. */
+/** Rejects with `file_exists` or `file_invalid` unless `directory` is new or empty, and can be written. */
+export async function checkPageDirectory(directory: string): Promise<void> {
+  await checkOutputs(directory, {});
+  if (!existsSync(directory) || (await readdir(directory)).length === 0) return;
+  const remedy = 'choose an empty or new directory';
+  throw new ZkraftError('file_exists', `--out ${directory} is not empty`, { field: 'out', remedy });
+}
+
+/** Copies the page to a directory that passes `checkPageDirectory`. */
 export async function writeTimingPage(site: Site, directory: string): Promise<void> {
+  await checkPageDirectory(directory);
   await mkdir(directory, { recursive: true });
-  if ((await readdir(directory)).length > 0) {
-    const remedy = 'choose an empty or new directory';
-    throw new ZkraftError('file_exists', `--out ${directory} is not empty`, { field: 'out', remedy });
-  }
   for (const [name, source] of Object.entries(site)) {
     await cp(source, join(directory, name), { recursive: true, dereference: true });
   }

@@ -7,6 +7,29 @@ import { type Entry, SharedEntries } from './shared-entries.ts';
 /** A line at the end of the help of most commands that call a gateway. The page prints it once, in the introduction. */
 const API_KEY_NOTE = 'If the gateway requires an API key, use zkraft login or set ZKRAFT_API_KEY.';
 
+const OUTPUT_FILES = `## Output files
+
+A mistyped file name must not destroy a file. Every command therefore follows these rules for \`--out\` and the other flags that name an output.
+
+- **A command replaces only an earlier output of the same kind**, or an empty file such as that of \`mktemp\`. Otherwise it fails with \`file_exists\`,
+  and changes nothing. It checks before any slow work if the file's name and kind are known by then, and again before it writes.
+- **What cannot be made again is never replaced:** the keys of \`setup\` and \`ceremony\`, master keys, join tokens, benchmark reports and backups.
+  \`admin certs\` replaces files only with \`--force\`.
+- **A symbolic link** must lead to an earlier output of the same kind, or to a pipe or device.
+- **If a command fails, the old file stays intact.** The command writes \`NAME.RANDOM.tmp\` and then renames it. If you kill the command, delete that file.
+  A file that cannot be renamed over, such as one that is mounted alone into a container, is overwritten once the new contents are complete.
+  Only a crash during that copy can damage it.
+- **Pipes and devices** work wherever a flag names a file, also as \`/dev/stdout\` or \`>(COMMAND)\`. If the output goes to standard output,
+  the command prints its result on standard error.
+- **Private output has mode 0600**, also if it replaces a file. That applies to leaves, paths, sample inputs, a job's results, tokens and secret keys.
+  Without an output flag, a file that you create with \`>\` has the mode that the shell gives it.
+- **In an output directory**, the rules apply to each file that the command writes. A job resumes in its directory, and
+  \`cluster init\` and \`trees export --blocks\` update theirs. \`admin backup\` and \`bench page\` need a new or empty one.
+
+zkraft recognizes an earlier output by its contents. \`trees export\` therefore also replaces a list of your own that has exactly the format of an export.
+No command needs a file system with hard links.
+`;
+
 export async function commandsPage(): Promise<string> {
   const helps = new Map<string, string>();
   for (const words of await commandPaths()) {
@@ -20,6 +43,7 @@ export async function commandsPage(): Promise<string> {
   const topLevel = await subcommandsOf([]);
   return page('Commands', 'the CLI help', [
     `- Commands: ${topLevel.map((name) => link(`zkraft ${name}`, name)).join(', ')}`,
+    `- ${link('Output files')}: what a command may replace`,
     `- ${link('Shared options')}, which several commands accept`,
     '',
     'In a clone, run `zkraft COMMAND` as `npm run -s zkraft -- COMMAND`. `--help` shows the main options of a command, and',
@@ -29,6 +53,7 @@ export async function commandsPage(): Promise<string> {
     '',
     `Many commands call a gateway. ${API_KEY_NOTE}`,
     '',
+    OUTPUT_FILES,
     ...[...helps].flatMap(([title, help]) => section(title, help, shared)),
     '## Shared options',
     '',
@@ -39,7 +64,7 @@ export async function commandsPage(): Promise<string> {
 }
 
 /** Splits the block "Options:" of a command's help into options. An option continues on lines that are indented further. */
-function optionsOf(help: string): Entry[] {
+export function optionsOf(help: string): Entry[] {
   const block = help.split('\n\n').find((text) => text.startsWith('Options:')) ?? '';
   const options = block.matchAll(/^ {2}(?:-\w, | {4})?(--[\w-]+).*(?:\n {7}.*)*/gm);
   return [...options].map(([text, name = '']) => ({ name, text }));

@@ -7,11 +7,11 @@ import {
   checkOutput,
   checkRowLength,
   describeJsonError,
-  diskFailure,
   type ErrorCode,
   hashLeaf,
   hasWrongChecksum,
   makeDirectory,
+  messageOf,
   type Output,
   POSEIDON_INPUTS_MAX,
   parseElement,
@@ -195,18 +195,25 @@ export async function isInput(output: string, inputs: readonly (string | undefin
   return [...found, fstatSync(0)].some((input) => input?.ino === ino && input.dev === dev);
 }
 
-/** Applies `checkOutput` to the file of a flag, if the flag is set. Keeps the command's result out of that file. */
+/**
+ * Applies `checkOutput` to the file of a flag, by default `--out`, if the flag is set. Keeps the command's result out of
+ * that file. Returns whether it is a stream, which cannot be written twice.
+ */
 export async function checkOut(
   { path, ...rule }: Omit<Output, 'path'> & { readonly path: string | undefined },
   terminal: Terminal,
-): Promise<void> {
-  if (path !== undefined && (await checkOutput({ path, ...rule })).descriptor === 1) terminal.reserveStdout();
+): Promise<boolean> {
+  if (path === undefined) return false;
+  const { descriptor, method } = await checkOutput({ path, flag: 'out', ...rule });
+  if (descriptor === 1) terminal.reserveStdout();
+  return method === 'stream';
 }
 
-/** Creates a directory for output, and returns its absolute path. Rejects with `file_invalid` or `disk_full`. */
-export async function makeOutDirectory(dir: string, mode?: number): Promise<string> {
-  await makeDirectory(dir, mode).catch((error: unknown) => {
-    throw diskFailure(error, dir, 'file_invalid');
+/** Creates a directory for output, and returns its absolute path. Rejects with `file_invalid`. */
+export async function makeOutDirectory(dir: string, mode?: number, flag = 'out'): Promise<string> {
+  await makeDirectory(dir, mode).catch((cause: unknown) => {
+    const message = `--${flag} ${dir} cannot be written: ${messageOf(cause)}`;
+    throw new ZkraftError('file_invalid', message, { field: flag, cause });
   });
   return resolve(dir);
 }

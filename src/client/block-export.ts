@@ -324,6 +324,10 @@ export class BlockExport {
     this.#digests = new Map([...this.#digests].filter(([listed]) => roots.has(listed)));
     const kept = new Set([...[...this.#digests.keys()].map(headFile), ...[...digests].map(blockFile)]);
     try {
+      for (const name of await readdir(this.#dir)) {
+        const isAbandoned = name !== INDEX_FILE && name.replace(TEMPORARY_SUFFIX, '') === INDEX_FILE;
+        if (isAbandoned) await rm(join(this.#dir, name));
+      }
       for (const [directory, pattern] of Object.entries(OWN_FILES)) {
         for (const entry of await readdir(join(this.#dir, directory), { withFileTypes: true })) {
           const file = `${directory}/${entry.name}`;

@@ -6,7 +6,7 @@
  * serve `zkraft cluster`, and write only what is missing or due for renewal.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { existsSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { chmod, readFile, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { diskFailure, hideFromGit, makePrivateDirectory, replaceFile, ZkraftError } from '../common/index.ts';
@@ -161,6 +161,10 @@ export const filesOf = (dir: string, name: string): CertificateFiles => ({
   keyFile: join(dir, `${name}.key`),
 });
 
+/** Unlike `existsSync`, also finds a link whose target is missing. */
+const isTaken = (path: string): boolean =>
+  existsSync(`${dirname(path)}/`) && lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+
 function checkOverwrite(
   { certFile, keyFile }: CertificateFiles,
   force: boolean,
@@ -168,7 +172,7 @@ function checkOverwrite(
   ...others: string[]
 ): void {
   if (force) return;
-  const file = [certFile, keyFile, ...others].find((path) => existsSync(path));
+  const file = [certFile, keyFile, ...others].find(isTaken);
   if (file === undefined) return;
   throw new ZkraftError('file_exists', `${file} already exists`, {
     field: 'force',

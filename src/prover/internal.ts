@@ -61,6 +61,7 @@ export {
   estimateFolding,
   type FoldingEstimate,
   LEGACY_HASH_NOTE,
+  openCircuit,
   type PtauIdentity,
   publicPtauFor,
   recognizePtau,

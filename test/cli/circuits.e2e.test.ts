@@ -223,7 +223,7 @@ describe('registered circuits', () => {
         { 'verification_key.json': otherKey, 'proof.json': '{"pi_a":[]}', 'public.json': '["1"]' },
       ],
       [`prove ${leaves} --indices all --out DIR`, { 'proofs.ndjson': mine }],
-      [`prove ${leaves} --indices all --bundle --out DIR`, { 'proofs.json': mine, 'proofs.json.part': mine }],
+      [`prove ${leaves} --indices all --bundle --out DIR`, { 'proofs.json': mine }],
       [`prove ${leaves} --items items.csv --out DIR`, { 'verification_key.json': otherKey }],
       ['setup --r1cs circuit.r1cs --out DIR', { 'verification_key.json': otherKey }],
       ['setup --circom one.circom --out DIR', { 'circuit.r1cs': mine, 'circuit.wasm': mine, 'circuit.sym': mine }],

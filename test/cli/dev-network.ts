@@ -26,9 +26,10 @@ export function devNetwork(name: string) {
     /** Starts the network with keys for `depths`. The shared database server and a single thread make that cheaper. */
     async startNetwork(depths: number[]) {
       postgres = await startTestPostgres();
-      const flags = ['--rate-limit-enabled=false', '--threads=1', `--database-url=${await postgres.createDatabase()}`];
+      const databaseUrl = await postgres.createDatabase();
+      const flags = ['--rate-limit-enabled=false', '--threads=1', `--database-url=${databaseUrl}`];
       network = await startDev(join(dir, 'network'), flags, depths);
-      return { network, client: createClient({ url: network.gatewayUrl }) };
+      return { network, databaseUrl, client: createClient({ url: network.gatewayUrl }) };
     },
     async stopNetwork(): Promise<void> {
       await network?.stop();

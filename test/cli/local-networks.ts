@@ -1,6 +1,6 @@
 /** Working directories, and the tests that apply to both kinds of local network. */
 import assert from 'node:assert/strict';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { callCli, startDev, startService, succeeded, zkraft } from '../support/cli.ts';
@@ -123,6 +123,7 @@ export function describeLocalNetwork(
       assert.deepEqual(visible(), ['leaves.json']);
       if (kind === 'dev') return;
       await json('admin workers invite --out join-token');
+      assert.equal(statSync(join(cwd, 'join-token')).mode & 0o777, 0o600);
       await (
         await startService('worker', ['--join-file', join(cwd, 'join-token'), '--data-dir', join(cwd, 'data')])
       ).stop();

@@ -432,7 +432,7 @@ describe('an exporter', () => {
     const running = await BlockExport.open(client, tree, join(dir, name), { hashRows });
     await assert.rejects(exported(tree, name), isCodedError('already_running'));
     running.close();
-    for (const file of ['head.json', 'head.json.tmp', 'roots/1.json', 'blocks']) {
+    for (const file of ['head.json', 'roots/1.json', 'blocks']) {
       const used = `used-${names++}`;
       mkdirSync(join(dir, used, file, '..'), { recursive: true });
       writeFileSync(join(dir, used, file), '{}');

@@ -117,6 +117,17 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/client/job-files.ts', find: 'if (await this.#hasProvedFailedRow()) return;', replace: '' }],
   },
   {
+    id: 'output-unchecked',
+    description: 'An output replaces a file that was created while the output was being written.',
+    edits: [
+      {
+        file: 'src/common/node/outputs.ts',
+        find: 'if (!(await isUnchanged(destination)))',
+        replace: 'if (!destination)',
+      },
+    ],
+  },
+  {
     id: 'follow-root-unchecked',
     description: 'A follower does not send the root of an event.',
     edits: [

@@ -44,7 +44,7 @@ export const bench: CommandModule = {
   handler: () => {},
 };
 
-const createDataDirectory = (directory: string): Promise<string> => makeOutDirectory(directory, 0o700);
+const createDataDirectory = (directory: string): Promise<string> => makeOutDirectory(directory, 0o700, 'data-dir');
 
 const page = defineCommand(
   'page',
@@ -57,7 +57,8 @@ const page = defineCommand(
       .option('json', JSON_OPTION),
   async (argv, { terminal, signal }) => {
     const { port, out } = argv;
-    const { serveTimingPage, siteWithSample, writeTimingPage } = await timingPage();
+    const { checkPageDirectory, serveTimingPage, siteWithSample, writeTimingPage } = await timingPage();
+    if (out !== undefined) await checkPageDirectory(out);
     const cacheDir = resolve(settingsOf(argv).get('data.dir'), 'bench');
     await createDataDirectory(cacheDir);
     const progress = terminal.progress('Preparing the sample circuit', { logsStages: true });
@@ -101,25 +102,34 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
   const { html } = argv;
   let { out } = argv;
   // Check the paths first, so that a mistake does not cost a whole run.
-  await checkOut({ path: out }, terminal);
-  await checkOut({ path: html, field: 'html' }, terminal);
+  const isStream = {
+    out: await checkOut({ path: out }, terminal),
+    html: await checkOut({ path: html, flag: 'html' }, terminal),
+  };
   // A measurement cannot be made again, so a report replaces only a partial report of this run.
-  const written = new Set<string>();
+  const replaceable = new Set<string>();
   const config = settingsOf(argv);
   const dataDir = resolve(config.get('data.dir'));
+  /** Writes the report to the outputs that are streams, or to those that are files. */
+  const write = async (report: Report, toStreams: boolean): Promise<void> => {
+    for (const [flag, path] of [
+      ['out', out],
+      ['html', html],
+    ] as const) {
+      if (path === undefined || isStream[flag] !== toStreams) continue;
+      const content = flag === 'out' ? jsonText(report, 2) : reportHtml(report);
+      await writeOutputs({ path, flag, content, isEarlier: replaceable.has(flag) ? () => true : undefined });
+      replaceable.add(flag);
+    }
+  };
   const save = async (report: Report): Promise<void> => {
     // A report about a GPU is always kept, so that nobody must repeat a long run to attach it to an issue.
     if (out === undefined && report.gpu !== undefined) {
       await createDataDirectory(dataDir);
       out = resolve(dataDir, 'gpu-report.json');
-      written.add('out');
+      replaceable.add('out');
     }
-    const write = async (path: string, field: string, content: string): Promise<void> => {
-      await writeOutputs({ path, field, content, isEarlier: written.has(field) ? () => true : undefined });
-      written.add(field);
-    };
-    if (out !== undefined) await write(out, 'out', jsonText(report, 2));
-    if (html !== undefined) await write(html, 'html', reportHtml(report));
+    await write(report, false);
   };
   const progress = terminal.progress(`Bench ${benchmark.name}`, { logsStages: true });
   let reminder: NodeJS.Timeout | undefined;
@@ -134,6 +144,8 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
       clearInterval(reminder);
       progress.stop();
     });
+  // A stream gets no partial reports, because it cannot take them back.
+  await write(report, true);
   terminal.result(report, reportLines(report, argv.details));
   const use = report.gpu === undefined ? '' : ', which you can attach to an issue';
   if (out !== undefined) terminal.note(`JSON report${use}: ${resolve(out)}`);

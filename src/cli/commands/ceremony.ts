@@ -31,7 +31,7 @@ import type { Progress } from '../terminal.ts';
 const loadProver = () => import('../../prover/internal.ts');
 
 const COMMON_OPTIONS = { threads: THREADS_OPTION, json: JSON_OPTION } as const;
-const OUT_OPTION = requiredOption('New .zkey file; it must not exist');
+const OUT_OPTION = requiredOption('New .zkey file; an existing key is never replaced');
 
 /** Adds the flags that name the files from which a ceremony starts. */
 const originFlags = <T>(yargs: Argv<T>) =>
@@ -63,14 +63,14 @@ const init = defineCommand(
     const { out, ptau } = argv;
     await checkNewKey(out, context);
     const { initCeremony } = await loadProver();
-    const { result, identity } = await withOrigin(argv, context, (r1cs, options) =>
+    const { result, identity, domainSize } = await withOrigin(argv, context, (r1cs, options) =>
       initCeremony({ r1cs, ptau, out }, options),
     );
     context.terminal.result(
       { success: true, out, circuit_hash: toHex(result.circuitHash), ptau_file: identity.ptauFile },
       [`Wrote ${out}`, ...originLines(result, identity)],
     );
-    warnOfPtau(context.terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(out, identity));
+    warnOfPtau(context.terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(domainSize, identity));
     context.terminal.note(
       `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${out} --out FILE --name NAME`,
     );
@@ -153,7 +153,7 @@ const verify = defineCommand(
       ]);
       return 3;
     }
-    const { result, identity } = outcome;
+    const { result, identity, domainSize } = outcome;
     const { circuitHash, contributions, isFolded, hasLegacyHash } = result;
     const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
     terminal.result(
@@ -174,7 +174,7 @@ const verify = defineCommand(
         ...(hasLegacyHash ? [LEGACY_HASH_NOTE] : []),
       ],
     );
-    warnOfPtau(terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(plain, identity));
+    warnOfPtau(terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(domainSize, identity));
     if (secrets < 2) {
       const risk =
         secrets === 0
@@ -208,9 +208,10 @@ async function withOrigin<T>(
   { key: zkey, r1cs, circuit, ptau, threads: threadsFlag }: OriginArgs,
   { terminal, signal }: CommandContext,
   operation: (r1cs: string | Uint8Array, options: CeremonyOptions) => Promise<T>,
-): Promise<{ result: T; identity: PtauIdentity }> {
+): Promise<{ result: T; identity: PtauIdentity; domainSize: number }> {
   const threads = parseThreads(threadsFlag);
-  const { builtInSource, compileCircuit, openFile, recognizePtau, requireBuiltInCircuit } = await loadProver();
+  const { builtInSource, compileCircuit, openCircuit, openFile, recognizePtau, requireBuiltInCircuit } =
+    await loadProver();
   const compile = async (id: string): Promise<Uint8Array> => {
     const otherwise =
       'for a registered circuit, run zkraft circuits export ID --out circuit, and replace --circuit with --r1cs circuit/circuit.r1cs';
@@ -236,15 +237,15 @@ async function withOrigin<T>(
     const files = { zkey, r1cs: r1cs ?? circuit, ptau };
     const result = await runOnKey(files, { terminal, signal, threads }, (options) => operation(source, options));
     progress = terminal.progress('');
-    return { result, identity: await recognition };
+    return { result, identity: await recognition, domainSize: openCircuit(source).domainSize };
   } finally {
     finished.abort();
   }
 }
 
-async function ptauRemedy(zkey: string, { ptauDigest }: PtauIdentity): Promise<string> {
-  const { openFile, openZkey, publicPtauFor } = await loadProver();
-  const { name, url, blake2b, alternative } = publicPtauFor(openZkey(openFile(zkey, 'zkey')).header.domainSize);
+async function ptauRemedy(domainSize: number, { ptauDigest }: PtauIdentity): Promise<string> {
+  const { publicPtauFor } = await loadProver();
+  const { name, url, blake2b, alternative } = publicPtauFor(domainSize);
   return [
     `It may still be public: zkraft knows the Hermez files, but ppot_0080 only for the powers ${PPOT_POWERS}.`,
     `Compare its SHA-256 with a source that you trust: ${ptauDigest}`,

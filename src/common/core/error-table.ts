@@ -972,7 +972,7 @@ export const ERROR_TABLE = {
     'ALREADY_EXISTS',
     false,
     2,
-    'The output file already exists, or the output directory is not empty. Nothing was overwritten.',
+    'The output would replace a file that is not an earlier output of the same kind, or its directory is not empty. Nothing was overwritten.',
     'choose another output path',
   ),
   job_outdated: row(

@@ -57,10 +57,14 @@ export const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/;
  */
 export async function writeBeside(path: string, content: FileContent, mode: number, flush = true): Promise<string> {
   const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
+  const file = await open(temporary, 'wx', mode);
   try {
-    await writeFile(temporary, content, { flag: 'wx', mode, flush });
+    await writeFile(file, content);
+    if (flush) await file.sync();
+    await file.close();
     return temporary;
   } catch (error) {
+    await file.close().catch(() => {});
     await rm(temporary, { force: true }).catch(() => {});
     throw error;
   }

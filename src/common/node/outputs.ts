@@ -1,7 +1,7 @@
 /**
  * The rule for output files, which keeps commands from destroying a user's files. `checkOutput` decides what may be
  * written, and `writeOutputs` writes it. zkraft has no record of what it wrote, so a file's contents show its kind.
- * Callers check before slow work and before they change anything. See docs/design/operations.md.
+ * Callers check before slow work and before they change anything. docs/reference/commands.md states the rule for users.
  */
 import { createHash } from 'node:crypto';
 import { constants, createReadStream, type Stats } from 'node:fs';
@@ -43,8 +43,8 @@ export type Replaceable = (path: string) => boolean | Promise<boolean>;
 /** A file that a command writes. */
 export interface Output {
   readonly path: string;
-  /** The flag or option that errors name. The default is `out`. */
-  readonly field?: string;
+  /** The flag that gave the path, which errors then name. Otherwise, their `field` is `out`. */
+  readonly flag?: string;
   /** Recognizes an earlier output of the same kind. Omit it for what cannot be made again, such as a key. */
   readonly isEarlier?: Replaceable | undefined;
   /** Whether only the file's owner may read it. */
@@ -69,9 +69,11 @@ interface Destination {
  * Returns where an output goes. Its path must be new, or name an empty file, a stream, an earlier output of the same kind
  * or a link to one of the last two. Otherwise rejects with `file_exists`, or with `file_invalid` if it cannot be written.
  */
-export async function checkOutput({ path, field = 'out', isEarlier }: Output): Promise<Destination> {
+export async function checkOutput({ path, flag, isEarlier }: Output): Promise<Destination> {
+  const field = flag ?? 'out';
+  const name = flag === undefined ? path : `--${flag} ${path}`;
   const unwritable = (reason: string, remedy: string, cause?: unknown) =>
-    new ZkraftError('file_invalid', `${path} cannot be written (${reason})`, { field, remedy, cause });
+    new ZkraftError('file_invalid', `${name} cannot be written (${reason})`, { field, remedy, cause });
   try {
     const existing = await stat(path).catch(unlessMissing);
     const descriptor = existing && (await descriptorOf(path));
@@ -89,7 +91,7 @@ export async function checkOutput({ path, field = 'out', isEarlier }: Output): P
     const isReplaceable = existing?.isFile() && (isPlaceholder || (isEarlier && (await passes(isEarlier, path))));
     if (!isReplaceable) {
       const reason = isEarlier ? ', and is not an earlier output of this kind, so it' : ' and';
-      const message = `${path} already exists${isLink ? ' as a link' : ''}${reason} was not changed`;
+      const message = `${name} already exists${isLink ? ' as a link' : ''}${reason} was not changed`;
       throw new ZkraftError('file_exists', message, {
         field,
         remedy: 'choose another file name, or move that file away',
@@ -181,10 +183,10 @@ export async function writeOutputs(...outputs: (Output & { readonly content: Out
         await install(output, destination, temporary);
       }
     };
-    // One rename needs no lock, unless the first writer must win.
+    // The lock keeps two writers from mixing their files, and from both creating a file that must not be replaced.
     const first = staged[0];
     const needsLock = first?.destination.method === 'rename' && (staged.length > 1 || !first.output.isEarlier);
-    await (needsLock ? exclusively(first.destination.path, first.output.field ?? 'out', installAll) : installAll());
+    await (needsLock ? exclusively(first.destination.path, first.output.flag ?? 'out', installAll) : installAll());
   } catch (error) {
     throw diskFailure(error, current?.path ?? '', 'file_invalid');
   } finally {
@@ -204,9 +206,11 @@ async function stage(output: Output, destination: Destination, content: OutputCo
   if (typeof content === 'function') return await content();
   if (method !== 'stream') {
     const beside = method === 'rename' ? path : join(tmpdir(), 'zkraft-output');
-    // The file of a replacement gets its mode later. Many small files that can be made again are not worth an fsync each.
+    // `install` gives a replacement the mode of the old file.
     const mode = output.isPrivate || existing ? PRIVATE_MODE : 0o666;
-    return await writeBeside(beside, content, mode, existing !== undefined || !output.isEarlier);
+    // A batch has thousands of new files. A power failure loses nothing with them, so they are not synced.
+    const canLoseData = existing !== undefined || !output.isEarlier;
+    return await writeBeside(beside, content, mode, canLoseData);
   }
   if (output.isPrivate && existing?.isFile()) await chmod(path, PRIVATE_MODE);
   // Opening a standard stream again would lose its position in a file, and fails for a socket.

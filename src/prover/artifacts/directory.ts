@@ -2,8 +2,8 @@
  * An artifact store in a directory. Blobs are stored at `blobs/<first two hex digits>/<digest>`. The file
  * `circuits/<id>` pins a circuit ID by storing the digest of the manifest that the ID permanently refers to.
  *
- * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created under a
- * lock, so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
+ * Writes are atomic and durable (temporary file, fsync, rename). A pin file is created under a lock,
+ * so only the first of several concurrent processes sets the pin. Files have mode 0600 and directories
  * 0700, because a proving key may be confidential. An unfinished download is `<digest>.partial`, beside its blob.
  */
 import { randomUUID } from 'node:crypto';

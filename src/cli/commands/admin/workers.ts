@@ -1,5 +1,4 @@
 /** `zkraft admin workers`: invites, inspects and manages workers through a gateway. */
-
 import type { Argv } from 'yargs';
 import type { ClusterWorker, WorkerDetails } from '../../../client/index.ts';
 import {

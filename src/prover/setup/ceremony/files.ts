@@ -36,7 +36,7 @@ export interface CeremonyOptions extends SetupPoolOptions {
 
 /**
  * Where a new key goes:
- * - the path of a new file. If a file with contents exists there, the step rejects with `file_exists`. A failure leaves no file behind.
+ * - the path of a new or empty file, or of a pipe. Otherwise, the step rejects with `file_exists`. A failure leaves no file behind.
  * - `{ replace: path }`, which atomically replaces any file at that path. A contribution cannot be made again.
  * - a function, which must consume each chunk before it requests the next, because chunks share memory.
  */
