@@ -1,7 +1,7 @@
 /** Tests the rule for output files with rare kinds of file, failures and concurrent writers. See also cli/outputs. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import {
+import fs, {
   chmodSync,
   linkSync,
   lstatSync,
@@ -12,9 +12,14 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { PACKAGE_ROOT, startsLike, writeOutputs } from '../../src/common/index.ts';
+import { createLogger } from '../../src/common/logging/index.ts';
+import { createKeyFile } from '../../src/launch/encryption.ts';
+import { openWorkerKey } from '../../src/worker/worker-key.ts';
+import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const isEarlier = startsLike(/^output/);
@@ -97,6 +102,23 @@ it('concurrent writers of a set leave the files of one writer', async () => {
     );
     assert.equal(new Set(paths.map(read)).size, 1);
   }
+});
+
+it("an output, a worker's key and a circuit's keys need no hard links", async (t) => {
+  const refuse = () => assert.fail('the file system has no hard links');
+  t.mock.method(fs, 'linkSync', refuse);
+  t.mock.method(fs.promises, 'link', refuse);
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+  const { dir, path } = place();
+  await createKeyFile(path, 'key');
+  const workerKey = await openWorkerKey(dir, createLogger({ level: 'error', format: 'json', output: 'stderr' }));
+  const { circuits } = await putMerkleKeys(join(dir, 'artifacts'), [4]);
+  assert.deepEqual([read(path), read(join(dir, 'worker.key'))], ['key\n', workerKey]);
+  assert.ok(await circuits.find('merkle-4'));
 });
 
 const UNSHARE = ['--map-root-user', '--mount'];

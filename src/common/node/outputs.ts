@@ -293,7 +293,7 @@ export async function passes(test: Replaceable, path: string): Promise<boolean> 
 }
 
 /** Returns the start of a file in Latin-1, so that each character stands for one byte. */
-async function fileHead(path: string): Promise<string> {
+export async function fileHead(path: string): Promise<string> {
   let head = '';
   for await (const text of createReadStream(path, { encoding: 'latin1', end: HEAD_BYTES - 1 })) head += text;
   return head;
