@@ -23,7 +23,10 @@ export interface ServiceFiles {
 }
 
 export interface OpenFilesOptions {
-  /** Descriptors that other parts of the process need, such as the worker of `zkraft dev`. */
+  /**
+   * Descriptors that other parts of the process may need, such as the worker of `zkraft dev`. They reduce the connections, but
+   * never prevent the start, because the estimate grows with the CPUs of the host.
+   */
   readonly otherFiles?: number;
   /** The limit on open files. Node raises the soft limit to the hard limit when it starts. */
   readonly limit?: number;
@@ -40,14 +43,15 @@ export function fitConnections(
   { otherFiles = 0, limit = softLimit('open files') }: OpenFilesOptions = {},
 ): number {
   const storeFiles = config.get('database.max_open_conns') + (s3OptionsOf(config) ? S3_SOCKETS_MAX : 0);
-  const reserved = services.reduce((sum, { files }) => sum + files, PROCESS_FILES + storeFiles + otherFiles);
-  const connections = Math.floor((limit - reserved) / services.length);
-  const limitFor = (each: number): number => reserved + services.length * each;
-  const remedy = `raise the hard limit to at least ${limitFor(CONNECTIONS_ENOUGH)} (ulimit -n, LimitNOFILE in systemd, or --ulimit nofile in Docker)`;
-  if (connections < CONNECTIONS_MIN) {
-    const message = `the process is limited to ${limit} open files, and cannot work with fewer than ${limitFor(CONNECTIONS_MIN)}`;
+  const ownFiles = services.reduce((sum, { files }) => sum + files, PROCESS_FILES + storeFiles);
+  const reserved = ownFiles + otherFiles;
+  const limitMin = ownFiles + services.length * CONNECTIONS_MIN;
+  const remedy = `raise the hard limit to at least ${reserved + services.length * CONNECTIONS_ENOUGH} (ulimit -n, LimitNOFILE in systemd, or --ulimit nofile in Docker)`;
+  if (limit < limitMin) {
+    const message = `the process is limited to ${limit} open files, and cannot work with fewer than ${limitMin}`;
     throw new ZkraftError('config_invalid', message, { remedy });
   }
+  const connections = Math.max(CONNECTIONS_MIN, Math.floor((limit - reserved) / services.length));
   const subject = services.map(({ name }) => `the ${name}`).join(' and ');
   const message = `the limit of ${limit} open files leaves room for ${connections} connections${services.length > 1 ? ' each' : ''} for ${subject}`;
   const fields = { open_files_max: limit, open_files_reserved: reserved };

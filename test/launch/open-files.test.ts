@@ -36,6 +36,16 @@ for (const services of [[GATEWAY_FILES], [COORDINATOR_FILES], [GATEWAY_FILES, CO
   });
 }
 
+test('the worker of zkraft dev reduces the connections, but its estimate never prevents the start', () => {
+  const connectionsBeside = (otherFiles: number) =>
+    fitConnections([GATEWAY_FILES, COORDINATOR_FILES], loadConfig(), pino({ level: 'silent' }), {
+      limit: 1_024,
+      otherFiles,
+    });
+  assert.equal(connectionsBeside(0) - connectionsBeside(200), 100);
+  assert.equal(connectionsBeside(1_000), 64);
+});
+
 test('connections to the database and to S3 are reserved first', () => {
   const connectionsWith = (env: Record<string, string>) => fitted([GATEWAY_FILES], 1_024, env).connections;
   assert.equal(connectionsWith({}) - connectionsWith({ ZKRAFT_DATABASE_MAX_OPEN_CONNS: '125' }), 100);
