@@ -4,7 +4,7 @@
  * else than the user asked for, and exit with 0. The parsed values no longer show these mistakes, so the checks read the words.
  */
 import type { Argv } from 'yargs';
-import { flagOf, SETTING_KEYS } from '../config/index.ts';
+import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
 import { usageError } from './options.ts';
 
 /**
@@ -16,6 +16,9 @@ const MAY_BE_EMPTY = [
   // An empty value of these two settings would select other data.
   ...SETTING_KEYS.filter((key) => key !== 'data.dir' && key !== 'database.url').map(flagOf),
 ];
+
+/** The flags of the settings that are true or false. They take a value, but `--no-FLAG` sets them to false as it appears to. */
+const BOOLEAN_SETTINGS = SETTING_KEYS.filter((key) => typeof SETTINGS[key].default === 'boolean').map(flagOf);
 
 const UNSET_VARIABLE = 'if it comes from a shell variable, set that variable';
 
@@ -52,6 +55,7 @@ export function checkArguments(
       if (attached === undefined || attached === 'true' || attached === 'false') continue;
       throw usageError(`--${flag} takes no value other than true or false`, flag, `write --${flag} or --no-${flag}`);
     }
+    if (negation && BOOLEAN_SETTINGS.includes(flag)) continue;
     if (negation) throw usageError(`--${flag} takes a value, so there is no --no-${flag}`, flag);
     const next = words[i + 1];
     const value = attached ?? (next?.startsWith('--') ? undefined : next);

@@ -31,6 +31,7 @@ test('an empty or missing value is rejected', () => {
     'admin raft transfer-leadership --to ""': 'to',
     'admin backup --to b --database-url ""': 'database-url',
     'submit --tree t --index 0 --no-out': 'out',
+    'setup --no-data-dir': 'data-dir',
     'submit --tree t --index 0 --priority high': 'priority',
     'trees show ""': undefined,
   });
@@ -62,6 +63,7 @@ test('lists, explicit switches, standard input and values that clear a setting a
     'submit --tree t --leaf - --metadata a=1 --metadata b=2 --no-wait --fresh=true --json --json',
     'setup --circom c.circom --out keys --include a -l b --include c',
     'gateway --cors-allowed-origins a --cors-allowed-origins b --tls-cert-file ""',
+    'gateway --no-rate-limit-enabled',
     'webhooks update ID --description= --enabled=false',
     'login --url http://gateway',
   ]) {
