@@ -119,7 +119,7 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     );
     assert.equal((await raft(other, 'promote', leader.name)).code, 0, 'promoting a voter succeeds without a change');
     await assertFails(raft(other, 'remove-peer', leader.name), 'membership_refused', 1, /transfer leadership first/);
-    await assertFails(raft(other, 'promote', ''), 'invalid_request', 2, /a node name must have 1 to 255 characters/);
+    await assertFails(raft(other, 'promote', ''), 'usage', 2, /an argument is empty/);
   });
 
   it('zkraft admin raft rejects malformed addresses, and reports peer_unreachable for closed ports and unresolvable hosts', async () => {
