@@ -117,7 +117,7 @@ export class ConnectionListener {
     const injector = server.createConnectionInjector(credentials);
     this.#connections = connections;
     this.#accept = (socket) => {
-      // The TLS socket or the HTTP/2 session that wraps this.socket reports the errors.
+      // The TLS socket or the HTTP/2 session that wraps this socket reports the errors.
       socket.on('error', () => {});
       connections.add(socket);
       if (!socket.destroyed) injector.injectConnection(socket);
