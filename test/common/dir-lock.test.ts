@@ -1,6 +1,17 @@
 /** The lock within one process. The waits for other hosts run on a simulated clock. */
 import assert from 'node:assert/strict';
-import { lstatSync, lutimesSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  lstatSync,
+  lutimesSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { createRequire } from 'node:module';
 import { Server } from 'node:net';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
@@ -53,6 +64,24 @@ it("a user's file with a similar name is neither a lock nor removed", async () =
   for (const name of ['lock', 'lock.txt']) writeFileSync(join(dir, name), 'mine');
   (await lockDir(dir, OPTIONS)).release();
   assert.deepEqual(readdirSync(dir).sort(), ['lock', 'lock.txt']);
+});
+
+it('Node still resolves linked packages, such as those of pnpm, after each use of a lock', async () => {
+  const dir = realpathSync(temporaryDirectory('lock'));
+  const { resolve } = createRequire(join(dir, 'main.js'));
+  for (const name of ['first', 'locked', 'checked', 'probed']) {
+    writeFileSync(join(dir, `${name}.js`), '');
+    symlinkSync(`${name}.js`, join(dir, `link-${name}.js`));
+  }
+  const assertResolved = (name: string) => assert.equal(resolve(`./link-${name}.js`), join(dir, `${name}.js`));
+  assertResolved('first');
+  const lock = await lockDir(dir, OPTIONS);
+  assertResolved('locked');
+  lock.check();
+  assertResolved('checked');
+  await lockHolder(dir, 'lock');
+  assertResolved('probed');
+  lock.release();
 });
 
 it('on a file system without sockets, a holder refreshes its claim, and keeps it in its own PID namespace', async (t) => {

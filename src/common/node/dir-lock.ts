@@ -24,6 +24,7 @@ import {
   openToAllUsers,
   pidNamespace,
   probeSocket,
+  SOCKET_STAT,
   startTimeOf,
 } from './processes.ts';
 
@@ -179,7 +180,11 @@ function isProcessOf({ pid, startTime }: Claim): boolean {
   return isProcessAlive(pid) && !isReused;
 }
 
-const modifiedMs = (path: string): number | undefined => lstatSync(path, { throwIfNoEntry: false })?.mtimeMs;
+function modifiedMs(path: string): number | undefined {
+  const stats = lstatSync(path, { ...SOCKET_STAT, throwIfNoEntry: false });
+  return stats && Number(stats.mtimeMs);
+}
+
 const isRecent = (path: string): boolean => Math.abs(Date.now() - (modifiedMs(path) ?? 0)) < LEASE_MS;
 
 /** Returns digests that identify this process's PID namespace, and the mount of `dir`, among all hosts. */

@@ -14,6 +14,12 @@ import { processStatFields, tryReadFile } from './files.ts';
 /** Linux's flag for a descriptor that only names a file. It can open a socket. Node does not define it. */
 const O_PATH = 0o10000000;
 
+/**
+ * The options for a synchronous `stat` of a socket. Node keeps the last ordinary result in a shared array, and while that
+ * describes a socket, its module loader stops resolving symbolic links. Packages that pnpm has installed then fail to load.
+ */
+export const SOCKET_STAT = { bigint: true } as const;
+
 function tryReadLink(path: string): string | undefined {
   try {
     return readlinkSync(path);
@@ -66,7 +72,7 @@ export function isProcessAlive(pid: number): boolean {
 function openSocketFile(path: string): number | undefined {
   if (pidNamespace() === undefined) return undefined;
   const descriptor = openSync(path, O_PATH | constants.O_NOFOLLOW);
-  if (fstatSync(descriptor).isSocket()) return descriptor;
+  if (fstatSync(descriptor, SOCKET_STAT).isSocket()) return descriptor;
   closeSync(descriptor);
   return undefined;
 }

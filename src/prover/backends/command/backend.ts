@@ -10,7 +10,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, constants, rmSync, statSync } from 'node:fs';
-import { lstat, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { lstat, mkdtemp, readdir, readFile, rm, stat, unlink } from 'node:fs/promises';
 import { constants as osConstants, tmpdir } from 'node:os';
 import { delimiter, join, resolve, sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -362,6 +362,10 @@ async function createPrivateDirectory(): Promise<PrivateDirectory> {
 /** Removes the witness first, so that a crash cannot leave it in a directory without a lock. */
 async function removeDirectory(directory: string): Promise<void> {
   await rm(join(directory, FILES.wtns), { force: true });
+  // `rm` would examine the lock's socket; see `SOCKET_STAT`.
+  for (const name of await readdir(directory).catch(() => [])) {
+    if (isLockEntry(name, LOCK.file)) await unlink(join(directory, name)).catch(() => {});
+  }
   await rm(directory, { recursive: true, force: true, maxRetries: 3 });
 }
 

@@ -8,7 +8,7 @@
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { constants, existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
-import { access, lstat, lutimes, rename, stat, symlink } from 'node:fs/promises';
+import { access, lstat, lutimes, rename, stat, symlink, unlink } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { messageOf, ZkraftError } from '../../../common/core/index.ts';
@@ -197,7 +197,7 @@ async function evict(directory: string, idleMax: number): Promise<void> {
       const [, useLock, key] = FILE_OF_USE.exec(name) ?? [];
       if (useLock === undefined) continue;
       if ((await lockHolder(directory, useLock)) !== undefined) used.add(key);
-      else rmSync(join(directory, name), { force: true });
+      else await unlink(join(directory, name)).catch(() => {});
     }
     const idle = names
       .filter((name) => name.endsWith('.zkey') && !used.has(name))
