@@ -294,6 +294,9 @@ function repairTests(s3: () => TestS3 | undefined): void {
     await report();
     repairDuringNextRead();
     await verifyBlob(blobs, file);
+    await report();
+    repairDuringNextRead();
+    await blobs.get(digest);
   });
 
   test("uploads do not reveal another owner's report, or who had the file first [mutant:report-visible-to-others]", async (t) => {
@@ -330,6 +333,19 @@ function repairTests(s3: () => TestS3 | undefined): void {
     await add('alice');
     await verifyBlob(blobs, file);
     assert.equal((await blobObject()).s3_key, null);
+  });
+
+  test('the copies of a permanent blob that false reports have replaced are deleted at once', async (t) => {
+    const { add, register, report, blobs, cleanUpAfter, count } = await open(t, s3()?.options);
+    await blobs.put(content);
+    await register();
+    for (let round = 0; round < 3; round++) {
+      await report();
+      await add('bob');
+    }
+    await cleanUpAfter(0);
+    // The file, the manifest and bob's upload remain.
+    assert.equal(await count('blob_objects'), 3);
   });
 }
 

@@ -55,6 +55,8 @@ export class PgBlobStore implements BlobStore {
        ON CONFLICT (digest) DO UPDATE SET object_id = $2, permanent = true WHERE NOT blobs.permanent OR ${needsRepair('$1')}`,
       [digest, id],
     );
+    // The object counts against no quota, so cleanup must not keep it once a repair has replaced it.
+    await this.#run('UPDATE blob_objects SET keep_until = DEFAULT WHERE id = $1', [id]);
     await recordCheck(this.#run, id, false);
   }
 
@@ -95,7 +97,7 @@ export class PgBlobStore implements BlobStore {
 
   async get(digest: string): Promise<Uint8Array> {
     const object = await this.#require(digest);
-    return collectChunks({ digest, bytes: object.bytes }, this.#objects.read(object)).catch(async (error) => {
+    return collectChunks({ digest, bytes: object.bytes }, this.read(digest)).catch(async (error) => {
       if (showsDamage(error)) await recordCheck(this.#run, object.id, true);
       throw error;
     });

@@ -239,6 +239,7 @@ export class UploadStore {
        FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = $1`,
       [fromHex(digest)],
     );
+    // For the same reason, ask S3 about the upload if there is no blob.
     const isLost = await this.#objects.isLost(row ? objectOf(row) : upload);
     const replacedId = row && (isLost || row.needs_repair) ? row.id : null;
     // A permanent blob must stay in PostgreSQL, so it gets a copy of the upload.
