@@ -43,8 +43,11 @@ export async function download<T>(
     try {
       return await consume((offset) => resumingChunks(options, offset));
     } catch (error) {
-      if (systemCodeOf(error) !== 'artifact_corrupt' || copies === CORRUPT_MAX) throw error;
-      options.onResume?.(0, ZkraftError.from(error));
+      if (systemCodeOf(error) !== 'artifact_corrupt') throw error;
+      const corrupt = ZkraftError.from(error);
+      // A task keeps only the message of its error, so the message must include the remedy.
+      if (copies === CORRUPT_MAX) throw new ZkraftError(corrupt.code, corrupt.problem, { remedy: corrupt.remedy });
+      options.onResume?.(0, corrupt);
     }
   }
 }

@@ -338,9 +338,23 @@ describe('validation of registrations', () => {
     const r1cs = randomUUID();
     await alice.add('c', { r1cs });
     await damageBlob(database, sha256Hex(r1cs));
-    assert.equal((await alice.outcome(await alice.setKey('c', 'new'))).code, 'artifact_corrupt');
+    const { code, error } = await alice.outcome(await alice.setKey('c', 'new'));
+    assert.equal(code, 'artifact_corrupt');
+    assert.match(error, /r1cs file.*zkraft circuits add/);
     await alice.add('c', { r1cs });
     await alice.version(await alice.setKey('c', 'new'));
+  });
+
+  test('a repeated key rotation can download the manifest although its file is damaged, and repairs that file', async () => {
+    alice = alice.via(await start());
+    await alice.add('c', { r1cs: randomUUID() });
+    const zkey = randomUUID();
+    const version = await alice.version(await alice.setKey('c', zkey));
+    await damageBlob(database, version);
+    await reportFailure((await alice.prove('c')).json.task_id);
+    assert.equal(sha256Hex(await alice.ok('GET /circuits/c/files/manifest')), version);
+    assert.equal(await alice.version(await alice.setKey('c', zkey)), version);
+    await store.artifacts.blobs.get(version);
   });
 
   test("another gateway takes over an expired lease and removes the crashed gateway's files", async () => {

@@ -109,7 +109,8 @@ describe('download', () => {
 
   it('a download fails with artifact_corrupt after three digest mismatches', async () => {
     const { open, offsets } = server(blob, [], (chunk) => chunk.map((byte) => byte ^ 1));
-    await rejectsWith(run(open), 'artifact_corrupt');
+    // A task keeps only the code and the message.
+    await assert.rejects(run(open), { code: 'artifact_corrupt', message: /zkraft circuits add/ });
     assert.equal(offsets.length, 3);
   });
 

@@ -7,7 +7,7 @@ import { apiErrorResponses, BODY_ERRORS, noQuery, successBody } from '../../api/
 import { Type } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { type ErrorCode, setupStatusOf, ZkraftError } from '../../common/index.ts';
-import { domainSizeOf, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
+import { domainSizeOf, encodeManifest, publicInputPositions, publicPtauFor } from '../../prover/internal.ts';
 import type { AuditContext, CircuitName, CircuitVersion, NetworkArtifacts, VersionSummary } from '../../store/index.ts';
 import { listInputs } from '../../tasks/index.ts';
 import { type Circuits, requireArtifacts, verificationKeyUrl } from './cache.ts';
@@ -139,11 +139,15 @@ function addDownloadRoutes(api: HttpServer, { circuits, artifacts }: CircuitRout
         const message = `this version of ${id} is retired, so only its verification key is available`;
         throw new ZkraftError('circuit_retired', message, { field: 'version' });
       }
-      const { files } = circuit.manifest;
-      const file =
-        name === 'manifest'
-          ? { digest: circuit.digest, bytes: await requireArtifacts(artifacts.blobs.size(circuit.digest)) }
-          : files[name === 'wire_names' ? 'wireNames' : name];
+      if (name === 'manifest') {
+        // The stored file may be damaged, and the key rotation that would repair it needs the manifest first.
+        const manifest = Buffer.from(encodeManifest(circuit.manifest));
+        return reply
+          .type('application/octet-stream')
+          .header('etag', `"${circuit.digest}"`)
+          .send(manifest as never);
+      }
+      const file = circuit.manifest.files[name === 'wire_names' ? 'wireNames' : name];
       if (file === undefined) {
         throw new ZkraftError('artifact_not_found', `${id} was registered without its ${name} file`, { field: 'file' });
       }

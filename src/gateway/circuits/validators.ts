@@ -204,8 +204,10 @@ export class Validators {
         paths[name] = join(directory, name);
         await this.#resume(attempt, directory, () => saveBlob(source, file, join(directory, name), signal)).catch(
           async (error) => {
-            if (ZkraftError.from(error).code === 'artifact_corrupt') await artifacts.circuits.suspectFiles(base.digest);
-            throw error;
+            const { code, remedy } = ZkraftError.from(error);
+            if (code !== 'artifact_corrupt') throw error;
+            await artifacts.circuits.suspectFiles(base.digest);
+            throw new ZkraftError(code, `the stored ${name} file of ${circuit.circuitId} is damaged`, { remedy });
           },
         );
       }
