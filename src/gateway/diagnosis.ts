@@ -467,19 +467,19 @@ function damageProblem({ damagedFiles }: HealthFacts): Problem | undefined {
     severity: 'warning',
     summary: 'A stored circuit file is damaged',
     detail: `The storage has lost or changed ${listOf(names)}. Tasks fail on workers that have not cached the file.`,
-    remedy: `Repeat the command that added that version of ${first.id}, with its original options and files${asOwner(first)}. Then requeue the failed tasks with zkraft admin tasks requeue --since TIME, and check the disks of PostgreSQL or the S3 bucket.`,
+    remedy: `Add that version of ${first.id} again, with its original options and files${asOwner(first)}. Then requeue the failed tasks with zkraft admin tasks requeue --since TIME, and check the disks of PostgreSQL or the S3 bucket.`,
     command: repairCommand(first),
   };
 }
 
-function repairCommand({ id, owner, file, isDefault, isVerified }: HealthFacts['damagedFiles'][number]): string {
-  const stage = isDefault ? '' : ' --stage';
+/** With `--stage`, the command cannot change the default version, even if it is given an earlier key or other options. */
+function repairCommand({ id, owner, file, isVerified }: HealthFacts['damagedFiles'][number]): string {
   if (owner)
-    return `zkraft circuits add ${id} --zkey FILE --wasm FILE${isVerified ? ' --r1cs FILE --ptau FILE' : ''}${stage}`;
+    return `zkraft circuits add ${id} --zkey FILE --wasm FILE${isVerified ? ' --r1cs FILE --ptau FILE' : ''} --stage`;
   // A key rotation keeps the other files that zkraft setup published.
   const isFromRotation = isVerified && ['zkey', 'vkey', 'manifest'].includes(file);
   return isFromRotation
-    ? `zkraft circuits set-key ${id} --zkey FILE --ptau FILE${stage}`
+    ? `zkraft circuits set-key ${id} --zkey FILE --ptau FILE --stage`
     : `zkraft setup --circuit ${id} --publish --data-dir DIR`;
 }
 

@@ -69,9 +69,7 @@ const backend = (problem: 'test_failed' | 'gpu_stopped') => ({
 });
 const AGE = { id: 'age', owner: 'acme' };
 const damaged = (fields: Partial<HealthFacts['damagedFiles'][number]>) => ({
-  damagedFiles: [
-    { id: 'merkle-4', owner: '', file: 'zkey', version: 'ab', isDefault: true, isVerified: false, ...fields },
-  ],
+  damagedFiles: [{ id: 'merkle-4', owner: '', file: 'zkey', version: 'ab', isVerified: false, ...fields }],
 });
 const DELAYED = { task_id: 't', worker_id: 'w0', ms: 61_000 };
 const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', worker_id: 'w0' };
@@ -191,11 +189,11 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ],
   [
     'warning circuit_file_damaged',
-    /zkey file of age.*key of the owner acme.*add age --zkey FILE --wasm FILE$/,
+    /zkey file of age.*key of the owner acme.*add age --zkey FILE --wasm FILE --stage$/,
     damaged(AGE),
   ],
   ['warning circuit_file_damaged', /setup --circuit merkle-4 --publish/, damaged({ file: 'wasm', isVerified: true })],
-  ['warning circuit_file_damaged', /set-key merkle-4 .* --stage$/, damaged({ isVerified: true, isDefault: false })],
+  ['warning circuit_file_damaged', /set-key merkle-4 .* --stage$/, damaged({ isVerified: true })],
   ['error no_majority', /No leader has used.*another cluster/, { hasLeader: false, status: null, capacity: [] }],
   ['warning coordinator_unreachable', /cannot reach b\..*Check the Raft port/, { inactive: 'b' }],
   ['error no_worker', /zkraft worker --worker-coordinator-address a:9090$/, unserved],

@@ -790,7 +790,7 @@ export const ERROR_TABLE = {
     true,
     1,
     'A stored or downloaded circuit file is missing, incomplete or malformed, or a file failed an integrity check.',
-    "to repair a network's copy, repeat the command that added the file (zkraft circuits add, zkraft circuits set-key or zkraft setup --publish) with the original files",
+    "to repair a network's copy, repeat the command that added the file (zkraft circuits add --stage, zkraft circuits set-key --stage or zkraft setup --publish) with the original files",
   ),
   upload_not_found: notFound(
     'The upload does not exist, has expired or belongs to another owner.',

@@ -166,17 +166,16 @@ export interface ServiceFacts extends ServiceReport {
   readonly skewMs: number;
 }
 
-/** The input of the gateway's diagnosis. */
 /** A file of a circuit version whose stored copy does not match its digest, or is missing. */
 interface DamagedFile extends OwnedCircuit {
   /** The file's name in the manifest, or `manifest`. */
   readonly file: string;
   readonly version: string;
-  readonly isDefault: boolean;
   /** Whether the version's key was verified against a powers-of-tau file. */
   readonly isVerified: boolean;
 }
 
+/** The input of the gateway's diagnosis. */
 export interface HealthFacts {
   readonly hasLeader: boolean;
   /** The `capacityKey` of each pool and task kind that has an eligible worker. */
@@ -401,15 +400,15 @@ const DEFAULT_VERSIONS = `SELECT circuit_id AS id, owner, ${IS_SINGLE_PARTY} AS 
   suspended_reason IS NOT NULL AS "isSuspended" FROM circuit_versions WHERE is_default`;
 const IS_USABLE = `suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})`;
 
-/** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
 const DAMAGED_FILES = `
-SELECT circuit_id AS id, v.owner, encode(v.digest, 'hex') AS version, is_default AS "isDefault",
+SELECT circuit_id AS id, v.owner, encode(v.digest, 'hex') AS version,
   manifest ->> 'setupCheck' = 'verified' AS "isVerified",
   coalesce((SELECT min(key) FROM jsonb_each(manifest -> 'files') WHERE value ->> 'digest' = encode(b.digest, 'hex')), 'manifest') AS file
 FROM blob_objects o JOIN blobs b ON b.object_id = o.id JOIN circuit_files f ON f.blob_digest = b.digest
   JOIN circuit_versions v ON v.digest = f.version_digest
 WHERE $1 AND is_damaged AND retired_at IS NULL ORDER BY is_default DESC, v.owner, circuit_id, file LIMIT 100`;
 
+/** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
 const HEALTH_FACTS = `
 WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${IS_USABLE} ORDER BY owner, circuit_id LIMIT 1)
 SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SERVICES},
