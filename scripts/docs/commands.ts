@@ -16,12 +16,15 @@ A mistyped file name must not destroy a file. Every command therefore follows th
 - **What cannot be made again is never replaced:** the keys of \`setup\` and \`ceremony\`, master keys, join tokens, benchmark reports and backups.
   \`admin certs\` replaces files only with \`--force\`.
 - **A symbolic link** must lead to an earlier output of the same kind, or to a pipe or device.
-- **If a command fails, the old file stays intact.** The command writes \`NAME.RANDOM.tmp\` and then renames it. If you kill the command, delete that file.
+- **If a command fails, the old file stays intact.** The command writes \`NAME.RANDOM.tmp\` and then renames it.
+  The first Ctrl-C or SIGTERM makes \`zkraft\` remove that file. After a kill or a crash, it remains until you delete it, and does not hinder the next run.
+  An interrupted \`prove --indices\` or local \`trees prove\` therefore saves none of its proofs. For a long run, use a job, such as \`prove --items\`.
   A file that cannot be renamed over, such as one that is mounted alone into a container, is overwritten once the new contents are complete.
   Only a crash during that copy can damage it.
 - **Pipes and devices** work wherever a flag names a file, also as \`/dev/stdout\` or \`>(COMMAND)\`. If the output goes to standard output,
-  the command prints its result on standard error.
+  the command prints its result on standard error. If the reader closes the pipe early, as \`head\` does, the command fails.
 - **Private output has mode 0600**, also if it replaces a file. That applies to leaves, paths, sample inputs, a job's results, tokens and secret keys.
+  The file belongs to the user who ran the command. Private output does not go to another user's named pipe or device.
   Without an output flag, a file that you create with \`>\` has the mode that the shell gives it.
 - **In an output directory**, the rules apply to each file that the command writes. A job resumes in its directory, and
   \`cluster init\` and \`trees export --blocks\` update theirs. \`admin backup\` and \`bench page\` need a new or empty one.

@@ -319,7 +319,7 @@ const identityOf = async (path: string): Promise<string> => join(await realpath(
 const isDirectory = async (path: string): Promise<boolean> =>
   (await stat(path).catch(() => undefined))?.isDirectory() ?? false;
 
-/** Whether a file has a proof near its start. An unfinished file does not count, because the next run replaces it. */
+/** Whether a file has a proof near its start. A file that an interrupted command left behind does not count. */
 async function startsWithProof(path: string): Promise<boolean> {
   const isFile = (await stat(path).catch(() => undefined))?.isFile();
   if (!isFile || UNFINISHED_FILE.test(basename(path))) return false;

@@ -305,6 +305,13 @@ describe('output files', () => {
     assert.match(stdout, /^11\n22\n11\n22\nfirst\n11\n22\n11\n22\nlast\n-rw------- /, stderr);
   });
 
+  it('/dev/stdin does not make an input file an output', async () => {
+    const input = join(dir, file('input.csv', MINE));
+    const { stderr } = await inShell('"$@" < input.csv', [MAIN, ...wordsOf(`trees root ${TREE} --out /dev/stdin`)]);
+    assert.match(stderr, /\[file_exists\]/);
+    assert.equal(readFileSync(input, 'utf8'), MINE);
+  });
+
   for (const [args, shape] of [
     ['groth16 fullprove input.json circuit.wasm circuit.zkey OUT /dev/null', /"pi_a"/],
     ['groth16 fullprove input.json circuit.wasm circuit.zkey /dev/null OUT', /"42"/],

@@ -3,10 +3,12 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import fs, {
   chmodSync,
+  chownSync,
   linkSync,
   lstatSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -15,7 +17,7 @@ import { readFile } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { PACKAGE_ROOT, startsLike, writeOutputs } from '../../src/common/index.ts';
+import { checkOutput, PACKAGE_ROOT, startsLike, writeOutputs } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { createKeyFile } from '../../src/launch/encryption.ts';
 import { openWorkerKey } from '../../src/worker/worker-key.ts';
@@ -74,6 +76,58 @@ it('a link leads to an earlier output, but not to an empty file', async () => {
   writeFileSync(path, 'output 1');
   await writeOutputs(output);
   assert.deepEqual([read(path), lstatSync(output.path).isSymbolicLink()], ['output 2', true]);
+});
+
+it('the file behind a link is checked again, even if the link has moved to another output', async () => {
+  const { dir, path } = place('output 1');
+  const link = join(dir, 'latest');
+  symlinkSync('out', link);
+  function* content() {
+    writeFileSync(path, 'mine');
+    rmSync(link);
+    yield 'output 2';
+  }
+  await assert.rejects(writeOutputs({ path: link, isEarlier, content: content() }), { code: 'file_exists' });
+  assert.equal(read(path), 'mine');
+});
+
+it("a link that takes the temporary file's place does not pass on the old file's mode", async () => {
+  const { dir, path } = place('output 1');
+  const secret = place('secret').path;
+  chmodSync(path, 0o666);
+  chmodSync(secret, 0o600);
+  function* content() {
+    const temporary = join(dir, readdirSync(dir).find((name) => name.startsWith('out.')) ?? '');
+    rmSync(temporary);
+    symlinkSync(secret, temporary);
+    yield 'output 2';
+  }
+  await writeOutputs({ path, isEarlier, content: content() });
+  assert.equal(modeOf(secret), 0o600);
+});
+
+it("private output does not go to another user's pipe", {
+  skip: process.getuid?.() !== 0 && 'needs root',
+}, async () => {
+  const { path } = place();
+  execFileSync('mkfifo', [path]);
+  chownSync(path, 1234, 1234);
+  await assert.rejects(checkOutput({ path, isPrivate: true }), { code: 'file_invalid' });
+  assert.equal((await checkOutput({ path })).method, 'stream');
+});
+
+it('a file that takes the place of a device is not written', async () => {
+  const { dir, path } = place('mine');
+  const link = join(dir, 'link');
+  symlinkSync('/dev/null', link);
+  function* first() {
+    rmSync(link);
+    symlinkSync(path, link);
+    yield 'output';
+  }
+  const writing = writeOutputs({ path: '/dev/null', content: first() }, { path: link, content: 'output' });
+  await assert.rejects(writing, { code: 'file_invalid' });
+  assert.equal(read(path), 'mine');
 });
 
 it('a named pipe receives the output and stays a pipe', async () => {

@@ -1,7 +1,7 @@
 /** File system helpers: directory creation and fsync, atomic replacement, reads and error conversion. */
 
 import { randomBytes, randomUUID } from 'node:crypto';
-import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync, rmSync, type Stats } from 'node:fs';
 import { type FileHandle, mkdir, open, rename, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { ErrorCode } from '../core/error-table.ts';
@@ -54,12 +54,23 @@ export const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/;
 /**
  * Writes a new file beside `path` and returns its path. The name is random, so that it is not that of a user's file, of a
  * planted link or of a concurrent writer's file. Rejects with the system error, and then leaves no file.
+ * The complete file gets the mode and the owner of `like`, as far as possible.
  */
-export async function writeBeside(path: string, content: FileContent, mode: number, flush = true): Promise<string> {
+export async function writeBeside(
+  path: string,
+  content: FileContent,
+  { mode, flush = true, like }: { mode: number; flush?: boolean; like?: Stats | undefined },
+): Promise<string> {
   const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
   const file = await open(temporary, 'wx', mode);
   try {
     await writeFile(file, content);
+    if (like) {
+      // These calls use the descriptor, because another user who can write the directory could put a link at the name.
+      // Some file systems have no modes or owners, and only root can give a file away.
+      await file.chmod(like.mode & 0o777).catch(() => {});
+      await file.chown(like.uid, like.gid).catch(() => {});
+    }
     if (flush) await file.sync();
     await file.close();
     return temporary;
@@ -75,7 +86,7 @@ export async function writeBeside(path: string, content: FileContent, mode: numb
  * the system error. A power failure can undo the replacement until the caller has synced the directory.
  */
 export async function replaceFile(path: string, content: FileContent, mode = 0o600): Promise<void> {
-  const temporary = await writeBeside(path, content, mode);
+  const temporary = await writeBeside(path, content, { mode });
   await rename(temporary, path).catch(async (error: unknown) => {
     await rm(temporary, { force: true });
     throw error;

@@ -8,7 +8,6 @@ import { constants, createReadStream, type Stats } from 'node:fs';
 import {
   access,
   chmod,
-  chown,
   lstat,
   open,
   readFile,
@@ -34,8 +33,8 @@ const PRIVATE_MODE = 0o600;
 /** Longer than the time after which a crashed process on another host loses its lock. */
 const LOCK_WAIT_MS = 60_000;
 const LOCK_RETRY_MS_MAX = 50;
-/** The names of this process's open files. */
-const DESCRIPTOR = /^\/(?:dev\/std(out|err)|(?:dev|proc\/self)\/fd\/(\d+))$/;
+/** The names of this process's open files, except for standard input. */
+const DESCRIPTOR = /^\/(?:dev\/std(out|err)|(?:dev|proc\/self)\/fd\/([1-9]\d*))$/;
 
 /** Whether the regular file at `path` may be replaced. A rejection means that it may not. */
 export type Replaceable = (path: string) => boolean | Promise<boolean>;
@@ -69,7 +68,7 @@ interface Destination {
  * Returns where an output goes. Its path must be new, or name an empty file, a stream, an earlier output of the same kind
  * or a link to one of the last two. Otherwise rejects with `file_exists`, or with `file_invalid` if it cannot be written.
  */
-export async function checkOutput({ path, flag, isEarlier }: Output): Promise<Destination> {
+export async function checkOutput({ path, flag, isEarlier, isPrivate }: Output): Promise<Destination> {
   const field = flag ?? 'out';
   const name = flag === undefined ? path : `--${flag} ${path}`;
   const unwritable = (reason: string, remedy: string, cause?: unknown) =>
@@ -78,7 +77,14 @@ export async function checkOutput({ path, flag, isEarlier }: Output): Promise<De
     const existing = await stat(path).catch(unlessMissing);
     const descriptor = existing && (await descriptorOf(path));
     if (descriptor !== undefined) return { path: resolve(path), method: 'stream', existing, descriptor };
-    if (existing?.isFIFO() || existing?.isCharacterDevice()) return { path: resolve(path), method: 'stream', existing };
+    if (existing?.isFIFO() || existing?.isCharacterDevice()) {
+      // In a shared directory such as /tmp, another user could have created a pipe to read the output.
+      // In a user namespace, even /dev/null seems to be another user's.
+      const isTrusted = [0, process.geteuid?.()].includes(existing.uid) || dirname(resolve(path)) === '/dev';
+      if (isPrivate && !isTrusted)
+        throw unwritable("the output is private, and this is another user's pipe or device", 'choose another name');
+      return { path: resolve(path), method: 'stream', existing };
+    }
     if (existing?.isDirectory()) throw unwritable('it is a directory', 'give the name of a file');
     const isLink = (await lstat(path).catch(unlessMissing))?.isSymbolicLink() === true;
     if (!existing && !isLink) {
@@ -176,7 +182,7 @@ export async function writeOutputs(...outputs: (Output & { readonly content: Out
     }
     const installAll = async (): Promise<void> => {
       for (const { output, destination } of staged) {
-        if (!(await isUnchanged(destination))) await checkOutput(output);
+        if (!(await isUnchanged(destination))) await checkOutput({ ...output, path: destination.path });
       }
       for (const { output, destination, temporary } of staged) {
         current = output;
@@ -206,17 +212,23 @@ async function stage(output: Output, destination: Destination, content: OutputCo
   if (typeof content === 'function') return await content();
   if (method !== 'stream') {
     const beside = method === 'rename' ? path : join(tmpdir(), 'zkraft-output');
-    // `install` gives a replacement the mode of the old file.
     const mode = output.isPrivate || existing ? PRIVATE_MODE : 0o666;
+    const like = method === 'rename' && !output.isPrivate ? existing : undefined;
     // A batch has thousands of new files. A power failure loses nothing with them, so they are not synced.
     const canLoseData = existing !== undefined || !output.isEarlier;
-    return await writeBeside(beside, content, mode, canLoseData);
+    return await writeBeside(beside, content, { mode, like, flush: canLoseData });
   }
   if (output.isPrivate && existing?.isFile()) await chmod(path, PRIVATE_MODE);
   // Opening a standard stream again would lose its position in a file, and fails for a socket.
   const standard = descriptor === 1 ? process.stdout : descriptor === 2 ? process.stderr : undefined;
-  if (standard) await pipeline(copies(content), standard, { end: false });
-  else await writeFile(path, content, { flag: 'a' });
+  if (standard) {
+    await pipeline(copies(content), standard, { end: false });
+    return undefined;
+  }
+  await using stream = await open(path, constants.O_WRONLY | constants.O_APPEND);
+  const { dev, ino } = await stream.stat();
+  if (dev !== existing?.dev || ino !== existing.ino) throw new Error('another file has taken its place');
+  await writeFile(stream, content);
   return undefined;
 }
 
@@ -228,13 +240,8 @@ async function* copies(content: FileContent): AsyncGenerator<Buffer> {
 
 /** Puts a complete temporary file in the place of its output. */
 async function install({ isPrivate, isEarlier }: Output, destination: Destination, temporary: string): Promise<void> {
-  const { path, method, existing } = destination;
+  const { path, method } = destination;
   if (method === 'rename') {
-    // Some file systems have no modes or owners, and only root can give a file away.
-    if (existing && !isPrivate) {
-      await chmod(temporary, existing.mode & 0o777).catch(() => {});
-      await chown(temporary, existing.uid, existing.gid).catch(() => {});
-    }
     try {
       await rename(temporary, path);
       if (!isEarlier) await syncDirectory(dirname(path));

@@ -75,7 +75,7 @@ const invite = gatewayCommand(
     const { ttl, out, ephemeral } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
     const owners = argv.owners?.split(',').map((owner) => owner.trim());
-    await checkOut({ path: out }, terminal);
+    await checkOut({ path: out, isPrivate: true }, terminal);
     const { invitation, token, addresses } = await client.createInvitation(
       {
         uses: integerFlag(argv, 'uses'),
