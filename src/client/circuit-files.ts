@@ -134,7 +134,8 @@ export async function exportCircuit(
     }
     if (hash.digest('hex') === digest) return;
     const message = `the download of ${file} does not match its digest ${digest}`;
-    const remedy = 'check any proxy in front of the gateway, then retry';
+    const remedy =
+      'check any proxy in front of the gateway, then retry. If the error remains, the stored file is probably damaged';
     throw new ZkraftError('artifact_corrupt', message, { remedy });
   }
 

@@ -226,11 +226,10 @@ export class UploadStore {
       // An earlier commit may have made this object the blob.
       await recordCheck(this.#run, id, true);
       if (!(await this.#discard(id)) || systemCodeOf(error) === 'artifact_not_found') throw notFound(digest);
-      throw new ZkraftError(
-        'upload_digest_mismatch',
-        `the uploaded content does not have the SHA-256 digest ${digest} and was discarded`,
-        { remedy: 'upload the file again' },
-      );
+      const message = upload.isVerified
+        ? `the earlier upload of the file with the SHA-256 digest ${digest} was damaged in storage, and was discarded`
+        : `the uploaded content does not have the SHA-256 digest ${digest} and was discarded`;
+      throw new ZkraftError('upload_digest_mismatch', message, { remedy: 'upload the file again' });
     }
     // Keep the object of an existing blob, unless it is damaged, suspect or has disappeared from S3. Never read it here,
     // because the duration would show that another owner has the file.
@@ -282,7 +281,7 @@ export class UploadStore {
     return (await this.#objects.removeUnused()) || uploads.length + blobs.length > 0;
   }
 
-  async #findComplete(owner: string, digest: string, field = 'digest'): Promise<StoredObject & { etags: string[] }> {
+  async #findComplete(owner: string, digest: string, field = 'digest'): Promise<UploadObject & { etags: string[] }> {
     const upload = await touch(this.#run, owner, 'digest', fromHex(digest));
     if (!upload) throw notFound(digest, field);
     const { missing, etags } = await this.#partsOf(upload);
