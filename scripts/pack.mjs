@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
-import { build } from 'esbuild';
+import { build, transformSync } from 'esbuild';
 import { ADDON, ROOT } from './build.mjs';
 import { licenceNotices } from './bundle.mjs';
 
@@ -35,6 +35,7 @@ const ADDON_COPY = existsSync(join(ROOT, ADDON)) ? { [ADDON]: ADDON } : {};
  * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
  * - `modules` lists the modules that no export imports.
  * - `vendored` lists packages of which only the needed code is included.
+ * - `omitsComments` saves space in the unbundled modules, if only the package's own threads and processes load them.
  * - `copies` maps paths in the package to paths in the repository.
  */
 const PACKAGES = {
@@ -65,6 +66,7 @@ const PACKAGES = {
       'dist/src/prover/threads/child-entry.js',
       'dist/src/prover/trees/tree-thread.js',
     ],
+    omitsComments: true,
     copies: ADDON_COPY,
     manifest: {
       description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',
@@ -110,7 +112,7 @@ const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.value
  * Copies the modules or declarations in `paths`, and all that they import, to `stage`. `redirects` maps the specifier of
  * a package to the file in `stage` that replaces it.
  */
-function copyModules(paths, stage, { redirects, hasSnarkjs }) {
+function copyModules(paths, stage, { redirects, hasSnarkjs, omitsComments }) {
   const found = new Set(paths.map((path) => join(path)));
   for (const path of found) {
     let text = readFileSync(join(ROOT, path), 'utf8').replace(/^\/\/# sourceMappingURL=.*/m, '');
@@ -126,6 +128,7 @@ function copyModules(paths, stage, { redirects, hasSnarkjs }) {
     // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../../package.json');
     if (hasSnarkjs) text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
+    if (omitsComments && /^dist\/src\/.*\.js$/.test(path)) text = transformSync(text).code;
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
   }
@@ -193,7 +196,7 @@ export async function importOriginal() {
 }
 
 async function assemble(name, stage) {
-  const { subpaths, main, modules = [], vendored = [], copies, manifest } = PACKAGES[name];
+  const { subpaths, main, modules = [], vendored = [], omitsComments, copies, manifest } = PACKAGES[name];
   const exports = Object.fromEntries(
     Object.entries(subpaths).map(([subpath, of]) => [subpath, of.types ? of : zkraft.exports[of]]),
   );
@@ -216,7 +219,7 @@ async function assemble(name, stage) {
   if (included.length > 0) writeFileSync(join(stage, 'licences.txt'), `${licenceNotices(ROOT, included)}\n`);
   const hasSnarkjs = SNARKJS_ALIAS in manifest.dependencies;
   const entries = [...targetsOf(exports).filter((path) => !path.includes('*')), ...modules];
-  copyModules(entries, stage, { redirects, hasSnarkjs });
+  copyModules(entries, stage, { redirects, hasSnarkjs, omitsComments });
   if (hasSnarkjs) {
     copyInstalled('snarkjs', stage);
     renameSync(join(stage, 'node_modules/snarkjs'), join(stage, 'node_modules', SNARKJS_ALIAS));

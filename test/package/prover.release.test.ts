@@ -43,10 +43,10 @@ const proveWith = (
   console.log(backend, ...publicSignals);
   await prover.close();`;
 
-it('the installation has at most 8.1 MB, no GPL package and no install script', async (t) => {
+it('the installation has at most 8 MB, no GPL package and no install script', async (t) => {
   const bytes = 1024 * Number.parseInt(await app.run('du', ['-skL', 'node_modules']), 10);
   t.diagnostic(`${bytes} bytes on disk`);
-  assert.ok(bytes <= 8.1e6, `${bytes} bytes`);
+  assert.ok(bytes <= 8e6, `${bytes} bytes`);
   assert.deepEqual(Object.keys(JSON.parse(installed('package.json')).dependencies), ['piscina']);
   const paths = readdirSync(app.path('node_modules'), { recursive: true, encoding: 'utf8' });
   for (const path of paths.filter((path) => /^(@[^/]+\/)?[^/]+\/package\.json$/.test(path))) {
