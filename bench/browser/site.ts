@@ -44,7 +44,7 @@ export async function checkPageDirectory(directory: string): Promise<void> {
   throw new ZkraftError('file_exists', `--out ${directory} is not empty`, { field: 'out', remedy });
 }
 
-/** Copies the page to a directory that passes `checkPageDirectory`. */
+/** Copies the page to `directory`, which must be new or empty. */
 export async function writeTimingPage(site: Site, directory: string): Promise<void> {
   await checkPageDirectory(directory);
   await mkdir(directory, { recursive: true });

@@ -114,7 +114,7 @@ export function standardArguments(sections: CommandSections, args: readonly stri
   if (positionalsOf(chain.at(-1)).length === 0) {
     if (argv[chain.length] === 'help')
       return standardArguments(sections, [...argv.toSpliced(chain.length, 1), '--help']);
-    // After an unknown command, `ls` still helps to suggest the right one.
+    // Replace `list` even after an unknown command, so that the usage error can suggest a command that has `ls`.
     const subcommand = Math.max(1, chain.length);
     if (argv[subcommand] === 'list') argv[subcommand] = 'ls';
   }

@@ -16,7 +16,7 @@ export type { KeyProvider } from '../gateway/index.ts';
 /** Threads with which a gateway hashes trees. The bound leaves CPUs for requests on a large machine. */
 const HASH_THREADS_MAX = 4;
 
-/** Webhook requests, and the pipes and files of validators. */
+/** The descriptors that a gateway reserves for webhook requests, and for the pipes and files of validators. */
 export const GATEWAY_FILES: ServiceFiles = { name: 'gateway', files: 64 };
 
 export async function launchGateway(

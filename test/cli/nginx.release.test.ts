@@ -37,7 +37,7 @@ describe('behind nginx with its default settings', { skip: NGINX === undefined &
     network = await startDev(join(dir, 'network'), [], [4]);
     const address = `127.0.0.1:${await freePort()}`;
     url = `http://${address}`;
-    // The other directives only let nginx run as any user, in one process and one directory.
+    // Only `proxy_pass` affects requests. The other directives let nginx run without root, in one process and one directory.
     const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
     write(
       'nginx.conf',

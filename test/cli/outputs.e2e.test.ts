@@ -266,7 +266,7 @@ describe('output files', () => {
         if (again === 'replaces') {
           const { stderr } = await inShell(ON_FULL_DISK, [MAIN, ...wordsOf(command), out]);
           assert.match(stderr, new RegExp(`${out}.*\\[disk_full\\]`));
-          // An export can resume from its partial file.
+          // A failed export keeps its partial file on purpose, so that the next run can continue it.
           assert.deepEqual(
             contentsOf(root).filter((line) => !line.includes('.partial')),
             contents,

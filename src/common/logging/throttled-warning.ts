@@ -1,4 +1,4 @@
-/** Warns about closed connections, which a client can cause at any rate. */
+/** Limits the rate of the warnings about connections that a server closes, so that a client cannot flood the log. */
 import type { Logger } from './index.ts';
 
 const WARN_INTERVAL_MS = 10_000;

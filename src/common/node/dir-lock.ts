@@ -85,7 +85,7 @@ interface Claim extends LockHolder {
 export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
   let own: (DirLock & { readonly path: string }) | undefined;
   try {
-    // If every process made a claim at once, a stream of them could keep each other from the lock.
+    // Look before adding a claim. Otherwise, processes that keep retrying could block each other with their brief claims.
     const holder = await oldestRival(dir, options);
     if (holder !== undefined) throw lockedError(dir, holder, options.field);
     own = await addClaim(dir, options);

@@ -139,7 +139,7 @@ export async function checkOutputs(
 ): Promise<void> {
   let nearest = resolve(dir);
   while (!(await lstat(nearest).catch(() => undefined))) nearest = dirname(nearest);
-  // The final slash makes the call fail for a file.
+  // With a final slash, `access` also fails if `nearest` is a file instead of a directory.
   await access(`${nearest}/`, constants.W_OK).catch((cause: unknown) => {
     const remedy = 'choose a directory that you can write';
     throw new ZkraftError('file_invalid', `${dir} cannot be written (${messageOf(cause)})`, {
@@ -200,13 +200,13 @@ export async function writeOutputs(...outputs: (Output & { readonly content: Out
   }
 }
 
-/** Returns whether the file is still the one that passed its test, which can be slow to repeat. */
+/** Returns whether the file is unchanged since `checkOutput` saw it. Repeating that check could mean hashing a large key. */
 async function isUnchanged({ path, existing }: Destination): Promise<boolean> {
   const now = await lstat(path).catch(unlessMissing);
   return now?.ino === existing?.ino && now?.size === existing?.size && now?.ctimeMs === existing?.ctimeMs;
 }
 
-/** Writes `content` to a temporary file and returns that file's path, or else writes it to its stream. */
+/** Writes `content` to a temporary file and returns its path. For a stream, writes to it directly and returns undefined. */
 async function stage(output: Output, destination: Destination, content: OutputContent): Promise<string | undefined> {
   const { path, method, existing, descriptor } = destination;
   if (typeof content === 'function') return await content();
