@@ -7,6 +7,7 @@ import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { lockDir } from '../../src/common/index.ts';
+import { until } from './polling.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
 const MAIN = fileURLToPath(new URL('./lock-holder-main.js', import.meta.url));
@@ -83,11 +84,7 @@ export async function contest({ processes, acquisitions, firstPauseMs }: Contest
   try {
     for (let i = 0; i < processes; i++) start();
     for (; counts.acquisitions < acquisitions; counts.acquisitions++) {
-      const stuckMs = performance.now() + 25_000;
-      while (holders.length === 0) {
-        assert.ok(performance.now() < stuckMs, `the lock is stuck: ${readdirSync(dir)}`);
-        await sleep(1);
-      }
+      await until(() => holders.length > 0, 'a process acquires the lock');
       const holder = holders[0] as Contender;
       const turn = counts.acquisitions % 10;
       if (turn === 3) await pause(holder, counts.pausedHolders++ === 0 ? firstPauseMs : 100);
