@@ -1,5 +1,6 @@
 /**
- * Generates docs/reference from the code, and the README's chart from bench/results (`npm run gen:docs`).
+ * Generates docs/reference and the table of failures from the code, and the README's chart from bench/results
+ * (`npm run gen:docs`).
  *
  * With `--check`, the script writes nothing and exits with 1 if a page is out of date.
  */
@@ -11,6 +12,7 @@ import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chartPage } from './circuits-chart.ts';
 import { commandsPage } from './commands.ts';
 import { errorsPage } from './errors.ts';
+import { DESIGN_NOTE, designNote } from './failures.ts';
 import { httpPage } from './http.ts';
 import { metricsPage } from './metrics.ts';
 import { sdkPage } from './sdk.ts';
@@ -25,6 +27,7 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
     ['docs/reference/metrics.md', await metricsPage()],
     ['docs/reference/http.md', await httpPage()],
     ['docs/reference/sdk.md', sdkPage()],
+    [DESIGN_NOTE, designNote()],
     ['docs/circuits.svg', chartPage()],
   ]);
 }

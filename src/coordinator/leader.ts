@@ -8,8 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isErrorCode, type Logger, ZkraftError } from '../common/index.ts';
 import { quarantineError } from '../common/rpc/index.ts';
 import { capacityKey, type DatabaseClock, type ScheduledVersion, type SchedulingStore } from '../store/index.ts';
-import { TASK_KINDS } from '../tasks/index.ts';
+import { failureRuleOf, TASK_KINDS } from '../tasks/index.ts';
 import type { CircuitCatalog } from './circuits.ts';
+import { FaultAttribution, isLeaseEnded, type LeaseEnded } from './fault-attribution.ts';
 import { Gauges } from './gauges.ts';
 import type { CoordinatorMetrics } from './metrics.ts';
 import type { LeaderLimits } from './options.ts';
@@ -19,8 +20,6 @@ import { QueueCounter } from './queue-counter.ts';
 import type { Replica } from './replica.ts';
 import { SAMPLE_INTERVAL_MS, SaturationMonitor } from './saturation.ts';
 import {
-  ALL_OWNERS,
-  type BreakerFailure,
   Cancellations,
   type CircuitLimits,
   circuitLimits,
@@ -40,21 +39,12 @@ import {
   scopeOf,
   WorkerSpeeds,
 } from './scheduler/index.ts';
+import { CircuitSuspender, type ProofValidator, type TaskStreams } from './service/index.ts';
 import {
-  CircuitSuspender,
-  CRASH_CODES,
-  mayBeCircuitCrash,
-  type ProofValidator,
-  type TaskStreams,
-} from './service/index.ts';
-import {
-  claimsUnprovable,
   identityOf,
   type LeaseRef,
   type LiveTask,
   type StateEvent,
-  type TaskSpec,
-  tasksOf,
   tasksSharingEpoch,
   taskUnder,
 } from './state/index.ts';
@@ -82,11 +72,9 @@ export interface LeaderOptions {
 
 const DATABASE_GRACE_MS = 800;
 
-type LeaseEnded = Extract<StateEvent, { kind: 'lease_ended' }>;
 type Completion = Extract<StateEvent, { kind: 'completed' }>;
 
 const isCompletion = (event: StateEvent): event is Completion => event.kind === 'completed';
-const isLeaseEnded = (event: StateEvent): event is LeaseEnded => event.kind === 'lease_ended';
 
 export class Leader {
   readonly heartbeats: HeartbeatTable;
@@ -100,6 +88,7 @@ export class Leader {
   readonly status: StatusPublisher;
   readonly progress: ProgressMonitor;
   readonly gauges: Gauges;
+  readonly #faults: FaultAttribution;
   readonly #queue: QueueCounter;
   readonly #cancellations: Cancellations;
   readonly #database: DatabaseOwnership;
@@ -215,6 +204,8 @@ export class Leader {
       leases,
       wallNow,
     });
+    const { progress, suspender } = this;
+    this.#faults = new FaultAttribution({ ...options, fleet, leases, speeds, progress, suspender });
     this.#database = new DatabaseOwnership({
       replica,
       store,
@@ -460,7 +451,7 @@ export class Leader {
         this.#accountForFailure(event);
         // The leases that one entry ends have one cause.
         const isFirstLease = event === entry.find(isLeaseEnded);
-        if (isFirstLease) this.#attributeFailure(event, entry);
+        if (isFirstLease) this.#faults.recordFailure(event, entry);
         this.leases.end(event.lease);
         if (!event.reported) this.deliveries.cancel(event.lease, event.code);
         if (event.code === 'preempted') metrics.add('coordinator_preemptions_total');
@@ -470,7 +461,7 @@ export class Leader {
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
-        logger[this.#isInputFault(event) ? 'info' : 'warn'](
+        logger[this.#faults.isInputFault(event) ? 'info' : 'warn'](
           { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
           'task retry scheduled',
         );
@@ -483,11 +474,11 @@ export class Leader {
         break;
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
-        logger[this.#isInputFault(event) ? 'info' : 'error'](
+        logger[this.#faults.isInputFault(event) ? 'info' : 'error'](
           { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code },
           'task failed',
         );
-        this.#checkForCrashes(event.taskId);
+        this.#faults.checkForCrashes(event.taskId);
         break;
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
@@ -530,19 +521,12 @@ export class Leader {
       this.#options.logger.warn({ worker_id: workerId }, `worker will not be assigned tasks: ${problem}`);
   }
 
-  #circuitOf(taskId: string): ScheduledVersion | undefined {
-    const spec = this.#options.replica.state.tasks.get(taskId)?.spec;
-    return spec !== undefined && 'circuitDigest' in spec ? this.#options.catalog.cached(spec.circuitDigest) : undefined;
-  }
-
   /** Charges the owner for a lease that ended without a proof. */
   #accountForFailure(event: LeaseEnded): void {
-    const { lease, fault } = event;
+    const { lease } = event;
     const elapsedMs = this.speeds.meter(lease, this.#options.now());
-    // Unless the owner's circuit may be the cause, a lost worker or a failed download adds nothing to the owner's usage,
-    // and costs only the estimate in the fair queue.
-    const isExcused =
-      (fault === 'worker' || fault === 'infrastructure') && !mayBeCircuitCrash(event, this.#circuitOf(lease.taskId));
+    // An excused attempt adds nothing to the owner's usage, and costs only the estimate in the fair queue.
+    const isExcused = this.#faults.isOwnerExcused(event);
     this.scheduler.settle(lease.taskId, isExcused ? undefined : elapsedMs);
     if (!isExcused) this.#database.projector.charge(lease.taskId, elapsedMs ?? 0);
   }
@@ -552,7 +536,7 @@ export class Leader {
     // A task that has missed a deadline is assigned alone.
     const { attempt = 1, failures } = tasks[0] ?? {};
     const isCached = this.fleet.index.get(lease.workerId)?.cachedCircuits.has(circuit.digest) === true;
-    const hasTimedOut = failures?.recent.some(({ code }) => code === 'prover_timeout');
+    const missedDeadlines = failures?.recent.map(({ code }) => failureRuleOf(code).deadline) ?? [];
     const countedRetries = attempt - 1 - (failures?.excused ?? 0);
     return {
       tasks: tasks.length,
@@ -560,72 +544,14 @@ export class Leader {
       workerMs: this.speeds.of(lease.workerId, circuit.digest),
       fleetMs: this.speeds.estimateMs(circuit),
       missedMs: this.speeds.missedMsOf(lease.workerId, circuit.digest),
-      confirmsTimeout: failures?.recent.some(({ code }) => code === 'witness_timeout'),
-      retries: hasTimedOut ? countedRetries : 0,
+      confirmsTimeout: missedDeadlines.includes('witness'),
+      retries: missedDeadlines.includes('proof') ? countedRetries : 0,
     };
   }
 
   /** Returns a task whose lease the current log entry has ended. */
   #taskOf({ taskId }: LeaseRef): LiveTask {
     return this.#options.replica.state.tasks.get(taskId) as LiveTask;
-  }
-
-  /** Counts a lease that ended without a proof against its worker, unless the task or the leader was the cause. */
-  #attributeFailure({ lease, code, fault, reported }: LeaseEnded, entry: readonly StateEvent[]): void {
-    const { replica, now } = this.#options;
-    const { workerId, epoch } = lease;
-    const { spec, failures } = this.#taskOf(lease);
-    if (code === 'prover_timeout' || code === 'witness_timeout')
-      this.speeds.missed(workerId, spec.circuitDigest, this.leases.ageMs(lease, now()));
-    if (fault === 'unknown') this.progress.recordUnknownFault(lease, spec.circuitDigest, code);
-    if (fault !== 'worker' && fault !== 'infrastructure') return;
-    // A crash is attributed to the registered circuits that were running, if they have one owner.
-    const isCrash = CRASH_CODES.has(code) || code === 'delivery_failed';
-    const isReturned = code === 'shutting_down';
-    const suspects = isReturned ? [] : entry.filter(isLeaseEnded).map((event) => this.#taskOf(event.lease));
-    if (isCrash) suspects.push(...tasksOf(replica.state, workerId));
-    const owners = new Set(suspects.map((task) => scopeOf(this.fleet.taskViewOf(task.spec))));
-    owners.delete(ALL_OWNERS);
-    const wasAttempted = !isReturned && code !== 'task_skipped';
-    const mayBeOwnersFault = isCrash || fault === 'worker';
-    if (wasAttempted)
-      this.progress.recordFailure(lease, spec.circuitDigest, code, mayBeOwnersFault ? owners : new Set());
-    const isLeadersFault = fault === 'infrastructure' && !reported;
-    if (isLeadersFault) return;
-    // A task that fails everywhere must not eject one worker after another.
-    const isRepeat = failures?.recent.some((other) => other.workerId !== workerId && other.code === code);
-    if (isRepeat && !isCrash) return;
-    const [suspect = ALL_OWNERS] = owners;
-    const isCauseUnclear = owners.size > 1 || isRepeat;
-    const scope = isCauseUnclear ? undefined : suspect;
-    this.#countFailure(spec, code, { workerId, epoch, index: replica.state.index, isCrash, scope });
-  }
-
-  #countFailure(spec: TaskSpec, code: string, failure: Omit<BreakerFailure, 'hasHealthyPeer'>): void {
-    const { metrics, logger } = this.#options;
-    const { workerId, scope } = failure;
-    const hasHealthyPeer = () => this.fleet.hasHealthyWorker(this.fleet.taskViewOf(spec));
-    const ms = this.fleet.breaker.recordFailure({ ...failure, hasHealthyPeer });
-    this.fleet.touch(workerId);
-    if (ms === 0) return;
-    metrics.add('coordinator_ejections_total');
-    logger.error(
-      { worker_id: workerId, owner: scope || undefined, code, ejection_ms: ms },
-      'worker ejected after repeated failures; it returns with one trial task, and its log gives the cause',
-    );
-  }
-
-  /** Counts a circuit fault if a failed task crashed or stalled at least two identities. */
-  #checkForCrashes(taskId: string): void {
-    const circuit = this.#circuitOf(taskId);
-    const task = this.#options.replica.state.tasks.get(taskId);
-    if (circuit === undefined || task?.error?.code !== 'attempts_exhausted') return;
-    // A fleet's external prover can fail for every large key. It runs none of the circuit's code, so that is no evidence.
-    const evidence = task.failures?.recent.filter(({ code }) => code !== 'external_prover_failed') ?? [];
-    const crashes = evidence.filter((failure) => mayBeCircuitCrash(failure, circuit));
-    const identities = new Set(crashes.map(({ identity }) => identity));
-    const isConfirmed = identities.size >= 2;
-    if (isConfirmed) void this.suspender.recordFault(circuit.digest, 'prover_crashed');
   }
 
   /** Handles the proofs of one log entry, which belong to one assignment. */
@@ -643,26 +569,15 @@ export class Leader {
     this.status.recordProof(last.workerId, circuitDigest, completions.length);
     this.progress.recordProof(last.workerId, circuitDigest);
     for (const { lease } of completions) {
-      const { spec, provingMs, failures } = this.#taskOf(lease);
+      const task = this.#taskOf(lease);
       const endsAssignment = isAssignmentOver && lease === last;
       this.speeds.completed(lease, circuitDigest, endsAssignment, elapsedMs, nowMs, circuitOwner);
       metrics.time('coordinator_task_seconds', elapsedMs);
       this.leases.end(lease);
-      // The proof refutes the faults that other workers reported.
-      const refuted = failures?.recent.filter(claimsUnprovable) ?? [];
-      for (const { workerId, code, epoch = 0, index = 0 } of refuted) {
-        const isOtherWorker = workerId !== null && workerId !== lease.workerId;
-        if (isOtherWorker) this.#countFailure(spec, code, { workerId, scope, epoch, index });
-      }
-      this.scheduler.settle(lease.taskId, provingMs);
+      this.#faults.refuteClaims(task, lease.workerId, scope);
+      this.scheduler.settle(lease.taskId, task.provingMs);
     }
     this.scheduler.slotFreed();
-  }
-
-  /** Returns whether an attempt failed because of its input, which needs no action from the operator. */
-  #isInputFault({ taskId, code }: { readonly taskId: string; readonly code: string }): boolean {
-    const failures = this.#options.replica.state.tasks.get(taskId)?.failures?.recent ?? [];
-    return failures.some((failure) => failure.code === code && failure.fault === 'input');
   }
 
   #logFields(taskId: string): Record<string, unknown> {

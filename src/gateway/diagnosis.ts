@@ -18,6 +18,7 @@ import type {
   Symptoms,
   WorkerStatus,
 } from '../store/index.ts';
+import { failureRuleOf } from '../tasks/index.ts';
 import type { KeyProvider } from './circuits/key-provider.ts';
 
 export type Problem = Static<typeof problem>;
@@ -357,7 +358,7 @@ function progressProblems(symptoms: Symptoms): Problem[] {
   if (worst) {
     const problem = attemptProblem(worst);
     const more = others.length > 0 ? ` Also failing: ${listOf(others.map((one) => circuitText(one.circuit)))}.` : '';
-    const mayBeCircuit = worst.circuit.owner && worst.code !== 'witness_or_prover_failed';
+    const mayBeCircuit = worst.circuit.owner && failureRuleOf(worst.code).fault !== 'unknown';
     const cause = mayBeCircuit ? ' The cause can be the circuit or the network.' : '';
     const summary = "A circuit's recent attempts have failed";
     problems.push({ ...problem, severity: 'warning', summary, detail: `${problem.detail}${cause}${more}` });

@@ -13,7 +13,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   DIGEST_HEX,
   ELEMENT_BYTES,
-  type ErrorCode,
   fromBytesBE,
   packElements,
   sha256Hex,
@@ -33,9 +32,9 @@ import {
   witnessValue,
 } from '../prover/internal.ts';
 import type { CircuitInput, ProveOptions } from '../prover/types.ts';
-import type { Fault } from './faults.ts';
+import { failureRuleOf } from './faults.ts';
 import { type GivenSignal, locateInputs, signalError } from './input-signals.ts';
-import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
+import type { TaskContent, TaskOperations } from './operations.ts';
 
 /** The public signals that a task binds. */
 export interface Binding {
@@ -254,23 +253,6 @@ function proverInput(signals: readonly ReturnType<typeof readRecord>[]): Circuit
   return Object.fromEntries(signals.map(({ name, values }) => [name, unpackElements(values, name)]));
 }
 
-const FAULTS: Readonly<Partial<Record<ErrorCode, Fault>>> = {
-  invalid_input: 'input',
-  unsatisfied_constraint: 'input',
-  public_signals_mismatch: 'input',
-  // The prover reports this in place of `self_check_failed` if the task supplied the witness.
-  wtns_invalid: 'input',
-  witness_or_prover_failed: 'unknown',
-  circuit_wasm_invalid: 'circuit',
-  witness_timeout: 'circuit',
-  witness_memory_exceeded: 'circuit',
-  public_inputs_changed: 'circuit',
-  zkey_invalid: 'circuit',
-  key_refused: 'circuit',
-  // The owner's calculator can produce a witness that does not satisfy the key's constraints.
-  self_check_failed: 'circuit',
-};
-
 /** The operations that all kinds with this module's encoding share. */
 export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' | 'describe'> = {
   remainderBytes: 0,
@@ -309,6 +291,6 @@ export const bindingOperations: Omit<TaskOperations<Binding, never>, 'faultOf' |
 
 export const circuitOperations: TaskOperations<CircuitPayload, CircuitDescription> = {
   ...bindingOperations,
-  faultOf: (code) => FAULTS[code] ?? environmentFault(code),
+  faultOf: (code) => failureRuleOf(code).fault,
   describe: () => ({ circuit_type: 'custom' }),
 };

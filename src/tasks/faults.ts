@@ -1,9 +1,109 @@
-/** The classes of fault that can end a proving attempt, and the record of a task's failed attempts. */
+/**
+ * The table of failures, and the record of a task's failed attempts. The table says, for each error that can end an
+ * attempt, whose fault it is and what follows. See "Fault attribution" in docs/design/coordinator.md.
+ */
+import type { ErrorCode } from '../common/index.ts';
 import type { TemplateLine } from '../prover/internal.ts';
 
 /** `unknown` means the task's input or the worker's prover, where the worker cannot tell which. */
 export const FAULTS = ['input', 'circuit', 'worker', 'infrastructure', 'unknown'] as const;
 export type Fault = (typeof FAULTS)[number];
+
+/** A report of one of these faults is a claim that no worker can prove the task. The leader cannot check that itself. */
+export const CLAIMED_FAULTS: readonly Fault[] = ['input', 'circuit', 'unknown'];
+
+export const claimsUnprovable = ({ fault }: Pick<Failure, 'fault'>): boolean => CLAIMED_FAULTS.includes(fault);
+
+/** Returns whether a failure is a claim that names its cause, which is the input or the circuit. */
+export const isDefiniteClaim = (failure: Pick<Failure, 'fault'>): boolean =>
+  claimsUnprovable(failure) && failure.fault !== 'unknown';
+
+export interface FailureRule {
+  readonly fault: Fault;
+  /** A broken backend can cause the error, so the worker tests its backend. */
+  readonly testsBackend?: true;
+  /** The attempt missed this deadline. The leader lengthens the deadlines of later attempts. */
+  readonly deadline?: 'witness' | 'proof';
+  /** One slow task may have caused its whole chunk to fail, so the task is retried alone. */
+  readonly runsAlone?: true;
+  /** The worker returned the task without trying it, which does not show that proving fails. */
+  readonly isUntried?: true;
+  /** The worker's process or prover failed as a whole, so any of its running tasks can be the cause. */
+  readonly isCrash?: true;
+  /** A registered circuit can cause this worker fault, so the task's owner pays for the time. */
+  readonly chargesOwner?: true;
+  /** A registered circuit's calculator can cause this worker fault, so it is evidence for suspending the circuit. */
+  readonly maySuspendCircuit?: true;
+  /** A stored file of the circuit may be damaged, so a gateway checks the files. */
+  readonly checksFiles?: true;
+}
+
+/** The table of failures. An error that has no row is a worker fault without any further effect. */
+export const FAILURES = {
+  invalid_input: { fault: 'input' },
+  unsatisfied_constraint: { fault: 'input' },
+  public_signals_mismatch: { fault: 'input' },
+  // The prover reports this in place of `self_check_failed` if the task supplied the witness.
+  wtns_invalid: { fault: 'input', testsBackend: true },
+
+  circuit_wasm_invalid: { fault: 'circuit' },
+  witness_timeout: { fault: 'circuit', deadline: 'witness', runsAlone: true },
+  witness_memory_exceeded: { fault: 'circuit' },
+  public_inputs_changed: { fault: 'circuit' },
+  key_refused: { fault: 'circuit' },
+  zkey_invalid: { fault: 'circuit', testsBackend: true },
+  // The owner's calculator can produce a witness that does not satisfy the key's constraints.
+  self_check_failed: { fault: 'circuit', testsBackend: true },
+
+  witness_or_prover_failed: { fault: 'unknown', testsBackend: true },
+
+  prover_crashed: { fault: 'worker', testsBackend: true, isCrash: true, chargesOwner: true, maySuspendCircuit: true },
+  out_of_memory: { fault: 'worker', testsBackend: true, isCrash: true, chargesOwner: true, maySuspendCircuit: true },
+  // A fleet's external prover can fail for every large key, but it runs none of the circuit's code.
+  external_prover_failed: { fault: 'worker', testsBackend: true, isCrash: true, chargesOwner: true },
+  prover_timeout: {
+    fault: 'worker',
+    testsBackend: true,
+    deadline: 'proof',
+    runsAlone: true,
+    chargesOwner: true,
+    maySuspendCircuit: true,
+  },
+  lease_expired: { fault: 'worker', isCrash: true, chargesOwner: true, maySuspendCircuit: true },
+  delivery_failed: { fault: 'worker', isCrash: true },
+  proof_invalid: { fault: 'worker' },
+  backend_unavailable: { fault: 'worker', testsBackend: true },
+  internal: { fault: 'worker', testsBackend: true },
+
+  artifact_not_found: { fault: 'infrastructure', checksFiles: true },
+  artifact_corrupt: { fault: 'infrastructure', checksFiles: true },
+  download_failed: { fault: 'infrastructure', checksFiles: true },
+  storage_unavailable: { fault: 'infrastructure', testsBackend: true },
+  disk_full: { fault: 'infrastructure', testsBackend: true },
+  artifact_too_large: { fault: 'infrastructure' },
+  circuit_too_large: { fault: 'infrastructure' },
+  circuit_not_found: { fault: 'infrastructure' },
+  circuit_unavailable: { fault: 'infrastructure' },
+  database_unavailable: { fault: 'infrastructure' },
+  data_corrupt: { fault: 'infrastructure' },
+  preparation_timeout: { fault: 'infrastructure' },
+  overloaded: { fault: 'infrastructure' },
+  task_skipped: { fault: 'infrastructure', runsAlone: true, isUntried: true },
+  shutting_down: { fault: 'infrastructure', isUntried: true },
+} as const satisfies Partial<Record<ErrorCode, FailureRule>>;
+
+const RULES: ReadonlyMap<string, FailureRule> = new Map(Object.entries(FAILURES));
+
+export const failureRuleOf = (code: string): FailureRule => RULES.get(code) ?? { fault: 'worker' };
+
+/**
+ * Returns the fault of an error for a task whose circuit is built in and whose input the gateway has checked. Neither
+ * can then be the cause, so a worker that claims otherwise is at fault itself.
+ */
+export function checkedTaskFault(code: ErrorCode): Fault {
+  const rule = failureRuleOf(code);
+  return claimsUnprovable(rule) ? 'worker' : rule.fault;
+}
 
 export interface Failure {
   /** Null if the lease holder is unknown. */

@@ -7,7 +7,8 @@
 import { ELEMENT_BYTES, fromBytesBE, packElements, R, unpackElements, ZkraftError } from '../common/index.ts';
 import { merkleCircuitDepth } from '../prover/internal.ts';
 import type { MerklePath, PathStatement } from '../prover/types.ts';
-import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
+import { checkedTaskFault } from './faults.ts';
+import type { TaskContent, TaskOperations } from './operations.ts';
 
 /** The public part of a Merkle task. `root` and `externalHash` are field elements in canonical decimal form. */
 export interface MerklePayload {
@@ -80,7 +81,7 @@ export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> 
 
   // The gateway stores only paths that lead to their root, so every Merkle task is provable. A worker that reports
   // otherwise is faulty or malicious, and another worker may succeed.
-  faultOf: environmentFault,
+  faultOf: checkedTaskFault,
 
   async *prove(tasks, { prover, circuit, signal, owner, onItemStart }) {
     const paths = tasks.map(readMerkleTask);

@@ -24,30 +24,6 @@ export interface ProvingContext {
   readonly onItemStart?: (position: number) => void;
 }
 
-const INFRASTRUCTURE_ERRORS: ReadonlySet<ErrorCode> = new Set([
-  'artifact_not_found',
-  'artifact_corrupt',
-  'circuit_not_found',
-  'circuit_unavailable',
-  'database_unavailable',
-  'download_failed',
-  'storage_unavailable',
-  'artifact_too_large',
-  'circuit_too_large',
-  'disk_full',
-  'preparation_timeout',
-  'task_skipped',
-  'overloaded',
-  'shutting_down',
-]);
-
-/**
- * Classifies an error as an infrastructure fault or a worker fault. The caller must have ruled out the task's input and
- * circuit as the cause.
- */
-export const environmentFault = (code: ErrorCode): Fault =>
-  INFRASTRUCTURE_ERRORS.has(code) ? 'infrastructure' : 'worker';
-
 /**
  * The implementations are `merkleOperations` in src/tasks/merkle.ts, `circuitOperations` in src/tasks/circuit.ts and
  * `transitionOperations` in src/tasks/transition.ts.

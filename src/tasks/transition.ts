@@ -5,7 +5,8 @@
 import { toBytesBE } from '../common/index.ts';
 import { linkPublicSignals, type PlannedLink } from '../prover/internal.ts';
 import { type Binding, bindingOperations, boundTask, encodeSignals } from './circuit.ts';
-import { environmentFault, type TaskContent, type TaskOperations } from './operations.ts';
+import { checkedTaskFault } from './faults.ts';
+import type { TaskContent, TaskOperations } from './operations.ts';
 
 export interface TransitionPayload extends Binding {
   readonly kind: 'transition';
@@ -29,6 +30,6 @@ export const transitionOperations: TaskOperations<TransitionPayload, TransitionD
   ...bindingOperations,
   // The gateway derives every input from a stored tree, so every link is provable. Workers therefore cannot fail a
   // link, or suspend a built-in circuit, by reporting an input or circuit fault.
-  faultOf: environmentFault,
+  faultOf: checkedTaskFault,
   describe: () => ({ circuit_type: 'transition' }),
 };

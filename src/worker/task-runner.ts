@@ -11,10 +11,10 @@
  * lease, but no slot. If a test fails first, the task is returned instead of blamed. While the test fails, no assignment
  * starts to prove.
  */
-import { type ErrorCode, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
+import { QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
-import { kindOf } from '../tasks/index.ts';
+import { failureRuleOf, kindOf } from '../tasks/index.ts';
 import type { CheckedItem, CircuitName } from './assignment.ts';
 import type { BackendTester } from './backend-tester.ts';
 import type { Clock } from './clock.ts';
@@ -35,20 +35,6 @@ const RESTART_DELAY_MS = 500;
 export const NOTICE_DELAY_MS = 200;
 /** Further delay of the start report if an assignment has begun with a quick proof. Such a chunk lasts two seconds. */
 const QUICK_NOTICE_DELAY_MS = 2_800;
-/** The errors that a broken backend can cause. It cannot explain a calculator's verdict on an input. */
-const BACKEND_CODES: ReadonlySet<ErrorCode> = new Set([
-  'prover_crashed',
-  'external_prover_failed',
-  'self_check_failed',
-  'wtns_invalid',
-  'witness_or_prover_failed',
-  'zkey_invalid',
-  'backend_unavailable',
-  'storage_unavailable',
-  'disk_full',
-  'out_of_memory',
-  'internal',
-]);
 /** The part of a lease's time limit after which a task no longer waits for a test. The rest is for its report. */
 const TEST_WAIT_SHARE = 0.9;
 
@@ -310,12 +296,13 @@ export class TaskRunner {
       onEnd(task, result, expectsMore);
       return;
     }
-    const code = result.kind === 'failed' ? result.error.code : undefined;
-    // The backend may hang, but the lease has no time left to wait for the test.
-    if (code === 'prover_timeout') tester?.request();
-    const mayBeBackendFault = code !== undefined && BACKEND_CODES.has(code);
-    if (tester === undefined || !mayBeBackendFault) onEnd(task, result);
-    else if (this.#draining) onEnd(task, released());
+    const rule = result.kind === 'failed' ? failureRuleOf(result.error.code) : undefined;
+    if (tester === undefined || !rule?.testsBackend) onEnd(task, result);
+    else if (rule.deadline !== undefined) {
+      // The backend may hang, but the lease has no time left to wait for the test.
+      tester.request();
+      onEnd(task, result);
+    } else if (this.#draining) onEnd(task, released());
     else this.#withhold(tester, chunk, task, result);
   }
 
@@ -482,7 +469,7 @@ export class TaskRunner {
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
         // The proof leaves here, and reaches `Reporter.reportResult` in src/worker/reporter.ts.
         this.#finish(chunk, leaseKey(task.lease), result);
-        hasTimedOut = result.kind === 'failed' && result.error.code === 'witness_timeout';
+        hasTimedOut = result.kind === 'failed' && failureRuleOf(result.error.code).deadline === 'witness';
       }
       // Keep the slot until the prover has freed the chunk's memory, which the next assignment may need.
       await this.#withGrace(Promise.resolve(items.return?.()), signal);

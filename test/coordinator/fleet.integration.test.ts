@@ -446,3 +446,46 @@ describe('small tasks beside long proofs', () => {
     }
   }
 });
+
+describe('workers that share a failing external prover, beside one with a built-in prover', () => {
+  const external = (fault: Misbehaviour): WorkerSpec => ({ backend: 'command', ...always(fault) });
+
+  for (const fault of ['witness_or_prover_failed', 'external_prover_failed'] as const)
+    for (const invitations of ['aaa', 'abc', 'aab', 'aba', 'abb'])
+      for (const position of [0, 1, 2])
+        for (const badPercent of [0, 100]) {
+          const outcome = badPercent === 0 ? 'is proved' : 'ends with the definite error';
+          scenario(
+            `a task ${outcome} after ${fault} (invitations ${invitations}, wasm at ${position})`,
+            async (network) => {
+              const specs = [...invitations].map((invitation, i) => ({
+                invitation,
+                ...(i !== position && external(fault)),
+              }));
+              const workers = await network.join(...specs);
+              // Of equal workers, the scheduler prefers the one that registered first.
+              await network.clock.sleep(SECOND);
+              const tasks = network.submit('alice', network.circuit(SECOND, 'alice'), 1, badPercent);
+              await network.finish(tasks, MINUTE);
+              assert.ok(workers[0]?.assignments.length);
+              if (badPercent > 0) assert.equal(tasks[0]?.written?.failures?.recent.at(-1)?.fault, 'input');
+            },
+          );
+        }
+
+  for (const hasOwnInvitations of [false, true])
+    scenario(
+      `a retry waits for the busy built-in prover among 50 ${hasOwnInvitations ? 'un' : ''}related workers`,
+      async (network) => {
+        const circuit = network.circuit(MINUTE, 'alice');
+        await network.join({ memoryBytes: KEY_BYTES + PROOF_BYTES });
+        network.submit('alice', circuit, 1);
+        await network.clock.sleep(SECOND);
+        const specs = times(50, external('witness_or_prover_failed'));
+        await network.join(...specs.map((spec, i) => ({ ...spec, ...(hasOwnInvitations && { invitation: `${i}` }) })));
+        const tasks = network.submit('alice', circuit, 1);
+        await network.finish(tasks, 3 * MINUTE);
+        assert.equal(tasks[0]?.written?.attempt, 2);
+      },
+    );
+});

@@ -67,7 +67,7 @@ describe('a working network', () => {
   });
 
   scenario('only warns while an external prover refuses the witnesses of several owners', async (network) => {
-    await network.join(...times(3, always('witness_or_prover_failed')));
+    await network.join(...times(3, { backend: 'command', ...always('witness_or_prover_failed') }));
     const circuits = ['eve', 'mallory'].map((owner) => ({ owner, circuit: network.circuit(SECOND, owner) }));
     const submit = () => circuits.flatMap(({ owner, circuit }) => network.submit(owner, circuit, 5));
     network.clock.every(5 * SECOND, submit);

@@ -82,7 +82,7 @@ async function fullPass(fixture: CoordinatorFixture): Promise<void> {
 describe('fault attribution', () => {
   test('evaluateClaim confirms a fault only if a second identity reports the same fault class [mutant:fault-self-confirmed]', () => {
     // The workers `a` and `a2` share an invitation.
-    const named = (identity: string) => ({ identity, invitation: identity.charAt(0) });
+    const named = (identity: string) => ({ identity, invitation: identity.charAt(0), backends: ['wasm'] });
     const by = (identity: string, fault: Fault) => ({ ...named(identity), workerId: `${identity}-1`, fault, code: '' });
     const report = by('a', 'circuit');
     const verdict = (earlier: (typeof report)[], ...able: string[]) => evaluateClaim(report, earlier, able.map(named));

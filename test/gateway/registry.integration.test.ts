@@ -42,6 +42,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { damageBlob, upload } from '../support/uploads.ts';
 import { assertError, gatewayOn, type JsonResponse } from './support.ts';
 
+const CLUSTER_ID = randomUUID();
 const fileOf = (bytes: Uint8Array) => ({ digest: sha256Hex(bytes), bytes: bytes.length });
 const COMMON = { version: 1, proofSystem: 'groth16', curve: 'bn254', constraints: 3, wires: 4 } as const;
 
@@ -212,12 +213,12 @@ const expireLeases = () =>
 const lease = async () => (await store.artifacts.registrations.lease(HOUR_MS)) ?? assert.fail('nothing to lease');
 const failTask = (id: string) =>
   database.query(`UPDATE tasks SET status = 'failed', error_code = 'internal' WHERE id = $1`, [id]);
-const reportFailure = (taskId: string, code = 'artifact_corrupt') =>
-  database.query(
-    `INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, code, request_id)
-     SELECT $1, 1, count(*) + 1, 'retried', now(), 1, $2, 'r' FROM task_events`,
-    [taskId, code],
-  );
+async function reportFailure(taskId: string, code = 'artifact_corrupt'): Promise<void> {
+  const cluster = await store.scheduling.claimCluster(CLUSTER_ID);
+  const logIndex = cluster.cursor + 1;
+  const event = { taskId, logIndex, kind: 'retry_scheduled', atMs: Date.now(), attempt: 1, requestId: 'r', code };
+  await store.scheduling.project(cluster, cluster.cursor, logIndex, [], [{ ...event, workerId: null, message: null }]);
+}
 const damagedFiles = async () =>
   (await store.monitoring.healthFacts(true, true)).damagedFiles.map(({ id, file }) => `${id} ${file}`);
 const auditOf = async (target: string) =>

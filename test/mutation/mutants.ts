@@ -494,7 +494,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'A failure counts against a worker although the task proved to be bad.',
     edits: [
       {
-        file: 'src/coordinator/leader.ts',
+        file: 'src/coordinator/fault-attribution.ts',
         find: "fault !== 'worker' &&",
         replace: "fault !== 'worker' && fault !== 'input' &&",
       },
@@ -1119,7 +1119,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'untested-failure',
     description: 'A worker reports a crash or a rejected witness without testing its backend.',
-    edits: [{ file: 'src/worker/task-runner.ts', find: 'BACKEND_CODES.has(code)', replace: 'BACKEND_CODES.size < 0' }],
+    edits: [{ file: 'src/worker/task-runner.ts', find: 'rule?.testsBackend', replace: 'false' }],
   },
   {
     id: 'command-inherits-secrets',

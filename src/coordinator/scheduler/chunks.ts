@@ -11,6 +11,7 @@
 import { QUICK_PROOF_MS } from '../../common/index.ts';
 import { WORKER_LEASES_MAX } from '../../common/rpc/index.ts';
 import type { ReadyTask, ScheduledVersion } from '../../store/index.ts';
+import { failureRuleOf } from '../../tasks/index.ts';
 import { Heap } from './heap.ts';
 import { bytesToAdd, type WorkerView } from './policy.ts';
 
@@ -60,15 +61,13 @@ const roundedInputBytes = ({ inputBytes }: ReadyTask): number =>
 /** Estimates the size of one proof's public signals in the replicated state, where they are base64-encoded. */
 export const resultBytes = ({ manifest }: ScheduledVersion): number => 43 * manifest.publicSignals.length;
 
-/** Errors after which a task is retried alone, because one slow task may have caused its whole chunk to fail. */
-const TIMEOUT_CODES: ReadonlySet<string> = new Set(['witness_timeout', 'prover_timeout', 'task_skipped']);
-
 /**
  * A task that several workers have failed also runs alone. An assignment's Raft entry contains the failures of all its
  * tasks, and the log is compacted by entries, so the size of an entry bounds the space that an owner can take.
  */
 const runsAlone = ({ failures }: ReadyTask): boolean =>
-  failures !== undefined && (failures.recent.length > 1 || failures.recent.some(({ code }) => TIMEOUT_CODES.has(code)));
+  failures !== undefined &&
+  (failures.recent.length > 1 || failures.recent.some(({ code }) => failureRuleOf(code).runsAlone));
 
 /**
  * Returns the maximum number of tasks in the chunk that `row` starts. `msPerProof` is the worker's observed time per

@@ -4,6 +4,7 @@ import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
 import {
   assignmentsOf,
+  hasExternalProver,
   isDraining,
   isQuarantined,
   loadMaxOf,
@@ -257,6 +258,7 @@ export class Fleet {
       memoryBytes,
       protocol: worker.protocol,
       softwareVersion: worker.softwareVersion,
+      hasExternalProver: hasExternalProver(worker),
       chunkMax: worker.chunkMax,
       taskKinds: worker.taskKinds,
       owners: worker.owners,

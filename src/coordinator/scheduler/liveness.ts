@@ -5,6 +5,7 @@ import {
   type CommandBody,
   type CoordinatorState,
   isForgettable,
+  isLastAttempt,
   type LeaseRef,
   type LiveTask,
   leasedTasks,
@@ -108,9 +109,6 @@ export interface LivenessMonitorOptions {
   readonly now: () => number;
   readonly logger: Logger;
 }
-
-const isLastAttempt = ({ attempt, failures, retry }: LiveTask): boolean =>
-  attempt - (failures?.excused ?? 0) >= retry.attemptsMax;
 
 /**
  * Enforces lease and heartbeat deadlines, except during the grace period. The monitor extends the deadlines by the time

@@ -12,8 +12,8 @@ import compare from 'semver/functions/compare.js';
 import valid from 'semver/functions/valid.js';
 import { WORKER_PROTOCOL } from '../../common/rpc/index.ts';
 import type { CircuitCost } from '../../prover/artifacts/types.ts';
-import type { Failure } from '../../tasks/index.ts';
-import { claimsUnprovable, mayServe } from '../state/index.ts';
+import { claimsUnprovable, type Failure } from '../../tasks/index.ts';
+import { mayServe } from '../state/index.ts';
 
 export interface CircuitView {
   readonly circuitDigest: string;
@@ -59,6 +59,7 @@ export interface WorkerView {
   isReserved: boolean;
   readonly protocol: number;
   readonly softwareVersion: string;
+  readonly hasExternalProver?: boolean;
   /** Maximum number of tasks in one assignment. */
   readonly chunkMax: number;
   /** Kinds of task that the worker can prove. */
@@ -201,8 +202,8 @@ export function createPolicy({ ageingMs, minWorkerVersion = '' }: PolicyOptions)
 
 /**
  * Ranks a worker for a retry; a higher value is better. From best to worst, the tiers are: connected workers,
- * reconnecting workers, workers whose invitation has reported the task as unprovable, workers that failed the task (an
- * earlier failure ranks higher), and identities that reported the task as unprovable.
+ * reconnecting workers, workers that would probably repeat a claim that the task is unprovable, workers that failed the
+ * task (an earlier failure ranks higher), and the identities that made such a claim.
  *
  * A task that is at risk waits for the most reliable workers, so that broken ones cannot use up its attempts.
  */
@@ -218,10 +219,17 @@ function retryTier(worker: WorkerView, task: TaskView): number {
   if (failureIndex >= 0) return -failureIndex;
   let tier = worker.isConnected ? 2 : 1;
   if (worker.isConnected && isAtRisk) tier += worker.reliability(task);
-  // The division keeps the order among these workers, but puts them all between the tiers 0 and 1.
+  // A division keeps the order among these workers, but puts them all between the tiers 0 and 1. A shared invitation
+  // weighs more, so that a hostile invitation cannot attract the retries by declaring a built-in prover.
   const hasInvitationClaimed = claims.length > 0;
-  return hasInvitationClaimed ? tier / 10 : tier;
+  if (hasInvitationClaimed) tier /= 100;
+  if (worker.hasExternalProver && needsBuiltInProver(task)) tier /= 10;
+  return tier;
 }
+
+/** Returns whether an external prover has failed on the task for an unknown cause, which another one could not tell either. */
+export const needsBuiltInProver = ({ failures }: TaskView): boolean =>
+  failures.some(({ fault }) => fault === 'unknown');
 
 export function keyLocality(circuitDigest: string, { loadedCircuits, cachedCircuits }: WorkerView): number {
   if (loadedCircuits.has(circuitDigest)) return 2;

@@ -25,11 +25,11 @@ import {
   type ScheduledVersion,
   type SchedulingStore,
 } from '../../store/index.ts';
-import { isTaskPayload } from '../../tasks/index.ts';
+import { claimsUnprovable, isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import { claimsUnprovable, isLive, type RetryRule } from '../state/index.ts';
+import { isLive, type RetryRule } from '../state/index.ts';
 import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';

@@ -17,6 +17,7 @@ import {
   isSenior,
   keyLocality,
   NO_COST,
+  needsBuiltInProver,
   RELIABILITY,
   type SchedulingPolicy,
   type TaskView,
@@ -173,6 +174,7 @@ class Pool {
   /** For each circuit, the workers with a free slot that have or run the circuit. */
   readonly #holders = new Map<string, Heap<WorkerView>>();
   readonly #byInvitation = new Map<string, Set<WorkerView>>();
+  readonly #withBuiltInProver = new Set<WorkerView>();
   #freeSlots = 0;
 
   constructor(policy: Policy, owner: string) {
@@ -227,6 +229,7 @@ class Pool {
       view.invitation,
       (this.#byInvitation.get(view.invitation) ?? new Set<WorkerView>()).add(view),
     );
+    if (!view.hasExternalProver) this.#withBuiltInProver.add(view);
     this.#freeSlots += freeSlots;
   }
 
@@ -238,6 +241,7 @@ class Pool {
     const related = this.#byInvitation.get(indexed.view.invitation);
     related?.delete(indexed.view);
     if (related?.size === 0) this.#byInvitation.delete(indexed.view.invitation);
+    this.#withBuiltInProver.delete(indexed.view);
     for (const heap of indexed.heaps) heap.delete(indexed.view);
     for (const digest of indexed.holding) {
       const heap = this.#holders.get(digest);
@@ -262,20 +266,24 @@ class Pool {
     const tiers = this.#kinds.get(kind)?.bySize ?? [];
     return [
       ...tiers.toReversed().flatMap((heap) => heap.lowest(SHORTLIST + extra, -cost.keyBytes - cost.proofBytes)),
-      ...(failures.length === 0 ? [] : this.#unrelated(task)),
+      // The heaps could hide all the workers that are best suited to check an earlier worker's report.
+      ...(failures.length === 0 ? [] : this.#someAble(task, this.#ofOtherInvitations(task))),
+      ...(needsBuiltInProver(task) ? this.#someAble(task, this.#withBuiltInProver) : []),
     ];
   }
 
-  /** Returns some workers of other invitations than those that failed the task. The heaps could hide all of them. */
-  #unrelated(task: TaskView): WorkerView[] {
+  /** Yields the workers of other invitations than those that failed the task. */
+  *#ofOtherInvitations({ failures }: TaskView): Generator<WorkerView> {
+    for (const [invitation, workers] of this.#byInvitation)
+      if (!failures.some((failure) => failure.invitation === invitation)) yield* workers;
+  }
+
+  /** Returns the first few of `workers` that may receive the task. */
+  #someAble(task: TaskView, workers: Iterable<WorkerView>): WorkerView[] {
     const found: WorkerView[] = [];
-    for (const [invitation, workers] of this.#byInvitation) {
-      if (task.failures.some((failure) => failure.invitation === invitation)) continue;
-      for (const worker of workers) {
-        if (!this.#policy.canRun(task, worker) || !worker.admits(task)) continue;
-        found.push(worker);
-        if (found.length === SHORTLIST) return found;
-      }
+    for (const worker of workers) {
+      if (this.#policy.canRun(task, worker) && worker.admits(task)) found.push(worker);
+      if (found.length === SHORTLIST) break;
     }
     return found;
   }

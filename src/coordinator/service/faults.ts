@@ -13,10 +13,9 @@ import {
   signalLabel,
   TEMPLATE_NAME,
 } from '../../prover/internal.ts';
-import type { ScheduledVersion } from '../../store/index.ts';
-import type { Failure, FaultLocation } from '../../tasks/index.ts';
+import { claimsUnprovable, type Failure, type FaultLocation, isDefiniteClaim } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
-import { claimsUnprovable } from '../state/index.ts';
+import { hasExternalProver, type Worker } from '../state/index.ts';
 
 /**
  * The leader's decision on a reported fault. With `retry`, another worker attempts the task. The task fails with
@@ -27,37 +26,33 @@ export type FaultVerdict = 'retry' | 'confirmed' | 'unconfirmed';
 type Reporter = Pick<Failure, 'identity' | 'invitation'>;
 
 /**
- * Decides whether a reported input or circuit fault fails the task. `able` lists the workers that could run the task.
- * Two identities of one invitation confirm a fault only if no worker of another invitation is left to try the task.
+ * Decides whether a claim that a task is unprovable fails the task. `able` lists the workers that could run the task.
+ *
+ * Two identities that agree fail the task, unless a worker is left whose attempt would say more. One person can control
+ * all workers of an invitation, so a worker of another invitation would say more than two of the same one. An external
+ * prover cannot tell why it failed, so a built-in prover would say more than any number of external ones.
  */
-export function evaluateClaim(report: Failure, earlier: readonly Failure[], able: Iterable<Reporter>): FaultVerdict {
+export function evaluateClaim(
+  report: Failure,
+  earlier: readonly Failure[],
+  able: Iterable<Reporter & Pick<Worker, 'backends'>>,
+): FaultVerdict {
   const claims = earlier.filter((failure) => claimsUnprovable(failure) && failure.identity !== report.identity);
   const agreeing = claims.filter(({ fault }) => fault === report.fault);
   const claimants = new Set([report, ...claims].map(({ identity }) => identity));
   const isUnrelated = ({ invitation }: Reporter): boolean => invitation !== report.invitation;
-  if (agreeing.some(isUnrelated)) return 'confirmed';
-  for (const worker of able)
-    if (!claimants.has(worker.identity) && (agreeing.length === 0 || isUnrelated(worker))) return 'retry';
+  const needsOtherInvitation = !agreeing.some(isUnrelated);
+  const needsBuiltInProver = !isDefiniteClaim(report);
+  if (!needsOtherInvitation && !needsBuiltInProver) return 'confirmed';
+  for (const worker of able) {
+    const wouldSayMore =
+      agreeing.length === 0 ||
+      (needsOtherInvitation && isUnrelated(worker)) ||
+      (needsBuiltInProver && !hasExternalProver(worker));
+    if (!claimants.has(worker.identity) && wouldSayMore) return 'retry';
+  }
   return agreeing.length > 0 ? 'confirmed' : 'unconfirmed';
 }
-
-/** The errors with which a lease ends when its worker's process or prover fails as a whole. */
-export const CRASH_CODES: ReadonlySet<string> = new Set([
-  'prover_crashed',
-  'external_prover_failed',
-  'out_of_memory',
-  'lease_expired',
-]);
-
-/**
- * Returns whether a worker fault may have been caused by the circuit instead. An uploaded witness calculator can crash
- * or stall a prover thread or the whole worker process, and the leader cannot distinguish that from a faulty worker.
- */
-export const mayBeCircuitCrash = (
-  { fault, code = '' }: Partial<Pick<Failure, 'fault' | 'code'>>,
-  circuit: Pick<ScheduledVersion, 'owner'> | undefined,
-): boolean =>
-  circuit?.owner !== undefined && fault === 'worker' && (CRASH_CODES.has(code) || code === 'prover_timeout');
 
 /** Keeps a message within the 500 characters that the replicated state stores. */
 const CALLERS_CHARS_MAX = 280;

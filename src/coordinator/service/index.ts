@@ -2,7 +2,7 @@
 export * from './artifact-sender.ts';
 export * from './auth.ts';
 export * from './call-limits.ts';
-export { CircuitSuspender, CRASH_CODES, mayBeCircuitCrash } from './faults.ts';
+export { CircuitSuspender } from './faults.ts';
 export * from './grpc-server.ts';
 export * from './http.ts';
 export * from './joining.ts';

@@ -13,14 +13,14 @@ import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../com
 import { RemoteError, type ReportFailureRequest, type TaskProof } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
-import { type Failure, kindOf } from '../../tasks/index.ts';
+import { claimsUnprovable, type Failure, isDefiniteClaim, kindOf } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
 import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
-  claimsUnprovable,
+  isLastAttempt,
   type LeaseRef,
   type LiveTask,
   liveLease,
@@ -232,14 +232,14 @@ export class Reports {
       : describeFailure(code, lease.workerId, request.cacheSpace);
     const level = fault === 'input' ? 'info' : 'warn';
     logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
+    const endsTask = verdict !== 'retry' || (fault === 'worker' && isLastAttempt(task));
+    const definite = endsTask && !isDefiniteClaim(failure) ? earlierDefiniteError(task) : undefined;
     const decision = await replica.propose({
       kind: 'task_failed',
       lease,
-      code,
-      message,
-      fault,
+      ...(definite ?? { code, message, fault }),
       // The command records whether the leader considers the error retryable, so that all nodes apply the same outcome.
-      retryable: verdict === 'retry',
+      retryable: verdict === 'retry' && definite === undefined,
       badProof: false,
     });
     if (decision.events[0]?.kind === 'stale') await this.#rejectStale(lease);
@@ -373,6 +373,18 @@ export class Reports {
  * duplicate of a valid report.
  */
 const keyOf = ({ taskId, workerId, attempt, epoch }: LeaseRef): string => `${taskId}/${workerId}/${attempt}/${epoch}`;
+
+/**
+ * Returns the error of a worker that has named the task's input or circuit as the cause. If the other workers' provers
+ * only failed, that error tells the task's owner more than theirs.
+ */
+function earlierDefiniteError({
+  failures,
+}: LiveTask): (Pick<Failure, 'code' | 'fault'> & { message: string }) | undefined {
+  const claim = failures?.recent.findLast(isDefiniteClaim);
+  if (claim === undefined || !isErrorCode(claim.code)) return undefined;
+  return { code: claim.code, fault: claim.fault, message: describeClaim(claim.code, {}) };
+}
 
 const willRetry = (decision: Decision): boolean => decision.events.some((event) => event.kind === 'retry_scheduled');
 

@@ -9,7 +9,7 @@
  */
 
 import { backoffMs } from '../../common/core/index.ts';
-import type { Fault } from '../../tasks/index.ts';
+import { claimsUnprovable, type Fault } from '../../tasks/index.ts';
 import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
@@ -25,7 +25,6 @@ import {
 } from './joining.ts';
 import {
   type CoordinatorState,
-  claimsUnprovable,
   identityOf,
   isDraining,
   isLive,

@@ -7,7 +7,7 @@
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
 import type { WorkerPool } from '../../common/index.ts';
-import type { Failure, FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
+import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster, and the lowest that this release reads. See versions.ts. */
 export const FIRST_STATE_VERSION = 3;
@@ -235,9 +235,11 @@ export function createState(): CoordinatorState {
   };
 }
 
-/** Returns whether a failure suggests that no worker can prove the task. The leader cannot check that itself. */
-export const claimsUnprovable = ({ fault }: Pick<Failure, 'fault'>): boolean =>
-  fault === 'input' || fault === 'circuit' || fault === 'unknown';
+/** Returns whether a worker fault in the task's current attempt would fail the task. */
+export const isLastAttempt = ({ attempt, failures, retry }: LiveTask): boolean =>
+  attempt - (failures?.excused ?? 0) >= retry.attemptsMax;
+
+export const hasExternalProver = ({ backends }: Pick<Worker, 'backends'>): boolean => backends.includes('command');
 
 export const isLive = (task: Task): task is LiveTask => task.phase === 'assigned' || task.phase === 'in_progress';
 
@@ -251,10 +253,8 @@ export const loadOf = (state: CoordinatorState, workerId: string): number => sta
  * Returns the most assignments that a worker can hold. Beside its slots, it has a spare one that the leader can lend to a
  * waiting owner, unless its invitation limits its tasks or it runs an external prover, where the task would only wait.
  */
-export const loadMaxOf = (
-  state: CoordinatorState,
-  { id, slots, backends }: Pick<Worker, 'id' | 'slots' | 'backends'>,
-): number => slots + Number(state.joined.get(id)?.limits?.slots === undefined && !backends.includes('command'));
+export const loadMaxOf = (state: CoordinatorState, worker: Pick<Worker, 'id' | 'slots' | 'backends'>): number =>
+  worker.slots + Number(state.joined.get(worker.id)?.limits?.slots === undefined && !hasExternalProver(worker));
 
 /** Adds, replaces or, without `worker`, removes a registration. */
 export function setWorker(state: CoordinatorState, workerId: string, worker?: Worker): void {

@@ -8,10 +8,11 @@
  * generation, and changes nothing.
  */
 import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
-import type { FailureHistory } from '../../tasks/index.ts';
+import { type FailureHistory, failureRuleOf } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import { bytesArray, plainArray, textArray, timeArray } from '../arrays.ts';
+import { SUSPECT_FILES_OF_TASKS } from '../circuits/blobs/damage.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import { databaseTime } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
@@ -529,6 +530,9 @@ export class PgSchedulingStore {
         'internal',
         `the Raft index stored in the database must not move back from ${expectedCursor} to ${cursor}`,
       );
+    const withoutFiles = events.filter(({ code }) => failureRuleOf(code ?? '').checksFiles).map(({ taskId }) => taskId);
+    if (withoutFiles.length > 0)
+      await this.#projection.query('reporting damaged files', SUSPECT_FILES_OF_TASKS, [withoutFiles]);
     const newest = newestPerTask(rows);
     const values = [
       cluster.clusterId,

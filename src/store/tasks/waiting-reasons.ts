@@ -4,15 +4,17 @@
  */
 import { formatBytes } from '../../common/index.ts';
 import { estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
+import { CLAIMED_FAULTS, type Fault } from '../../tasks/index.ts';
 import type { Row } from '../database.ts';
 
 /** Returns an SQL condition: the owner in the column `owner` has dedicated workers. */
 export const hasDedicatedWorkers = (owner = 'tasks.owner'): string =>
   `((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
+const hasFailureOf = (fault: Fault): string => `failures @> '{"recent": [{"fault": "${fault}"}]}'`;
+
 /** An SQL condition: a worker has reported a fault that another must confirm. It is null for a first attempt. */
-export const HAS_REPORTED_FAULT = `(failures @> '{"recent": [{"fault": "input"}]}' OR failures @> '{"recent": [{"fault": "circuit"}]}'
-  OR failures @> '{"recent": [{"fault": "unknown"}]}')`;
+export const HAS_REPORTED_FAULT = `(${CLAIMED_FAULTS.map(hasFailureOf).join(' OR ')})`;
 
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);

@@ -1,5 +1,5 @@
 /** The database of a simulation. Its queries take virtual time, and use indexes so that long queues stay cheap. */
-import { claimsUnprovable } from '../../../src/coordinator/state/index.ts';
+
 import type {
   CancelRequest,
   ReadyFilter,
@@ -9,6 +9,7 @@ import type {
   SchedulingStore,
   TaskProjection,
 } from '../../../src/store/index.ts';
+import { claimsUnprovable } from '../../../src/tasks/index.ts';
 import { FakeWorkerRequests } from '../fake-store.ts';
 import type { VirtualClock } from './clock.ts';
 

@@ -31,6 +31,7 @@ export interface WorkerSpec {
   /** Factor by which the worker is slower than a circuit's cost says. */
   readonly slowdown?: number;
   readonly memoryBytes?: number;
+  readonly backend?: 'wasm' | 'command';
   readonly invitation?: string;
   /** The limits of the invitation. */
   readonly limits?: WorkerLimits;
@@ -93,6 +94,7 @@ export class SimulatedWorker {
   readonly assignments: { readonly atMs: number; readonly owner: string; readonly tasks: number }[] = [];
   readonly #network: Network;
   readonly #memoryBytes: number;
+  readonly #backend: string;
   readonly #metadata = new Metadata();
   readonly #runs = new Set<Run>();
   /** The attempts that are in progress, or whose outcome the leader has not acknowledged. */
@@ -106,13 +108,15 @@ export class SimulatedWorker {
   #updatedMs = 0;
   #backlogMs = 0;
 
-  constructor(network: Network, id: string, { slots = 1, slowdown = 1, memoryBytes = 2 ** 40, misbehave }: WorkerSpec) {
+  constructor(network: Network, id: string, spec: WorkerSpec) {
+    const { slots = 1, slowdown = 1, memoryBytes = 2 ** 40, backend = 'wasm', misbehave } = spec;
     this.#network = network;
     this.id = id;
     this.slots = slots;
     this.slowdown = slowdown;
     this.misbehave = misbehave;
     this.#memoryBytes = memoryBytes;
+    this.#backend = backend;
     this.#metadata.set(WORKER_KEY_HEADER, sha256Hex(id));
   }
 
@@ -169,7 +173,7 @@ export class SimulatedWorker {
         chunkMax: LIMITS.chunkMax,
         protocol: WORKER_PROTOCOL,
         softwareVersion: '1.0.0',
-        backends: [{ name: PROOF.backend }],
+        backends: [{ name: this.#backend }],
         taskKinds: ['merkle', 'circuit'],
         cachedCircuits: [...this.#loaded.values()].map((manifestDigest) => ({ manifestDigest })),
         heldLeases: this.#leases(),

@@ -1,9 +1,8 @@
 /**
  * Tracks the blobs whose stored copy is or may be damaged. See "Repairing a damaged file" in docs/design/circuits.md.
  *
- * A file becomes suspect through `zkraft_suspect_files` in src/store/migrations/sql/0003_initial_schema.up.sql, and a
- * check finds its object intact or damaged. Neither mark deletes an object or stops its readers. A mark only lets the
- * next verified copy of the file replace the object.
+ * A file becomes suspect when an attempt cannot obtain it, and a check finds its object intact or damaged. Neither mark
+ * deletes an object or stops its readers. A mark only lets the next verified copy of the file replace the object.
  */
 import { systemCodeOf, toHex } from '../../../common/index.ts';
 import { verifyBlob } from '../../../prover/internal.ts';
@@ -16,6 +15,13 @@ import { type Objects, objectOf } from './objects.ts';
  * and keeps other gateways from repeating a check that is in progress.
  */
 const CHECK_INTERVAL = { minMs: 300_000, bytesPerMs: 1_000 };
+
+/** Marks the files of the circuits of the tasks `$1` as suspect. The leader must not wait, so locked rows are skipped. */
+export const SUSPECT_FILES_OF_TASKS = `
+UPDATE circuit_files SET is_suspect = true WHERE (version_digest, blob_digest) IN (
+  SELECT version_digest, blob_digest FROM circuit_files
+  WHERE version_digest IN (SELECT circuit_digest FROM tasks WHERE id = ANY($1::uuid[])) AND NOT is_suspect
+  FOR NO KEY UPDATE SKIP LOCKED)`;
 
 const CLAIM_CHECK = `
 UPDATE blob_objects claimed SET checked_at = now() FROM blobs WHERE object_id = claimed.id AND claimed.id = (

@@ -49,7 +49,6 @@ DROP FUNCTION zkraft_delete_task_parts();
 DROP FUNCTION zkraft_notify_cancel();
 DROP FUNCTION zkraft_add_tasks();
 DROP FUNCTION zkraft_check_task_update();
-DROP FUNCTION zkraft_suspect_files();
 DROP FUNCTION zkraft_forget_preemption();
 DROP FUNCTION zkraft_check_input_key();
 DROP FUNCTION zkraft_reject_blob_update();

@@ -429,19 +429,6 @@ END $$;
 CREATE TRIGGER task_events_preempted AFTER INSERT ON task_events FOR EACH ROW
   WHEN (NEW.kind = 'preempted') EXECUTE FUNCTION zkraft_forget_preemption();
 
--- Marks the files of a version as suspect when an attempt could not obtain them. A gateway then checks them, with
--- `checkSuspectBlob` in src/store/circuits/blobs/damage.ts. The projection must not wait, so locked rows are skipped.
-CREATE FUNCTION zkraft_suspect_files() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-  UPDATE circuit_files SET is_suspect = true WHERE (version_digest, blob_digest) IN (
-    SELECT version_digest, blob_digest FROM circuit_files
-    WHERE version_digest = (SELECT circuit_digest FROM tasks WHERE id = NEW.task_id) AND NOT is_suspect
-    FOR NO KEY UPDATE SKIP LOCKED);
-  RETURN NULL;
-END $$;
-CREATE TRIGGER task_events_suspect_files AFTER INSERT ON task_events FOR EACH ROW
-  WHEN (NEW.code IN ('artifact_corrupt', 'artifact_not_found', 'download_failed')) EXECUTE FUNCTION zkraft_suspect_files();
-
 -- An owner's idempotency key identifies one task or batch. body_hash detects reuse with a different request.
 CREATE TABLE idempotency_keys (
   owner text NOT NULL,
