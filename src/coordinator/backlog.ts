@@ -34,7 +34,8 @@ export class Backlog {
     return this.#bytesMin.size === 0;
   }
 
-  explainIdle({ owners, memoryBytes }: Pick<Worker, 'owners' | 'memoryBytes'>): WorkerAdvice {
+  /** `freeSinceMs` is the monotonic time from which the scheduler could have given the worker a task. */
+  explainIdle({ owners, memoryBytes }: Pick<Worker, 'owners' | 'memoryBytes'>, freeSinceMs: number): WorkerAdvice {
     if (this.isEmpty) return workerAdvice('No tasks are waiting.');
     const needs = (owners ?? [SHARED]).flatMap((pool) => this.#bytesMin.get(pool) ?? []);
     if (needs.length === 0) {
@@ -57,6 +58,9 @@ export class Backlog {
         `Restart the worker with --worker-memory-mb ${mib} or more. If it already offers all that its host has, use fewer threads or a larger host.`,
       );
     }
+    // A worker that has just become free is about to receive the tasks that waited for it.
+    const wasPassedOver = this.countedAtMs - freeSinceMs >= WAITING_MS_MIN;
+    if (!wasPassedOver) return workerAdvice();
     return workerAdvice(
       'Tasks are waiting, but the scheduler holds them back, for example until a retry is due or another worker has confirmed a fault.',
       "If this lasts, read the leader's log and diagnose the network with zkraft status --url URL.",

@@ -381,6 +381,7 @@ export class Leader {
           'worker registered',
         );
         this.#warnOfVersion(event.workerId);
+        this.status.recordFreed(event.workerId);
         if (event.replacedSessionId !== undefined) {
           const replaced = new ZkraftError(
             'worker_id_taken',
@@ -421,6 +422,7 @@ export class Leader {
         }
         for (const id of replica.state.identities.get(identityOf(replica.state, event.workerId)) ?? [event.workerId]) {
           if (event.to === 'released') this.fleet.breaker.release(id);
+          if (event.to === 'released') this.status.recordFreed(id);
           this.fleet.touch(id);
         }
         this.scheduler.wake();
@@ -453,6 +455,7 @@ export class Leader {
         const isFirstLease = event === entry.find(isLeaseEnded);
         if (isFirstLease) this.#faults.recordFailure(event, entry);
         this.leases.end(event.lease);
+        this.status.recordFreed(event.lease.workerId);
         if (!event.reported) this.deliveries.cancel(event.lease, event.code);
         if (event.code === 'preempted') metrics.add('coordinator_preemptions_total');
         this.scheduler.wake();

@@ -76,6 +76,8 @@ export class StatusPublisher {
   readonly backendProblems: BackendProblems;
   readonly #options: StatusPublisherOptions;
   readonly #outputs = new Map<string, Output>();
+  /** When each worker last registered with this leader, was released or lost a lease. */
+  readonly #freedMs = new Map<string, number>();
   readonly #usages = new WeakMap<Worker, WorkerFigures | undefined>();
   readonly #downloadedBytes = new WeakMap<Worker, ReadonlyMap<string, number>>();
   readonly #stop = new AbortController();
@@ -112,6 +114,11 @@ export class StatusPublisher {
     output.proofsByWindow.set(window, (output.proofsByWindow.get(window) ?? 0) + count);
     const [oldest = window] = output.proofsByWindow.keys();
     if (oldest <= window - WINDOWS) output.proofsByWindow.delete(oldest);
+  }
+
+  /** Records an event, other than a proof, after which a worker may be free for the waiting tasks. */
+  recordFreed(workerId: string): void {
+    if (this.#options.replica.state.workers.has(workerId)) this.#freedMs.set(workerId, this.#options.now());
   }
 
   recordUsage(workerId: string, usage: WorkerFigures | undefined): void {
@@ -151,6 +158,7 @@ export class StatusPublisher {
 
   forget(workerId: string): void {
     this.#outputs.delete(workerId);
+    this.#freedMs.delete(workerId);
     this.backendProblems.removed(workerId);
   }
 
@@ -280,6 +288,9 @@ export class StatusPublisher {
     }
     if (worker !== undefined && isConnected)
       return { state: 'active', ...(problem ? BACKEND_ADVICE[problem] : this.#explainIdle(worker)) };
+    const isChangingLeader = liveness === 'active' && !this.#freedMs.has(workerId);
+    if (isChangingLeader)
+      return { state: 'active', ...workerAdvice('The worker has yet to connect to the new leader.') };
     const remedy = "On the worker's host, run this command in its directory:";
     return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', remedy, 'zkraft status') };
   }
@@ -289,9 +300,11 @@ export class StatusPublisher {
     if (backlog === undefined || loadOf(this.#options.replica.state, worker.id) > 0) return workerAdvice();
     if (backlog === null)
       return workerAdvice('The leader cannot read the queue.', "Check PostgreSQL and the leader's log.");
+    const lastProofMs = this.#outputs.get(worker.id)?.lastProofMs ?? 0;
     // The worker may have proved the very tasks that were counted.
-    const isOutdated = !backlog.isEmpty && (this.#outputs.get(worker.id)?.lastProofMs ?? 0) > backlog.countedAtMs;
-    return isOutdated ? workerAdvice() : backlog.explainIdle(worker);
+    const isOutdated = !backlog.isEmpty && lastProofMs > backlog.countedAtMs;
+    const freeSinceMs = Math.max(lastProofMs, this.#freedMs.get(worker.id) ?? this.#options.now());
+    return isOutdated ? workerAdvice() : backlog.explainIdle(worker, freeSinceMs);
   }
 
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */

@@ -40,7 +40,7 @@ test('the reason for an idle worker depends on the waiting tasks that it may rec
     isSuspended: digest === '0',
     cost: { keyBytes: Number(digest) * MIB, proofBytes: MIB },
   });
-  const explain = (counts: object[], owners?: string[]): string => {
+  const explain = (counts: object[], owners?: string[], freeSinceMs = -60_000): string => {
     const pending = counts.map((count) => ({
       owner: 'acme',
       circuitDigest: '99',
@@ -49,15 +49,18 @@ test('the reason for an idle worker depends on the waiting tasks that it may rec
       ageMs: 60_000,
       ...count,
     }));
-    const { reason, remedy } = new Backlog(pending, { cached } as never, 0).explainIdle({
-      memoryBytes: 100 * MIB,
-      ...(owners && { owners }),
-    });
+    const { reason, remedy } = new Backlog(pending, { cached } as never, 0).explainIdle(
+      { memoryBytes: 100 * MIB, ...(owners && { owners }) },
+      freeSinceMs,
+    );
     return `${reason} ${remedy}`;
   };
   assert.equal(explain([]), 'No tasks are waiting. null');
   assert.equal(explain([{ ageMs: 20 }]), 'No tasks are waiting. null');
   assert.match(explain([{}]), /holds them back/);
+  // The worker became free after the count, or just before it.
+  for (const freeSinceMs of [500, -500]) assert.equal(explain([{}], undefined, freeSinceMs), 'null null');
+  assert.match(explain([{ circuitDigest: '200' }], undefined, 500), /at least 201 MiB/);
   assert.match(explain([{ isDedicated: true }], ['acme']), /holds them back/);
   assert.match(explain([{ isDedicated: true }]), /only their dedicated workers/);
   assert.match(explain([{}], ['other']), /invitation does not name/);
