@@ -28,6 +28,9 @@ const SECTIONS = [
   'metrics',
 ];
 
+/** Besides the usual settings, `--help` lists those whose flags an error or a tuning note can recommend. */
+const MAIN_SETTINGS = ['data.dir', 'server.port', 'zkp.backend', 'zkp.kernel', 'worker.memory_mb'] as const;
+
 const DATABASE_NAMES = {
   embedded: 'embedded (PGlite), for development: a power cut can destroy its data',
   server: 'server (a private PostgreSQL)',
@@ -38,7 +41,7 @@ export const dev = defineCommand(
   'dev',
   'Run a gateway, coordinator, worker and PostgreSQL locally',
   (yargs) =>
-    printConfigFlag(settingsFlags(yargs, SECTIONS, ['data.dir', 'server.port', 'zkp.backend']))
+    printConfigFlag(settingsFlags(yargs, SECTIONS, MAIN_SETTINGS))
       .option('port', { ...stringOption('Short for --server-port'), conflicts: 'server-port' })
       .option('threads', {
         ...stringOption('Number of threads that prove; sets worker.concurrency [default: one for each CPU]'),

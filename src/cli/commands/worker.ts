@@ -10,7 +10,7 @@ import { serviceCommand } from '../service-command.ts';
 export const worker = serviceCommand({
   name: 'worker',
   describe: 'Run a proving worker',
-  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb'],
+  mainSettings: ['data.dir', 'worker.coordinator_address', 'worker.memory_mb', 'zkp.kernel'],
   sections: ['worker', 'tls', 'zkp'],
   flags: (yargs) =>
     yargs
