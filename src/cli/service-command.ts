@@ -12,6 +12,11 @@ import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './optio
 import { stopped } from './run.ts';
 import { Terminal } from './terminal.ts';
 
+function readyLine({ name, addresses: { http, grpc }, readyText }: RunningService): string {
+  const where = name === 'gateway' ? `Console and API: ${http}` : `Health: ${http}/health`;
+  return `The ${name} ${readyText?.() ?? 'is ready'}. ${grpc ? `Workers connect to ${grpc}. ` : ''}${where}`;
+}
+
 export function serviceCommand(definition: {
   readonly name: ServiceCommand;
   readonly describe: string;
@@ -66,13 +71,12 @@ export function serviceCommand(definition: {
       const services = new ServiceStack(logger);
       try {
         const service = services.add(await definition.start(config, services, logger, signal, events));
-        const addresses = Object.entries(service.addresses).map(([role, address]) => `${role} ${address}`);
-        const announce = (event: string, text: string): void =>
-          events.event({ event, service: service.name, ...service.addresses }, [
-            `${service.name} ${text}: ${addresses.join(', ')}`,
-          ]);
-        if (service.ready !== undefined) announce('started', 'has started and is not ready yet');
-        void Promise.resolve(service.ready).then(() => announce('ready', service.readyText?.() ?? 'is ready'));
+        const fields = { service: service.name, ...service.addresses };
+        // Only a program needs this event. A person sees the steps of the start.
+        if (service.ready !== undefined && events.json) events.event({ event: 'started', ...fields }, []);
+        void Promise.resolve(service.ready).then(() =>
+          events.event({ event: 'ready', ...fields }, [readyLine(service)]),
+        );
         await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
       } catch (thrown) {
         if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;
@@ -82,7 +86,7 @@ export function serviceCommand(definition: {
       } finally {
         await services.close();
       }
-      events.event({ event: 'stopped', service: definition.name }, [`${definition.name} stopped.`]);
+      events.event({ event: 'stopped', service: definition.name }, [`The ${definition.name} has stopped.`]);
       return 0;
     },
   );

@@ -365,7 +365,9 @@ class RunningWorker implements Worker {
       provingBytes: this.#provingBytes(),
     });
     const health = this.state();
-    this.#monitor.sample(health, this.#clock.nowMs());
+    // The leader sees the worker as active while it still loads its keys. Announce that state after the last step.
+    const isLoading = !this.#isPreloaded && ['active', 'drained'].includes(health.state);
+    this.#monitor.sample(isLoading ? { ...health, state: 'starting' } : health, this.#clock.nowMs());
     // A worker may wait for a leader for hours, and reminders would push the remedy off the screen.
     const cannotConnect = !health.connected && health.remedy !== null;
     if (this.#isPreloaded || cannotConnect) this.#options.steps?.end();
