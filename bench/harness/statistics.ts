@@ -98,13 +98,18 @@ export const inverseOf = ({ value, low, high }: Estimate): Estimate => ({
   high: low && 1 / low,
 });
 
-/** Describes a speedup, which is above 1 if the subject is faster than `other`. A clear one exceeds the factor `margin`. */
+/**
+ * Describes a speedup, which is above 1 if the subject is faster than `other`. It is inconclusive if its interval contains
+ * 1. A `margin` above 1 is the factor by which the two can differ for reasons that the interval does not cover.
+ */
 export function speedupText(speedup: Estimate, other: string, margin = 1): string {
   const { low, high } = speedup;
   const times = (ratio: Estimate): string => `${formatEstimate('ratio', ratio)} times`;
   if (low === undefined || high === undefined) return `${times(speedup)} as fast as ${other} in a single run`;
-  if (low > margin) return `${times(speedup)} as fast as ${other}`;
-  if (high < 1 / margin) return `${times(inverseOf(speedup))} as slow as ${other}`;
+  const isSmall = low <= margin && high >= 1 / margin;
+  const caveat = isSmall ? ` (may differ by less than ${Math.round(100 * (margin - 1))}%)` : '';
+  if (low > 1) return `${times(speedup)} as fast as ${other}${caveat}`;
+  if (high < 1) return `${times(inverseOf(speedup))} as slow as ${other}${caveat}`;
   return `${times(speedup)} as fast as ${other} (inconclusive)`;
 }
 

@@ -118,7 +118,7 @@ it('the recommendation is the default if the rates vary widely, and a gain withi
   assert.equal(commandOf([{ 'the default': [5, 10, 20], AVX2: [10, 20, 40] }]), 'zkraft worker');
   assert.equal(commandOf([{ 'the default': [14, 16, 18], AVX2: [20, 25, 29] }]), 'zkraft worker');
   const { answers } = findingsOf([{ ...DEFAULT, AVX2: DEFAULT['the default'].map((rate) => 1.03 * rate) }]);
-  assert.match(`${answers.at(-1)?.figure}`, /^1.03 .*inconclusive/);
+  assert.match(`${answers.at(-1)?.figure}`, /^1.03 .*the default \(may differ by less than 5%\)$/);
 });
 
 it('the number of hosts is a range if the interval of the rate leaves it open', () => {
