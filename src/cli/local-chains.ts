@@ -167,6 +167,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
   }
   const verifier = await createVerifier();
   const state = await verifyTransition(verifier, keys, initial, claims()).finally(() => verifier.close());
+  progress.stop();
   if (argv.out !== undefined) await writeOutputs({ path: argv.out, ...STATE_OUTPUT, content: jsonText(state) });
   terminal.result({ success: true, links: lines.length, state }, [
     `Verified ${plural(lines.length, 'link')}.`,

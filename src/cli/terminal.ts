@@ -5,6 +5,7 @@
  * Progress bars appear only on a terminal. Elsewhere, a count is printed as an occasional line.
  * A new secret is the whole result, so that a script can capture it.
  */
+import { fstatSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fill, wrapText } from '../common/index.ts';
 
@@ -35,6 +36,7 @@ export class Terminal {
   readonly json: boolean;
   readonly #streams: Streams;
   #resultStream: keyof Streams = 'stdout';
+  #hasPipedEvents = false;
   readonly #bars = new Set<Pick<Progress, 'stop'>>();
 
   constructor(json: boolean, streams: Streams = process) {
@@ -61,6 +63,9 @@ export class Terminal {
 
   /** Prints an event of a long-running command: `value` as a JSON line if `--json` is set, and `lines` otherwise. */
   event(value: object, lines: readonly string[]): void {
+    // The reader of a pipe, such as `tee`, can print the event at any later time, and does not erase a bar first.
+    this.#hasPipedEvents ||= this.hasBars && isPipe(this.#streams.stdout);
+    if (this.#hasPipedEvents) this.stopProgress();
     this.#write('stdout', this.json ? JSON.stringify(value) : lines.join('\n'));
   }
 
@@ -76,7 +81,7 @@ export class Terminal {
 
   /** Whether progress is drawn as a bar, and not printed as lines. */
   get hasBars(): boolean {
-    return !this.json && this.#streams.stderr.isTTY === true;
+    return !this.json && !this.#hasPipedEvents && this.#streams.stderr.isTTY === true;
   }
 
   /**
@@ -153,7 +158,7 @@ export class Terminal {
       if (stage === last) return;
       last = stage;
       if (this.json) this.event({ event: 'progress', fraction: Number(fraction.toFixed(3)), stage }, []);
-      else if (this.#streams.stderr.isTTY !== true) this.note(stage);
+      else if (!this.hasBars) this.note(stage);
     };
     return { update, stop: progress.stop };
   }
@@ -193,6 +198,12 @@ export class Terminal {
     if (this.#bars.size > 0) this.#streams.stderr.write(ERASE_LINE);
     this.#streams[stream].write(`${text}\n`);
   }
+}
+
+function isPipe({ fd }: { readonly fd?: number }): boolean {
+  const file = fd === undefined ? undefined : fstatSync(fd);
+  // Some shells, and Node.js, connect processes with sockets.
+  return file !== undefined && (file.isFIFO() || file.isSocket());
 }
 
 /**

@@ -733,11 +733,12 @@ const exportTree = gatewayCommand(
       isEarlier: startsLike(tree.kind === 'sparse' ? EXPORTED_ENTRIES : EXPORTED_LEAVES),
       isPrivate: true,
     };
-    await checkOut({ path: argv.out, ...exported }, terminal);
+    const isOutStream = await checkOut({ path: argv.out, ...exported }, terminal);
     const one = tree.kind === 'sparse' ? 'entry' : 'leaf';
     const many = tree.kind === 'sparse' ? 'entries' : 'leaves';
     // A pipe can end on the terminal, where the lines would mix with the progress.
-    const progress = argv.out !== undefined || fstatSync(1).isFile() ? terminal.progress('Exporting') : undefined;
+    const isStream = argv.out === undefined ? !fstatSync(1).isFile() : isOutStream;
+    const progress = isStream ? undefined : terminal.progress('Exporting');
     let done = 0;
     async function* lines(start: number): AsyncGenerator<string> {
       done = start;
