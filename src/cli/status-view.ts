@@ -8,7 +8,7 @@ import type {
   Statistics,
   Usage,
 } from '../client/index.ts';
-import { formatBytes, plural, TUNING_NOTES } from '../common/index.ts';
+import { formatBytes, formatMs, plural, TUNING_NOTES } from '../common/index.ts';
 import { table, wrapText } from './terminal.ts';
 
 /** The JSON result of the command. A part is absent if the API key lacks the scope for it, or if it cannot be read. */
@@ -69,7 +69,9 @@ const problemLines = ({ severity, summary, detail = '', remedy, command }: Probl
 ];
 
 function statisticsLines({ total, points, step_seconds, queue }: Statistics, status: NetworkStatus): string[] {
-  const latencies = (['p50', 'p95', 'p99', 'max'] as const).map((name) => `${name} ${total[`latency_${name}_ms`]} ms`);
+  const latencies = (['p50', 'p95', 'p99', 'max'] as const).map(
+    (name) => `${name} ${formatMs(total[`latency_${name}_ms`] ?? 0)}`,
+  );
   // The last step is still in progress, so take the rate from the one before it.
   const rate = Number(((points.at(-2)?.completed ?? 0) / step_seconds).toPrecision(3));
   const whose = status.covers_all_owners ? 'all owners' : 'your tasks';
@@ -101,7 +103,7 @@ function usageLines(usage: Usage): string[] {
   return [
     ...fact(
       'Usage',
-      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled, ${usage.proving_seconds.toFixed(1)} s of proving (${usage.from} to ${usage.to})`,
+      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled, ${formatMs(1_000 * usage.proving_seconds)} of proving (${usage.from} to ${usage.to})`,
     ),
     ...fact(
       'Storage',
@@ -116,13 +118,13 @@ function usageLines(usage: Usage): string[] {
 
 const dayLines = ({ days }: Usage): string[] =>
   table(
-    ['DAY (UTC)', 'PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS'],
+    ['DAY (UTC)', 'PROOFS', 'FAILED', 'CANCELLED', 'PROVING TIME'],
     days.map(({ day, proofs, failed, cancelled, proving_seconds }) => [
       day,
       `${proofs}`,
       `${failed}`,
       `${cancelled}`,
-      proving_seconds.toFixed(1),
+      formatMs(1_000 * proving_seconds),
     ]),
   );
 
@@ -143,13 +145,13 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
     `Coordinators that can still be lost: ${tolerated}.`,
     '',
     ...table(
-      ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'MS/PROOF'],
+      ['WORKER', 'STATE', 'SLOTS', 'LAST MINUTE', 'PER PROOF'],
       shown.map((worker) => [
         shorten(worker.worker_id),
         worker.state,
         `${worker.used}/${worker.slots}`,
         String(worker.proofs_last_minute),
-        worker.speed === null ? '' : String(Math.round(worker.speed.ms_per_proof)),
+        worker.speed === null ? '' : formatMs(worker.speed.ms_per_proof),
       ]),
     ),
     ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),

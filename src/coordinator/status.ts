@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   BACKEND_ADVICE,
+  formatMs,
   isInvitationName,
   type Logger,
   quarantineAdvice,
@@ -327,7 +328,7 @@ export class StatusPublisher {
         .map(
           ({ scope, remainingMs }) =>
             remainingMs > 0 &&
-            `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${Math.ceil(remainingMs / 1_000)} s`,
+            `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${formatMs(1_000 * Math.ceil(remainingMs / 1_000))}`,
         ),
       this.backendProblems.of(workerId) === 'test_failed'
         ? 'its backend failed a test proof'

@@ -5,7 +5,7 @@
 
 import type { problem } from '../api/service.ts';
 import type { Static } from '../api/typebox.ts';
-import { ERROR_TABLE, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
+import { ERROR_TABLE, formatMs, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type {
   FailedAttempts,
@@ -340,7 +340,6 @@ const STAGES: Readonly<Record<LeaderStage, Pick<Problem, 'detail' | 'remedy'>>> 
 /** Says what the leader has observed, and does not guess at a cause. The first error hides its possible effects. */
 function progressProblems(symptoms: Symptoms): Problem[] {
   const { failing_step: step, failing_network: network, failing_circuits: circuits = [], unassigned } = symptoms;
-  const seconds = (ms: number): string => `${Math.round(ms / 1_000)} s`;
   const stalled = { code: 'tasks_stalled', severity: 'error' } as const;
   if (step) {
     const summary = `The leader cannot ${STEPS[step.step] ?? 'process tasks'}`;
@@ -348,7 +347,7 @@ function progressProblems(symptoms: Symptoms): Problem[] {
     return [{ ...stalled, summary, detail: sentence(step.error), remedy }];
   }
   if (unassigned) {
-    const detail = `Task ${unassigned.task_id} has waited for at least ${seconds(unassigned.ms)}, although ${unassigned.worker_id} is free and may run it. The cause is unknown.`;
+    const detail = `Task ${unassigned.task_id} has waited for at least ${formatMs(unassigned.ms)}, although ${unassigned.worker_id} is free and may run it. The cause is unknown.`;
     const remedy = "Read the leader's log. Restarting the leader loses no task.";
     return [{ ...stalled, summary: 'Tasks are not being assigned', detail, remedy }];
   }
@@ -375,7 +374,7 @@ function progressProblems(symptoms: Symptoms): Problem[] {
       ...stalled,
       severity: 'warning',
       summary: 'A worker is slow to start a task',
-      detail: `Task ${unstarted.task_id} was assigned to ${unstarted.worker_id} ${seconds(unstarted.ms)} ago, which is longer than downloading and loading its circuit should take.`,
+      detail: `Task ${unstarted.task_id} was assigned to ${unstarted.worker_id} ${formatMs(unstarted.ms)} ago, which is longer than downloading and loading its circuit should take.`,
       remedy: "Read that worker's log.",
     });
   }
@@ -594,7 +593,7 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   const skewed = live.filter(({ skewMs }) => Math.abs(skewMs) > SKEW_MS_MAX);
   if (skewed[0] === undefined) return undefined;
   const { skewMs: firstMs } = skewed[0];
-  const offset = (ms: number): string => `${Math.round(Math.abs(ms) / 1_000)} s ${ms > 0 ? 'ahead of' : 'behind'}`;
+  const offset = (ms: number): string => `${formatMs(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'}`;
   const isDatabase = live.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - firstMs) <= SKEW_MS_MAX / 2);
   return {
     code: 'clock_skew',

@@ -4,6 +4,7 @@
  * A step such as the first proof on a GPU can take minutes, and an operator cannot tell a silent process from a stuck
  * one. A step is therefore announced when it begins, and repeatedly while it lasts.
  */
+import { formatMs } from '../common/index.ts';
 import { type Clock, systemClock } from './clock.ts';
 
 const REMINDER_MS = 10_000;
@@ -31,7 +32,7 @@ export class StartSteps {
     const startMs = this.#clock.nowMs();
     const remind = (): void => {
       const seconds = Math.round((this.#clock.nowMs() - startMs) / 1_000);
-      this.#listener.onLine(`still ${step} (${seconds} s)${current.detail}`);
+      this.#listener.onLine(`still ${step} (${formatMs(1_000 * seconds)})${current.detail}`);
       current.cancelReminder = this.#clock.after(REMINDER_MS, remind);
     };
     const current = { step, detail: '', cancelReminder: this.#clock.after(REMINDER_MS, remind) };

@@ -5,6 +5,7 @@ import { Registry } from 'prom-client';
 import { type HttpServer, type Listening, listenHttp } from '../common/http/index.ts';
 import {
   BACKEND_ADVICE,
+  formatMs,
   fromHex,
   isLoopback,
   type Logger,
@@ -449,7 +450,7 @@ class RunningWorker implements Worker {
     const reports = this.#reporter.outbox.size;
     if (proofs + reports === 0) return 'The worker is shutting down.';
     const goal = proofs > 0 ? plural(proofs, 'running proof') : `the leader to accept ${plural(reports, 'result')}`;
-    const limit = `${this.#options['worker.drain_timeout'] / 1_000} s`;
+    const limit = formatMs(this.#options['worker.drain_timeout']);
     return `The worker is shutting down, and waits for ${goal} (worker.drain_timeout is ${limit}). A second signal stops it at once.`;
   }
 

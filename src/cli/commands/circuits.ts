@@ -7,6 +7,7 @@ import type { Argv } from 'yargs';
 import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
 import {
   formatDurationMs,
+  formatMs,
   parseDurationMs,
   pickSetupStatus,
   plural,
@@ -629,7 +630,6 @@ const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
 
 function circuitFacts(circuit: Circuit) {
   const { cost, suspended_reason: suspendedReason, timeout_ms: timeoutMs, ceremony_ptau: needed } = circuit;
-  const ms = (value: number): string => `${Math.ceil(value)} ms`;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const basis = cost.measured ? 'measured' : 'estimated';
   return {
@@ -647,7 +647,7 @@ function circuitFacts(circuit: Circuit) {
     'Or another file': needed.alternative?.url,
     'Its SHA-256': needed.alternative?.sha256,
     Calculator: REWRITES[circuit.calculator_rewrite],
-    Time: `witness ${ms(cost.witness_ms)}, proof ${ms(cost.prove_ms)} on one thread, key load ${ms(cost.load_ms)} (${basis})`,
+    Time: `witness ${formatMs(cost.witness_ms)}, proof ${formatMs(cost.prove_ms)} on one thread, key load ${formatMs(cost.load_ms)} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
   };

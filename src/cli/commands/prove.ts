@@ -9,6 +9,7 @@ import {
   bindLeafItems,
   checkOutputs,
   type FileContent,
+  formatMs,
   hasJson,
   parseDurationMs,
   parseElement,
@@ -180,7 +181,7 @@ export const prove = defineCommand(
         timings_ms: rounded(result.timings),
       },
       [
-        `Proved and verified (${circuit.circuitId}, ${result.backend}, ${Math.round(result.timings.witnessMs + result.timings.proveMs)} ms).`,
+        `Proved and verified (${circuit.circuitId}, ${result.backend}, ${formatMs(result.timings.witnessMs + result.timings.proveMs)}).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
         `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
@@ -561,7 +562,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
       additions_alone: counts.additionsAlone,
     },
     [
-      `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${seconds.toFixed(1)} s.`,
+      `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${formatMs(1_000 * seconds)}.`,
       `Written to ${written}: ${file}, verification_key.json`,
     ],
   );

@@ -1,4 +1,4 @@
-/** Formats counts and sizes in messages. */
+/** Formats counts, sizes and durations in messages. */
 
 /** Formats a count with its noun, as in `1 leaf` and `1,024 leaves`. */
 export const plural = (count: number, one: string, many = `${one}s`): string =>
@@ -9,4 +9,12 @@ export function formatBytes(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
   const value = (bytes / 1024 ** power).toLocaleString('en', { maximumSignificantDigits: 3 });
   return `${value} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}
+
+/** Formats a duration for a person, with three significant digits, as in `81 ms`, `15.9 s` and `3.47 min`. */
+export function formatMs(ms: number): string {
+  const format = (unitMs: number): string => (ms / unitMs).toLocaleString('en', { maximumSignificantDigits: 3 });
+  if (ms < 1_000) return `${format(1)} ms`;
+  if (ms < 120_000) return `${format(1_000)} s`;
+  return ms < 7_200_000 ? `${format(60_000)} min` : `${format(3_600_000)} h`;
 }

@@ -1,14 +1,14 @@
 /** `zkraft admin owners`: the usage, weights and quotas of owners, through a gateway. */
 import type { Argv } from 'yargs';
 import type { OwnerUsage } from '../../../client/index.ts';
-import { formatBytes } from '../../../common/index.ts';
+import { formatBytes, formatMs } from '../../../common/index.ts';
 import { parentCommand } from '../../command.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
 import { argument, stringOption, usageError } from '../../options.ts';
 import { table } from '../../terminal.ts';
 
 const PAGE_OWNERS = 100;
-const USAGE_COLUMNS = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING SECONDS', 'TASKS', 'LOGS', 'TREES', 'FILES'];
+const USAGE_COLUMNS = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING TIME', 'TASKS', 'LOGS', 'TREES', 'FILES'];
 
 const periodFlags = (yargs: Argv<object>) =>
   gatewayFlags(yargs)
@@ -39,7 +39,7 @@ const ls = gatewayCommand(
           owner.dedicated_workers ? 'dedicated' : 'shared',
           limitText(owner.pending_proofs_max),
           limitText(owner.daily_proofs_max),
-          ...[owner.proofs, owner.failed, owner.cancelled, owner.proving_seconds.toFixed(1)],
+          ...[owner.proofs, owner.failed, owner.cancelled, formatMs(1_000 * owner.proving_seconds)],
           ...[owner.task_bytes, owner.log_bytes, owner.tree_bytes, owner.file_bytes].map(formatBytes),
         ]),
       ),

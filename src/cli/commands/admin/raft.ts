@@ -1,7 +1,7 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 
 import type { Argv } from 'yargs';
-import { plural } from '../../../common/index.ts';
+import { formatMs, plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { defineCommand, parentCommand } from '../../command.ts';
 import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
@@ -90,7 +90,7 @@ const status = defineCommand(
         : []),
       ...refusals.map(
         ({ peer, reason, count, ago_ms }) =>
-          `this node rejected peer ${peer} ${plural(count, 'time')}, most recently ${Math.round(ago_ms / 1_000)} s ago: ${reason}`,
+          `this node rejected peer ${peer} ${plural(count, 'time')}, most recently ${formatMs(ago_ms)} ago: ${reason}`,
       ),
     ]);
   },
