@@ -51,6 +51,13 @@ export const PAGE_OPTIONS = {
   cursor: stringOption('The cursor that the previous page printed'),
 } as const;
 
+/** Short texts for `--help`, which must fit on one screen. The reference of the settings has the full ones. */
+const SUMMARIES: Partial<Record<SettingKey, string>> = {
+  'worker.memory_mb': 'Memory in MiB for proving keys and running proofs, at least 64; 0 means the maximum.',
+  'zkp.backend': 'Prove on the CPU (wasm, which auto selects), also on a GPU (webgpu), or with snarkjs or a command.',
+  'zkp.kernel': 'Field arithmetic: auto, fma2, int2, or avx2 (a faster native addon for Linux on x64).',
+};
+
 /**
  * Adds `--config` and a flag for every setting in `sections`, which can also list single keys. `--help` shows only the
  * settings that are also in `mainSettings`; `--help-all` adds the others, grouped by section.
@@ -65,11 +72,13 @@ export function settingsFlags<T>(
     if (!sections.includes(sectionOf(key)) && !sections.includes(key)) continue;
     const row = SETTINGS[key] as Setting;
     const isList = Array.isArray(row.default);
+    const isMain = mainSettings.includes(key);
+    const text = (isMain && SUMMARIES[key]) || row.text;
     yargs.option(flagOf(key), {
       type: 'string',
       ...(isList ? { array: true } : {}),
-      ...(mainSettings.includes(key) ? {} : { hidden: true, group: `Settings (${sectionOf(key)}):` }),
-      describe: `${row.text} [default: ${row.secret ? 'none' : JSON.stringify(row.default)}]`,
+      ...(isMain ? {} : { hidden: true, group: `Settings (${sectionOf(key)}):` }),
+      describe: `${text} [default: ${row.secret ? 'none' : JSON.stringify(row.default)}]`,
       requiresArg: true,
     });
   }

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
 import { standardArguments } from '../../src/cli/parser.ts';
 import { COMMAND_SECTIONS } from '../../src/cli/program.ts';
+import { TUNING_NOTES } from '../../src/common/index.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';
 import { callCli } from '../support/cli.ts';
 
@@ -25,6 +26,18 @@ test('--help fits on one screen for every command and subcommand', async () => {
     if (lines > SCREEN_LINES) tooLong.push(`zkraft ${words.join(' ')}: ${lines} lines`);
   }
   assert.deepEqual(tooLong, []);
+});
+
+test('the commands that run a worker list in --help every flag that a tuning note names', async () => {
+  const flags = JSON.stringify(TUNING_NOTES).match(/--[a-z-]+/g) ?? assert.fail();
+  for (const command of ['worker', 'dev']) {
+    const help = await helpText([command]);
+    assert.deepEqual(
+      flags.filter((flag) => !help.includes(`\n  ${flag} `)),
+      [],
+      command,
+    );
+  }
 });
 
 test('zkraft --help lists the commands in four groups', async () => {
