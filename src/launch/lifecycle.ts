@@ -3,7 +3,7 @@
  * logged and the other services are still closed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AbortScope, type Logger, withTimeout } from '../common/index.ts';
+import { AbortScope, formatMs, type Logger, withTimeout } from '../common/index.ts';
 
 export interface RunningService {
   /** Service name for logs, for example `gateway`. */
@@ -56,7 +56,7 @@ export class ServiceStack {
         await withTimeout(
           service.close(),
           limitMs,
-          () => new Error(`closing the component timed out after ${limitMs} ms`),
+          () => new Error(`closing the component timed out after ${formatMs(limitMs)}`),
         );
         this.#logger.debug(
           { component: service.name, ms: Math.round(performance.now() - startedMs) },

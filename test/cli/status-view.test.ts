@@ -8,7 +8,7 @@ import type { ClusterWorker, Problem } from '../../src/client/index.ts';
 
 const TOTAL = {
   ...{ completed: 9, failed: 0, cancelled: 0, latency_mean_ms: 30 },
-  ...{ latency_p50_ms: 20, latency_p95_ms: 70, latency_p99_ms: 80, latency_max_ms: 81 },
+  ...{ latency_p50_ms: 20, latency_p95_ms: 15_899, latency_p99_ms: 208_430, latency_max_ms: 9_000_000 },
 };
 const RESPONSE = { success: true, request_id: 'r' } as const;
 
@@ -49,8 +49,8 @@ function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
   return statusLines(status, { withDays: false }).join('\n');
 }
 
-test('the latency is shown as percentiles', () => {
-  assert.match(textOf([]), /^Latency +p50 20 ms, p95 70 ms, p99 80 ms, max 81 ms$/m);
+test('the latency is shown as percentiles, each in a unit that suits it', () => {
+  assert.match(textOf([]), /^Latency +p50 20 ms, p95 15\.9 s, p99 3\.47 min, max 2\.5 h$/m);
 });
 
 test('only the slots of workers that can receive tasks count as capacity', () => {
@@ -97,7 +97,7 @@ test('long names and reasons fit in 80 columns', () => {
     text.split('\n').filter((line) => line.length > 80),
     [],
   );
-  assert.match(text, /-1f2e3d +quarantined +256\/256 +12000 +123457$/m);
+  assert.match(text, /-1f2e3d +quarantined +256\/256 +12000 +2\.06 min$/m);
 });
 
 test('without a leader, the problem comes first, its command is not wrapped, and no old figure is shown', () => {

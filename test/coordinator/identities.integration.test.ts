@@ -32,7 +32,7 @@ test('an ejection is reported, outlasts a registration, and ends with a release'
   await broken.join(1);
   assert.equal((await broken.heartbeat()).condition?.state, 'ejected');
   const { state, unschedulable_reason: reason } = await admin(fixture, 'show', 'broken');
-  assert.match(`${state}: ${reason}`, /^ejected: ejected after repeated failures, for another \d+ s$/);
+  assert.match(`${state}: ${reason}`, /^ejected: ejected after repeated failures, for another [\d.]+ (s|min)$/);
   const metrics = async () => (await fixture.http('/metrics')).text.match(/^coordinator_\w*eject.*/gm)?.sort();
   assert.deepEqual(await metrics(), ['coordinator_ejections_total 1', 'coordinator_workers_ejected 1']);
 

@@ -4,6 +4,7 @@
  * Callers pass in monotonic time in milliseconds. The table is not replicated: a new leader does not know when leases
  * were last renewed, so it gives each lease a full timeout.
  */
+import { formatMs } from '../../common/index.ts';
 import type { LeaseRef, LiveTask } from '../state/index.ts';
 import type { Deadlines } from './circuit-limits.ts';
 
@@ -198,7 +199,7 @@ export class LeaseTable {
       if (wasPostponed && isStale) {
         return expire(
           'delivery_failed',
-          `the task was not delivered within ${staleMs} ms because reading its input failed`,
+          `the task was not delivered within ${formatMs(staleMs)} because reading its input failed`,
         );
       }
       const isDeliveryOverdue = nowMs - entry.deliverableMs >= deliveryMs * sendsMax;
@@ -208,15 +209,18 @@ export class LeaseTable {
       return { kind: 'send', lease, sends: entry.sends };
     }
     if (nowMs - entry.renewedMs >= leaseMs) {
-      return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${leaseMs} ms`);
+      return expire('lease_expired', `worker ${lease.workerId} did not renew the lease for ${formatMs(leaseMs)}`);
     }
     if (entry.startedMs === undefined && isStale) {
-      return expire('lease_expired', `worker ${lease.workerId} held the task for ${staleMs} ms and did not start it`);
+      return expire(
+        'lease_expired',
+        `worker ${lease.workerId} held the task for ${formatMs(staleMs)} and did not start it`,
+      );
     }
     if (entry.startedMs !== undefined && nowMs - entry.startedMs >= timeoutMs) {
       return expire(
         'prover_timeout',
-        `the proving attempt exceeded ${timeoutMs} ms; use a faster worker, or register the circuit with a longer timeout`,
+        `the proving attempt exceeded ${formatMs(timeoutMs)}; use a faster worker, or register the circuit with a longer timeout`,
       );
     }
     return undefined;

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   describeHolder,
+  formatMs,
   isInThisNamespace,
   isProcessAlive,
   lockHolder,
@@ -209,7 +210,7 @@ async function stopAll(pids: readonly number[], deadlineMs: number, signal: Node
     if (performance.now() > deadlineMs) {
       throw new ZkraftError(
         'request_timeout',
-        `process ${pids.find(isProcessAlive)} did not stop within ${STOP_MS_MAX} ms after ${signal}`,
+        `process ${pids.find(isProcessAlive)} did not stop within ${formatMs(STOP_MS_MAX)} after ${signal}`,
         { remedy: 'stop it manually' },
       );
     }

@@ -9,7 +9,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
+import { formatMs, hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
 import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
@@ -190,7 +190,7 @@ export async function waitForVoters(urls: readonly string[], signal?: AbortSigna
       const summary = states.map((state) => state ?? 'unavailable').join(', ');
       throw new ZkraftError(
         'cluster_failed',
-        `the coordinators did not form a cluster with all of them as voters within ${FORMATION_TIMEOUT_MS} ms (states: ${summary})`,
+        `the coordinators did not form a cluster with all of them as voters within ${formatMs(FORMATION_TIMEOUT_MS)} (states: ${summary})`,
         { remedy: 'see logs/ in the cluster directory' },
       );
     }

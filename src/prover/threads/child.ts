@@ -10,7 +10,7 @@ import type { EventEmitter } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { timerMs, ZkraftError } from '../../common/core/index.ts';
+import { formatMs, timerMs, ZkraftError } from '../../common/core/index.ts';
 import { type PackedError, sourceMapFlags, unpackError } from './stacks.ts';
 
 /** A function that a child can run. It may call `report` with progress for the caller's `onProgress`. */
@@ -85,7 +85,7 @@ export async function runInChild<F extends AnyChildFunction>(
   const onAbort = (): void => finish(cancelled());
   signal?.addEventListener('abort', onAbort, { once: true });
   const timer = setTimeout(() => {
-    const message = `${activity} took longer than ${timeoutMs} ms`;
+    const message = `${activity} took longer than ${formatMs(timeoutMs)}`;
     finish(new ZkraftError('prover_timeout', message, { remedy: timeoutRemedy }));
   }, timerMs(timeoutMs));
   child.events.on('message', (message: ChildMessage) => {

@@ -1,10 +1,10 @@
 /** The errors of a call that does not run to its end. */
-import { ZkraftError } from '../../common/core/index.ts';
+import { formatMs, ZkraftError } from '../../common/core/index.ts';
 
 export const abortedError = (): ZkraftError => new ZkraftError('prover_aborted', 'proving was cancelled');
 export const closedError = (): ZkraftError => new ZkraftError('shutting_down', 'the prover was closed');
 export const timeoutError = (timeoutMs: number): ZkraftError =>
-  new ZkraftError('prover_timeout', `proving took longer than ${timeoutMs} ms`);
+  new ZkraftError('prover_timeout', `proving took longer than ${formatMs(timeoutMs)}`);
 export const queueFullError = (waiting: number): ZkraftError =>
   new ZkraftError('overloaded', `the prover queue is full (${waiting} calls waiting)`, { remedy: 'retry later' });
 

@@ -1,7 +1,7 @@
 /** The interface for running calls (see calls.ts), its single-threaded implementation, and cancellation helpers. */
 
 import { setMaxListeners } from 'node:events';
-import { untilAborted, ZkraftError } from '../../common/core/index.ts';
+import { formatMs, untilAborted, ZkraftError } from '../../common/core/index.ts';
 import { type Call, type CallResult, handleCall } from './calls.ts';
 import { abortedError, closedError, queueFullError } from './errors.ts';
 import { packError, unpackError } from './stacks.ts';
@@ -117,7 +117,7 @@ export class InlineExecutor<Calls, Event = never> implements Executor<Calls, Eve
       if (this.#closed) throw closedError();
       if (signal?.aborted) throw abortedError();
       if (waitedMs > timeoutMs) {
-        throw new ZkraftError('prover_timeout', `the call waited longer than ${timeoutMs} ms to start`);
+        throw new ZkraftError('prover_timeout', `the call waited longer than ${formatMs(timeoutMs)} to start`);
       }
       onStart?.(waitedMs);
       const result = await handleCall<Calls, C>(this.#options.handlers, call, onEvent).catch((error: unknown) => {

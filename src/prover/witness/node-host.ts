@@ -1,7 +1,7 @@
 /** What a witness calculator gets from Node.js: a time limit, and garbage collection on demand. */
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
-import { systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
+import { formatMs, systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
 import { tryReadFile } from '../../common/node/index.ts';
 
 /**
@@ -42,13 +42,17 @@ export function withDeadline<T>(timeoutMs: number, run: () => T): T {
     return script.runInContext(context, { timeout: Math.max(1, Math.ceil(timerMs(timeoutMs))), displayErrors: false });
   } catch (error) {
     if (systemCodeOf(error) !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
-    const message = `the witness calculator did not finish within ${timeoutMs} ms`;
+    const message = `the witness calculator did not finish within ${formatMs(timeoutMs)}`;
     const cpuMs = threadCpuMs() - startCpuMs;
     const wasStarved = cpuMs > 0 && cpuMs + STARVED.marginMs < STARVED.share * timeoutMs;
     if (wasStarved) {
-      throw new ZkraftError('prover_timeout', `${message}, of which the host let it run for ${Math.ceil(cpuMs)} ms`, {
-        remedy: 'give the process more CPU time, or use fewer threads',
-      });
+      throw new ZkraftError(
+        'prover_timeout',
+        `${message}, of which the host let it run for ${formatMs(Math.ceil(cpuMs))}`,
+        {
+          remedy: 'give the process more CPU time, or use fewer threads',
+        },
+      );
     }
     const remedy = 'check the circuit for an endless loop, or raise its timeout';
     throw new ZkraftError('witness_timeout', message, { field: 'wasm', remedy });

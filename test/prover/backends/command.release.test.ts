@@ -149,5 +149,5 @@ test('a program that hangs fails the test proof at its time limit, and its outpu
   const failure = testProof(['sh', '-c', script, marker, ...PATHS]).then(String, (error: Error) => error.message);
   await until(() => tryReadFile(marker) !== undefined);
   timers.mock.calls.findLast(({ arguments: [, ms] }) => ms === 120_000)?.arguments[0]?.();
-  assert.match(await failure, /longer than 120000 ms\. .*:\n {2}\| 82\n.*\n {2}\| +no device$/s);
+  assert.match(await failure, /longer than 2 min\. .*:\n {2}\| 82\n.*\n {2}\| +no device$/s);
 });

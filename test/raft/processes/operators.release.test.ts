@@ -192,7 +192,7 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     const textOutput = await zkraft(['admin', 'raft', 'status', '--address', raftAddress, ...tlsFlags(leader)]);
     assert.match(
       textOutput.stdout,
-      /^this node rejected peer 127\.0\.0\.1 \d+ times?, most recently \d+ s ago: .*not signed by the CA/m,
+      /^this node rejected peer 127\.0\.0\.1 \d+ times?, most recently [\d.]+ \w+ ago: .*not signed by the CA/m,
     );
   });
 

@@ -10,7 +10,7 @@
  * The child starts with the first call and does not keep the parent alive while idle.
  */
 import { setTimeout as wait } from 'node:timers/promises';
-import { type BackoffOptions, backoffMs, ZkraftError } from '../../../../common/core/index.ts';
+import { type BackoffOptions, backoffMs, formatMs, ZkraftError } from '../../../../common/core/index.ts';
 import { unpackError } from '../../../threads/stacks.ts';
 import type { AdapterReport } from '../device/index.ts';
 import type { CallShapes, FromGpuProcess, GpuCalls } from './protocol.ts';
@@ -135,7 +135,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return new Promise((resolve, reject) => {
       const onAbort = (): void => this.#cancel(entry, aborted());
       const onTimeout = (): void =>
-        this.#cancel(entry, new ZkraftError('prover_timeout', `the GPU call ${kind} took longer than ${timeoutMs} ms`));
+        this.#cancel(
+          entry,
+          new ZkraftError('prover_timeout', `the GPU call ${kind} took longer than ${formatMs(timeoutMs)}`),
+        );
       let timer = setTimeout(onTimeout, timeoutMs);
       signal?.addEventListener('abort', onAbort, { once: true });
       const id = this.#nextId;
