@@ -43,7 +43,7 @@ export function createRaftAdminService<Result>(
       respond().then(
         (response) => {
           if (isChange)
-            logger.warn(
+            logger.info(
               { method, peer, request: call.request },
               'an operator changed the Raft membership or leadership',
             );

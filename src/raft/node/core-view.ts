@@ -46,6 +46,7 @@ export function createCore<Result>(
   options: CoreSettings<Result>,
   readAhead: Pick<ReadAhead, 'isLoaded'>,
   requestSnapshot: () => void,
+  isTransferring: () => boolean,
 ): RawNode {
   const { id, log, state, runtime, maxMessageBytes, maxAppendEntries, commitTimeoutMs, logger } = options;
   return new RawNode({
@@ -62,8 +63,9 @@ export function createCore<Result>(
     maxPendingReads: READS_MAX,
     logger: (level, text) => {
       // The core logs several info lines per election. Log them at debug level, because the driver already logs role
-      // changes.
-      const mappedLevel = level === 'info' ? 'debug' : level;
+      // changes. A leadership transfer reports its own failure, which is expected if the whole cluster is stopping.
+      const isRoutine = level === 'info' || (level === 'warn' && isTransferring());
+      const mappedLevel = isRoutine ? 'debug' : level;
       if (logger.isLevelEnabled(mappedLevel)) logger[mappedLevel]({}, text());
     },
   });

@@ -123,7 +123,12 @@ export class Driver<Result> implements PeerEvents {
       enqueue: (work) => this.#enqueue((core) => work(() => core.reportEntriesLoaded())),
       failed: (error) => this.fail(error),
     });
-    this.#core = createCore(options, readAhead, () => this.#snapshots.requestSnapshot());
+    this.#core = createCore(
+      options,
+      readAhead,
+      () => this.#snapshots.requestSnapshot(),
+      () => this.#holdsProposals,
+    );
   }
 
   // State.

@@ -212,7 +212,9 @@ export class RaftNode<Result> implements ReplicatedLog<Result> {
     const { logger } = this.#options;
     await this.transferLeadership().then(
       (to) => logger.info({ to }, 'transferred leadership'),
-      (error: unknown) => logger.warn({ reason: ZkraftError.from(error).message }, 'leadership transfer failed'),
+      // The other nodes elect a leader instead, unless they are stopping too.
+      (error: unknown) =>
+        logger.info({ reason: ZkraftError.from(error).message }, 'stopping without a leadership transfer'),
     );
   }
 

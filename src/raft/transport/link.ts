@@ -42,6 +42,9 @@ export interface LinkOptions {
   readonly gone: () => void;
 }
 
+/** Time for which a peer can be unreachable without a warning, so that its start or restart causes none. */
+const RESTART_MS = 20_000;
+
 type Stream = ClientDuplexStream<raftPeer.SendMessagesRequest, raftPeer.SendMessagesResponse>;
 
 interface Connection {
@@ -58,6 +61,8 @@ export class Link {
   #connection: Connection | undefined;
   #redial: NodeJS.Timeout | undefined;
   #failures = 0;
+  /** Time of the first of `#failures`. */
+  #failingSinceMs = 0;
   #isClosed = false;
   #isFlushing = false;
   #isReportScheduled = false;
@@ -208,9 +213,14 @@ export class Link {
     // Reset the backoff only if the connection stayed open for longer than the maximum backoff delay.
     if (openMs !== undefined && performance.now() - openMs > limits.redialMsMax) this.#failures = 0;
     if (openMs !== undefined) observer.disconnected?.(target.name, error.message);
-    if (error.message !== this.#lastLoggedError) {
-      this.#lastLoggedError = error.message;
-      logger.warn({ peer: target.name, code: error.code, reason: error.message }, 'connection to a Raft peer failed');
+    if (this.#failures === 0) this.#failingSinceMs = performance.now();
+    const mayBeRestarting =
+      ['shutting_down', 'peer_unreachable'].includes(error.code) &&
+      performance.now() - this.#failingSinceMs < RESTART_MS;
+    const level = mayBeRestarting ? 'info' : 'warn';
+    if (`${level} ${error.message}` !== this.#lastLoggedError) {
+      this.#lastLoggedError = `${level} ${error.message}`;
+      logger[level]({ peer: target.name, code: error.code, reason: error.message }, 'connection to a Raft peer failed');
     }
     this.#drop(this.#queue.clear(), 'disconnected');
     this.#reportUnreachable();

@@ -7,7 +7,7 @@
  * the leader before receiving a member list.
  */
 import { Metadata, Server, type ServerInterceptingCall } from '@grpc/grpc-js';
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { hostOf, isLoopback, type Logger, ZkraftError } from '../../common/index.ts';
 import { ConnectionListener, Connections, raftPeer } from '../../common/rpc/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
 import type { Member } from '../membership/members.ts';
@@ -102,7 +102,8 @@ class GrpcTransport implements NodeTransport {
     this.#server.addService(raftPeer.RaftPeerServiceService, this.#incoming.service);
     options.addServices?.(this.#server);
     if (security.mode === 'insecure') {
-      logger.warn(
+      // A single coordinator listens on loopback by default, where no other host can reach it.
+      logger[isLoopback(hostOf(options.listen)) ? 'info' : 'warn'](
         { listen: options.listen },
         'the Raft port uses plaintext and does not authenticate peers; enable coordinator.raft.tls_enabled in production',
       );

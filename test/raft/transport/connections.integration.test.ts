@@ -82,6 +82,23 @@ describe('reconnection after a rejected handshake', () => {
   });
 });
 
+it('a stopped peer causes a warning only when it has been away for longer than a restart takes', async (t) => {
+  let skippedMs = 0;
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + skippedMs);
+  const security = certificates();
+  const b = await Peer.start(t, { name: 'b', nodeId: 2, security: security('b') });
+  const a = await Peer.start(t, { name: 'a', nodeId: 1, security: security('a') });
+  a.transport.setMembers([a.member, b.member]);
+  await eventually('a connection', () => a.connects.length === 1);
+  await b.transport.close();
+  await eventually('a refused connection', () => a.downPeers.length > 0);
+  assert.deepEqual(a.log, []);
+  skippedMs = 20_000;
+  await eventually('a warning', () => a.log.length > 0);
+  assert.match(a.log.join(), /ECONNREFUSED/);
+});
+
 describe('RejectionLog', () => {
   it('RejectionLog keeps only the most recent rejections, counts repeats and lets a repeat be logged only after a minute', () => {
     let nowMs = 0;
