@@ -83,7 +83,11 @@ export class AssignmentIntake {
     const { draining, queued } = tasks;
     const isOutboxFull = reporter.outbox.size >= HELD_LEASES_MAX;
     if (draining || tasks.isFull || isOutboxFull) {
-      logger.warn({ ...fields, draining, queued }, 'declined an assignment: the worker is draining or at capacity');
+      // The leader may have made the assignment before it learned that the worker is stopping.
+      logger[draining ? 'info' : 'warn'](
+        { ...fields, draining, queued },
+        'declined an assignment: the worker is draining or at capacity',
+      );
       // The coordinator resends an unacknowledged assignment for a while before reassigning its tasks. To speed up the
       // reassignment, a draining worker reports the tasks as failed, unless the worker already has too many
       // unacknowledged reports.

@@ -3,6 +3,8 @@ import { describeShares, type Logger, TUNING_NOTES, type TuningNote, type Worker
 
 export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;
+/** Time in which a worker finds the leader after an election, or past a coordinator that is restarting. */
+const RECONNECT_MS = 3_000;
 /**
  * Period over which `proofsPerMinute` is averaged. In a short period, each slow proof would make the rate jump. In this
  * one, a slot finishes ten proofs even if each takes 30 s.
@@ -28,6 +30,7 @@ export class Monitor {
   #announced: Pick<WorkerHealth, 'state' | 'reason'> | undefined;
   #notes: readonly TuningNote[] = [];
   #workedMs = 0;
+  #disconnectedSinceMs: number | undefined;
   #summaryMs: number | undefined;
 
   constructor(logger: Logger, listener?: HealthListener) {
@@ -45,13 +48,15 @@ export class Monitor {
 
   sample(health: WorkerHealth, nowMs: number): void {
     this.#measure({ atMs: nowMs, completed: health.proofs_completed, isBusy: health.running > 0 });
-    const isNews = this.#isNews(health);
+    this.#disconnectedSinceMs = health.state === 'disconnected' ? (this.#disconnectedSinceMs ?? nowMs) : undefined;
+    const isNews = this.#isNews(health, nowMs);
     if (isNews) {
       const { state, reason, remedy, command } = health;
       this.#announced = health;
       const fields = { state, ...(reason && { reason }), ...(remedy && { remedy }), ...(command && { command }) };
       const word = state === 'active' && reason !== null ? 'idle' : state;
-      const needsOperator = state !== 'active' && remedy !== null;
+      // A drain is an administrator's choice, and not a fault.
+      const needsOperator = !['active', 'drained'].includes(state) && remedy !== null;
       this.#logger[needsOperator ? 'warn' : 'info'](fields, `the worker is ${word}`);
     }
     const { notes, threads, cpus, cpu_percent } = health;
@@ -105,12 +110,13 @@ export class Monitor {
     }
   }
 
-  #isNews({ state, reason, remedy }: WorkerHealth): boolean {
+  #isNews({ state, reason, remedy }: WorkerHealth, nowMs: number): boolean {
     // `StartSteps` announces the start.
     if (state === 'starting') return false;
-    // A worker is briefly disconnected whenever the leader changes. Announce that state only when it has a
-    // remedy, which shows that an attempt to reach the leader has failed.
-    if (state === 'disconnected' && remedy === null) return false;
+    // A worker is briefly disconnected whenever the leader changes. Announce that state only when it lasts and
+    // has a remedy, which shows that an attempt to reach the leader has failed.
+    const isBrief = nowMs - (this.#disconnectedSinceMs ?? nowMs) < RECONNECT_MS;
+    if (state === 'disconnected' && (isBrief || remedy === null)) return false;
     if (state !== this.#announced?.state) return true;
     // A lightly used worker alternates between working, with no reason, and being idle for the same reason each time.
     // Announce only a different reason, so that each task does not add two lines to the log.

@@ -316,7 +316,9 @@ describe('readiness', () => {
     const leader = await leaderWith(circuit);
     leader.injectFault = () => notLeader();
     const { open, wait } = gate();
-    const { loaded, started } = await preloading(leader, { preloadCircuits: 3, httpPort: 0 }, wait);
+    const shown: string[] = [];
+    const onHealth = ({ state }: { state: string }) => void shown.push(state);
+    const { loaded, started } = await preloading(leader, { preloadCircuits: 3, httpPort: 0, onHealth }, wait);
     let isReady = false;
     void started.ready.then(() => {
       isReady = true;
@@ -332,8 +334,12 @@ describe('readiness', () => {
     leader.injectFault = () => undefined;
     await leader.until(() => loaded.length === 1, 'the key is loading');
     assert.deepEqual(await readiness(), [503, 'loading keys', false]);
+    shown.length = 0;
+    await leader.until(() => shown.length > 0, 'the worker has shown its state');
+    assert.equal(shown[0], 'starting');
     open();
     await started.ready;
+    assert.equal(shown.at(-1), 'active');
     assert.deepEqual(await readiness(), [200, 'ok', true]);
   });
 

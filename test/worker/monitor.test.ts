@@ -56,6 +56,16 @@ test('each change is logged once, and a summary every minute', () => {
   ]);
 });
 
+test('a disconnection is logged only if it lasts', () => {
+  const { log, run } = monitored();
+  const refused = { state: 'disconnected', reason: 'Refused.', remedy: 'Start it.' };
+  for (const seconds of [3, 3, 4]) {
+    run(1, {});
+    run(seconds, refused);
+  }
+  assert.deepEqual(log, ['the worker is active', 'the worker is disconnected']);
+});
+
 test('a note is logged when it appears', () => {
   const { log, run } = monitored();
   run(5, { notes: ['unused_avx2'] });

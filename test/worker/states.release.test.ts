@@ -53,7 +53,7 @@ async function expectState(t: TestContext, state: string, advice: RegExp, cause:
   await until(() => find() !== undefined, `the log says ${state}`);
   const { time, level, reason, remedy, command } = find() ?? {};
   t.diagnostic(`${state} after ${(Date.parse(String(time)) - startMs) / 1_000} s`);
-  assert.equal(level, 'warn');
+  assert.equal(level, state === 'drained' ? 'info' : 'warn');
   assert.match(`${reason} ${remedy} ${command}`, advice);
   assert.equal((await health()).state, state);
   assert.equal((await fetch(`${worker.ready.http}/ready`)).status, 503);
