@@ -181,7 +181,7 @@ function reasonLines(workers: readonly ClusterWorker[]): string[] {
   const lines = [...byReason]
     .slice(0, WORKERS_SHOWN_MAX)
     .flatMap(([reason, { first, others }]) => wrapText(`${nameWorkers(first, others)}: ${reason}`, COLUMNS));
-  return lines.length === 0 ? [] : ['', ...lines, 'For details and remedies, run zkraft admin workers show WORKER.'];
+  return lines.length === 0 ? [] : ['', ...lines, 'For details, run zkraft admin workers show WORKER.'];
 }
 
 /** Gives each tuning note once, however many workers have it. */

@@ -65,6 +65,9 @@ const PAUSE_MS_MAX = 10_000;
 const WINDOW_MS = 2_000;
 const WINDOWS = 60_000 / WINDOW_MS;
 
+/** Time that a worker may take from its registration to opening its task stream. */
+const CONNECTING_MS = 3_000;
+
 const STOPPED_ADVICE = workerAdvice('The worker has shut down, and has no tasks.');
 
 interface Output {
@@ -289,9 +292,10 @@ export class StatusPublisher {
     }
     if (worker !== undefined && isConnected)
       return { state: 'active', ...(problem ? BACKEND_ADVICE[problem] : this.#explainIdle(worker)) };
-    const isChangingLeader = liveness === 'active' && !this.#freedMs.has(workerId);
-    if (isChangingLeader)
-      return { state: 'active', ...workerAdvice('The worker has yet to connect to the new leader.') };
+    // After an election, the worker must find the new leader, register and then open its task stream.
+    const registeredForMs = now() - (this.#freedMs.get(workerId) ?? now());
+    if (liveness === 'active' && registeredForMs < CONNECTING_MS)
+      return { state: 'active', ...workerAdvice('The worker has yet to connect to the leader.') };
     const remedy = "On the worker's host, run this command in its directory:";
     return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', remedy, 'zkraft status') };
   }

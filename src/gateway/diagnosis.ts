@@ -38,6 +38,8 @@ const SKEW_MS_MAX = 60_000;
 const SILENT_MS = { coordinator: 5_000, gateway: 60_000 };
 /** Time without a report after which a coordinator that still follows the leader is said to lack the database. */
 const UNREPORTED_MS = 20_000;
+/** Time in which the first leader of a cluster promotes the learners that respond to it. */
+const FORMATION_MS = 20_000;
 const NAMES_MAX = 5;
 
 const RESTART = {
@@ -171,7 +173,10 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
     });
   }
   const listed = new Set(members.flatMap(({ name }) => reportOf(name, liveOf(services))?.peers ?? []));
-  for (const { name, role } of members) if (role === 'voter') listed.delete(name);
+  for (const { name, role, is_active: isActive } of members) {
+    const isJoiningNewCluster = isActive && status.steady_ms < FORMATION_MS;
+    if (role === 'voter' || isJoiningNewCluster) listed.delete(name);
+  }
   if (listed.size > 0) {
     problems.push({
       code: 'coordinator_not_voter',

@@ -76,6 +76,11 @@ const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', w
 const unserved = { capacity: [], workers: [] };
 const due = new Date(DAY_MS).toISOString();
 
+const FORMING = NAMES.map((name) => ({
+  ...{ name, role: name === 'c' ? ('learner' as const) : ('voter' as const) },
+  ...{ is_leader: name === 'a', is_active: true, lag_entries: 0, raft_address: '' },
+}));
+
 const HEALTHY: Readonly<Record<string, Changes>> = {
   'nothing changed': {},
   'an administrator has taken workers out': {
@@ -84,6 +89,7 @@ const HEALTHY: Readonly<Record<string, Changes>> = {
   'a removed coordinator still runs': { voters: ['a', 'b'], reports: { c: { peers: NAMES, isDiskFull: true } } },
   'a gateway that is gone ran another release': { reports: { g: { ...silent, version: '0.9.0' } } },
   'the database has just returned': { published: { steady_ms: 1_000 }, reports: { b: silent } },
+  'the first leader has yet to promote a learner': { published: { steady_ms: 1_000, members: FORMING } },
   'a certificate has 31 days left': { reports: { a: expiring(31) } },
   'a gateway that is gone had an expired certificate': { reports: { g: { ...silent, ...expiring(-1) } } },
   'a worker that is gone has an old certificate': {
@@ -127,6 +133,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     /contact with b, but/,
     { published: { steady_ms: 30_000 }, reports: { b: silent } },
   ],
+  ['warning coordinator_not_voter', /not include c,/, { published: { steady_ms: 30_000, members: FORMING } }],
   [
     'warning coordinator_not_voter',
     /not include c,.*No further coordinator/,
