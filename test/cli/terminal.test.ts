@@ -1,5 +1,6 @@
 /** Tests the text of progress bars, and that other output does not share a line with a bar. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 import { report } from '../../src/cli/run.ts';
 import { ProgressMeter, Terminal } from '../../src/cli/terminal.ts';
@@ -47,4 +48,13 @@ test('a note erases the bar first, and an error removes a bar that the command d
   report(terminal, new ZkraftError('usage', 'wrong'));
   t.mock.timers.tick(1_000);
   assert.ok(output.endsWith('\u001b[0Jzkraft: wrong [usage]\n'), JSON.stringify(output));
+});
+
+test('no bar is drawn once an event has gone into a pipe, whose reader may print it on the same terminal', () => {
+  const script = `import { Terminal } from '${new URL('../../src/cli/terminal.js', import.meta.url)}';
+    const terminal = new Terminal(false, { stdout: process.stdout, stderr: { isTTY: true } });
+    terminal.event({}, [terminal.hasBars]);
+    terminal.event({}, [terminal.hasBars]);`;
+  const { stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' });
+  assert.equal(stdout, 'true\nfalse\n', stderr);
 });
