@@ -416,7 +416,10 @@ export class Leader {
         this.scheduler.wake();
         return;
       case 'worker_changed':
-        logger.warn({ worker_id: event.workerId, to: event.to }, 'worker changed state');
+        logger[event.to === 'quarantined' ? 'warn' : 'info'](
+          { worker_id: event.workerId, to: event.to },
+          'worker changed state',
+        );
         if (event.to === 'quarantined') {
           streams.end(event.workerId, quarantineError(event.workerId));
         }

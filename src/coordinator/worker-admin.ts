@@ -197,7 +197,7 @@ export class WorkerAdmin {
   async #change(workerId: string, to: 'drained' | 'quarantined' | 'released'): Promise<WorkerDetails> {
     const { status, logger } = this.#options;
     await this.#commit({ kind: 'worker_state', workerId, to });
-    logger.warn({ worker_id: workerId, to }, 'worker state changed by an administrator');
+    logger.info({ worker_id: workerId, to }, 'worker state changed by an administrator');
     const details = this.#details(workerId);
     // Publish before responding, so that the cluster's status shows the change to the client that made it.
     await status.publish();
@@ -215,7 +215,7 @@ export class WorkerAdmin {
     }
     const cancelledInvitationId = replica.state.invitations.has(secretHash) ? invitationId(secretHash) : null;
     const events = await this.#commit({ kind: 'worker_revoked', workerId });
-    logger.warn({ worker_id: workerId }, 'worker revoked by an administrator');
+    logger.info({ worker_id: workerId }, 'worker revoked by an administrator');
     await status.publish();
     return { cancelledInvitationId, revoked: events.filter(({ kind }) => kind === 'worker_revoked').length };
   }
@@ -251,7 +251,7 @@ export class WorkerAdmin {
       });
     }
     const invitation = this.#describe(secretHash, created);
-    logger.warn({ invitation: invitation.id, uses, pool: pool?.name, ...limits }, 'invitation created');
+    logger.info({ invitation: invitation.id, uses, pool: pool?.name, ...limits }, 'invitation created');
     return { invitation, caFingerprint, addresses, serverNames };
   }
 
@@ -264,7 +264,7 @@ export class WorkerAdmin {
       throw new ZkraftError('invitation_not_found', message, { field: 'id', remedy });
     }
     await this.#commit({ kind: 'invitation_cancelled', secretHash });
-    logger.warn({ invitation: id }, 'invitation cancelled');
+    logger.info({ invitation: id }, 'invitation cancelled');
     await this.#options.status.publish();
     return null;
   }

@@ -70,8 +70,7 @@ export class OnDemandKeys implements KeyProvider {
     try {
       signal.throwIfAborted();
       onProgress('', 0);
-      // This is a warning because `zkraft dev` shows no lower level by default, and the message explains a slow request.
-      this.#logger.warn({ circuit_id: circuitId }, 'preparing development keys on first use; this can take a minute');
+      this.#logger.info({ circuit_id: circuitId }, 'preparing development keys on first use; this can take a minute');
       const artifacts = await openDirectoryArtifacts(this.#dir);
       await setUpCircuit({ circuitId, artifacts, signal, onProgress });
       await publishCircuit(artifacts, this.#store.artifacts, circuitId);

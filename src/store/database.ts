@@ -85,9 +85,10 @@ export class Database {
     });
     // The pool emits this event when an idle connection fails. The pool also discards that connection, so logging is
     // enough. `end` does not wait until the connections have closed, so a failure after `end` is of no interest.
+    // Nor is this a warning, because each new leader ends the connections of the previous one.
     this.#pool.on('error', (error) => {
       if (this.#pool.ending) return;
-      logger.warn({ reason: mapPgError(error, 'idle').message }, 'an idle database connection failed');
+      logger.info({ reason: mapPgError(error, 'idle').message }, 'an idle database connection failed');
     });
   }
 

@@ -8,6 +8,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { readLocalWorker } from '../../src/cli/local-worker.ts';
+import { createClient } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
@@ -19,6 +20,8 @@ import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const DEPTH = '4';
+/** The true warnings that a busy or restricted test machine can cause. */
+const ABOUT_THE_MACHINE = /stalled|not acknowledge|not respond|open files/;
 
 let postgres: DedicatedPostgres;
 let databaseUrl: string;
@@ -70,6 +73,29 @@ before(async () => {
 after(async () => {
   await Promise.all([...workers.values(), gateway, coordinator].map((service) => service?.stop()));
   await postgres?.stop();
+});
+
+it('a healthy start, drain, release, proof and stop log no warning', async () => {
+  const client = createClient({ url: gateway.ready.http as string });
+  await until(async () => (await fetch(`${coordinator.ready.http}/ready`)).ok, 'the coordinator leads');
+  const worker = await startWorker('healthy');
+  await client.drainWorker('healthy');
+  await until(() => readFileSync(logOf('healthy'), 'utf8').includes('"state":"drained"'), 'the worker is drained');
+  const { task_id: taskId } = await client.submitMerkleTask({
+    leaves: ['1', '2'],
+    leaf_index: 1,
+    depth: Number(DEPTH),
+  });
+  await client.releaseWorker('healthy');
+  assert.equal((await client.waitForTask(taskId)).status, 'completed');
+  await worker.stop();
+  workers.delete('healthy');
+  const lines = ['gateway', 'coordinator', 'healthy'].flatMap((name) => readFileSync(logOf(name), 'utf8').split('\n'));
+  const warnings = lines.filter((line) => /^{"level":"(warn|error|fatal)"/.test(line));
+  assert.deepEqual(
+    warnings.filter((line) => !ABOUT_THE_MACHINE.test(line)),
+    [],
+  );
 });
 
 describe('a task retried after its worker was killed', () => {

@@ -193,7 +193,7 @@ export class Joining {
       throw rejectionError(event?.kind === 'join_rejected' ? event.reason : 'unknown', command.secretHash);
     }
     const invitation = invitationId(command.secretHash);
-    this.#options.logger.warn({ worker_id: event.workerId, invitation, peer }, 'worker joined with a token');
+    this.#options.logger.info({ worker_id: event.workerId, invitation, peer }, 'worker joined with a token');
     const certificate = await this.#issue(event.workerId, publicKey, command.expiresAtMs, command.expiresAtMs - nowMs);
     return { certificate, ephemeral: ephemeral !== undefined };
   }
