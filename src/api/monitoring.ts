@@ -189,8 +189,11 @@ export const clusterResponse = successResponse(
         { title: 'ClusterMember' },
       ),
     ),
-    workers: Type.Array(worker, { description: 'the first 1,000 workers in order of ID' }),
+    workers: Type.Array(worker, {
+      description: 'the first 1,000 workers that have not ended, in order of ID, and then the 20 that ended last',
+    }),
     worker_count: count('number of workers, including those that are not listed'),
+    ended_count: count('how many of those are dead or stopped'),
   },
   { title: 'ClusterStatus' },
 );

@@ -28,6 +28,7 @@ export const problem = Type.Object(
         'tasks_stalled',
         'tasks_unschedulable',
         'attempts_failing',
+        'worker_died',
         'worker_excluded',
         'worker_test_failed',
         'gpu_stopped',
@@ -35,8 +36,8 @@ export const problem = Type.Object(
       ],
       { description: 'kind of problem; only the SDK reports gateway_unavailable' },
     ),
-    severity: Type.Enum(['error', 'warning'], {
-      description: 'with an error, the network cannot prove or cannot be reached',
+    severity: Type.Enum(['error', 'warning', 'note'], {
+      description: 'with an error, the network cannot prove or cannot be reached; a note reports a past event',
     }),
     summary: text('what is wrong, in a few words'),
     detail: Type.Optional(text('the components that are affected')),

@@ -51,18 +51,20 @@ const workerFields = {
     {
       title: 'WorkerState',
       description:
-        'the first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
+        'the first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected that applies, and otherwise its liveness',
     },
   ),
   reason: nullable(
     Type.String(),
     'a sentence that explains the state, or why an active worker is idle; null while it is working',
   ),
-  liveness: Type.Enum(['active', 'suspect', 'dead', 'unregistered'], {
+  liveness: Type.Enum(['active', 'suspect', 'dead', 'stopped', 'unregistered'], {
     title: 'WorkerLiveness',
     description:
-      'an unregistered worker is not connected, but joined with a token, or is drained, quarantined or known for invalid proofs',
+      'a stopped worker has shut down, and a dead one ended without doing so; an unregistered one has no session and no recorded end',
   }),
+  ended_at: nullable(time('end time'), 'null unless liveness is dead or stopped'),
+  tasks_retried: nullable(Type.Integer(), 'tasks that its end returned to the queue; null if ended_at is'),
   host: Type.String(),
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
@@ -99,7 +101,16 @@ const workerFields = {
 export const worker = Type.Object(workerFields, { title: 'ClusterWorker' });
 
 export const listQuery = Type.Object(
-  { limit: pageLimit('workers', 100, 1_000), cursor: pageCursor(WORKER_ID) },
+  {
+    limit: pageLimit('workers', 100, 1_000),
+    cursor: pageCursor(WORKER_ID),
+    ended: Type.Optional(
+      Type.Enum(['true', 'false'], {
+        'x-sdk-type': 'boolean',
+        description: 'list only the dead and stopped workers, or only the others',
+      }),
+    ),
+  },
   { title: 'WorkersQuery', ...closed },
 );
 

@@ -555,10 +555,12 @@ export interface ClusterStatus {
   /** Number of coordinators that can still be lost without losing the majority; 0 if the status is stale. */
   failures_tolerated: number;
   members: readonly ClusterMember[];
-  /** The first 1,000 workers in order of ID. */
+  /** The first 1,000 workers that have not ended, in order of ID, and then the 20 that ended last. */
   workers: readonly ClusterWorker[];
   /** Number of workers, including those that are not listed. */
   worker_count: number;
+  /** How many of those are dead or stopped. */
+  ended_count: number;
   /** Request ID, also in the X-Request-ID header and the server log. */
   request_id: string;
 }
@@ -583,17 +585,21 @@ export interface ClusterWorker {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
-   * ejected that applies, and otherwise its liveness.
+   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+   * that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
-   * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
-   * for invalid proofs.
+   * A stopped worker has shut down, and a dead one ended without doing so; an unregistered one has no
+   * session and no recorded end.
    */
   liveness: WorkerLiveness;
+  /** Null unless liveness is dead or stopped. */
+  ended_at: null | string;
+  /** Tasks that its end returned to the queue; null if ended_at is. */
+  tasks_retried: null | number;
   host: string;
   software_version: string;
   backends: readonly string[];
@@ -631,8 +637,8 @@ export interface ClusterWorker {
 }
 
 /**
- * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
- * ejected that applies, and otherwise its liveness.
+ * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+ * that applies, and otherwise its liveness.
  */
 export type WorkerState =
   | 'active'
@@ -648,10 +654,10 @@ export type WorkerState =
   | 'quarantined';
 
 /**
- * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
- * for invalid proofs.
+ * A stopped worker has shut down, and a dead one ended without doing so; an unregistered one has no
+ * session and no recorded end.
  */
-export type WorkerLiveness = 'active' | 'suspect' | 'dead' | 'unregistered';
+export type WorkerLiveness = 'active' | 'suspect' | 'dead' | 'stopped' | 'unregistered';
 
 export interface WorkerSpeed {
   circuit_id: string;
@@ -1086,12 +1092,13 @@ export interface Problem {
     | 'tasks_stalled'
     | 'tasks_unschedulable'
     | 'attempts_failing'
+    | 'worker_died'
     | 'worker_excluded'
     | 'worker_test_failed'
     | 'gpu_stopped'
     | 'network_saturated';
-  /** With an error, the network cannot prove or cannot be reached. */
-  severity: 'error' | 'warning';
+  /** With an error, the network cannot prove or cannot be reached; a note reports a past event. */
+  severity: 'error' | 'warning' | 'note';
   /** What is wrong, in a few words. */
   summary: string;
   /** The components that are affected. */
@@ -2372,6 +2379,8 @@ export interface WorkersQuery {
   limit?: number;
   /** The next_cursor value of the previous page; omit for the first page. */
   cursor?: string;
+  /** List only the dead and stopped workers, or only the others. */
+  ended?: boolean;
 }
 
 /** A page of workers, in order of ID. */
@@ -2410,17 +2419,21 @@ export interface WorkerDetails {
   /** The name in the worker's certificate, or its ID without mutual TLS; quarantine applies to the identity. */
   identity: string;
   /**
-   * The first of quarantined, incompatible, drained, stopped, stopping, paused (its test proof fails) and
-   * ejected that applies, and otherwise its liveness.
+   * The first of quarantined, incompatible, drained, stopping, paused (its test proof fails) and ejected
+   * that applies, and otherwise its liveness.
    */
   state: WorkerState;
   /** A sentence that explains the state, or why an active worker is idle; null while it is working. */
   reason: null | string;
   /**
-   * An unregistered worker is not connected, but joined with a token, or is drained, quarantined or known
-   * for invalid proofs.
+   * A stopped worker has shut down, and a dead one ended without doing so; an unregistered one has no
+   * session and no recorded end.
    */
   liveness: WorkerLiveness;
+  /** Null unless liveness is dead or stopped. */
+  ended_at: null | string;
+  /** Tasks that its end returned to the queue; null if ended_at is. */
+  tasks_retried: null | number;
   host: string;
   software_version: string;
   backends: readonly string[];

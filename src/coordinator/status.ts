@@ -238,6 +238,7 @@ export class StatusPublisher {
         .slice(0, WORKERS_MAX)
         .map((id) => this.describeWorker(id)),
       worker_count: ids.length,
+      ended_count: 0,
       backend_problems: this.backendProblems.list(),
     };
   }
@@ -351,6 +352,8 @@ export class StatusPublisher {
       state: condition.state,
       reason: condition.reason,
       liveness,
+      ended_at: null,
+      tasks_retried: null,
       host: worker?.host ?? '',
       software_version: worker?.softwareVersion ?? '',
       backends: [...(worker?.backends ?? [])],

@@ -188,7 +188,14 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
   };
   api.get('/cluster', { config: { scope: 'admin' }, schema }, async (request) => {
     const stored = await monitoring.clusterStatus();
-    const status = stored?.status ?? { leader: null, term: 0, members: [], workers: [], worker_count: 0 };
+    const status = stored?.status ?? {
+      leader: null,
+      term: 0,
+      members: [],
+      workers: [],
+      worker_count: 0,
+      ended_count: 0,
+    };
     const { members, tolerated } = describeMembers(status, stored?.services ?? []);
     return successBody(request, {
       ...status,

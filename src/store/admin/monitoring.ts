@@ -36,13 +36,14 @@ export interface WorkerStatus {
   readonly state:
     | WorkerStatus['liveness']
     | 'stopping'
-    | 'stopped'
     | 'paused'
     | 'incompatible'
     | 'ejected'
     | 'drained'
     | 'quarantined';
-  readonly liveness: 'active' | 'suspect' | 'dead' | 'unregistered';
+  readonly liveness: 'active' | 'suspect' | 'dead' | 'stopped' | 'unregistered';
+  readonly ended_at: string | null;
+  readonly tasks_retried: number | null;
   readonly host: string;
   readonly software_version: string;
   readonly backends: string[];
@@ -117,6 +118,7 @@ export interface PublishedStatus {
   readonly members: MemberStatus[];
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
+  readonly ended_count: number;
   /** What workers report about their backends. A worker that stopped after a failed test stays listed for some minutes. */
   readonly backend_problems: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];
 }
