@@ -27,6 +27,8 @@ const COLUMNS = 80;
 const LABEL_COLUMNS = 11;
 const NAME_CHARS_MAX = 30;
 const WORKERS_SHOWN_MAX = 40;
+const ENDED_SHOWN_MAX = 5;
+const SEVERITY_LABELS = { error: 'Error', warning: 'Warning', note: 'Note' };
 
 /** Formats the status. `withDays` adds a table of the usage on each day. */
 export function statusLines(status: NetworkStatus, { withDays }: { readonly withDays: boolean }): string[] {
@@ -64,7 +66,7 @@ export const remedyLines = (remedy: string, command: string | null | undefined):
 
 const problemLines = ({ severity, summary, detail = '', remedy, command }: Problem): string[] => [
   '',
-  ...fact(severity === 'error' ? 'Error' : 'Warning', `${summary}. ${detail}`.trim()),
+  ...fact(SEVERITY_LABELS[severity] ?? 'Warning', `${summary}. ${detail}`.trim()),
   ...remedyLines(remedy, command),
 ];
 
@@ -90,11 +92,18 @@ function statisticsLines({ total, points, step_seconds, queue }: Statistics, sta
   ];
 }
 
+/** Returns the listed workers that have not ended, and the number of all such workers. */
+const presentWorkers = ({ workers, worker_count, ended_count }: ClusterStatus) => ({
+  workers: workers.filter(({ ended_at }) => ended_at === null),
+  count: worker_count - ended_count,
+});
+
 /** Counts only the slots of workers that can receive tasks. */
-function capacityText({ workers, worker_count }: ClusterStatus): string {
+function capacityText(cluster: ClusterStatus): string {
+  const { workers, count } = presentWorkers(cluster);
   const available = workers.filter((worker) => worker.state === 'active' && worker.unschedulable_reason === null);
   const sum = (field: 'used' | 'slots'): number => available.reduce((n, worker) => n + worker[field], 0);
-  const counted = worker_count > workers.length ? `the first ${workers.length}` : workers.length;
+  const counted = count > workers.length ? `the first ${workers.length}` : workers.length;
   return `${sum('used')} of ${plural(sum('slots'), 'slot')} in use; workers available: ${available.length} of ${counted}`;
 }
 
@@ -128,7 +137,9 @@ const dayLines = ({ days }: Usage): string[] =>
     ]),
   );
 
-function clusterLines({ members, workers, worker_count, failures_tolerated: tolerated }: ClusterStatus): string[] {
+function clusterLines(cluster: ClusterStatus): string[] {
+  const { members, failures_tolerated: tolerated } = cluster;
+  const { workers, count } = presentWorkers(cluster);
   const shown = workers.slice(0, WORKERS_SHOWN_MAX);
   return [
     '',
@@ -154,10 +165,29 @@ function clusterLines({ members, workers, worker_count, failures_tolerated: tole
         worker.speed === null ? '' : formatMs(worker.speed.ms_per_proof),
       ]),
     ),
-    ...(worker_count > shown.length ? [`${worker_count - shown.length} more; run zkraft admin workers ls.`] : []),
+    ...(count > shown.length ? [`${count - shown.length} more; run zkraft admin workers ls.`] : []),
     ...releaseLines(workers, members.find((member) => member.is_leader)?.software_version),
     ...reasonLines(workers),
     ...fleetNoteLines(workers),
+    ...endedLines(cluster),
+  ];
+}
+
+function endedLines({ workers, ended_count }: ClusterStatus): string[] {
+  const shown = workers.filter(({ ended_at }) => ended_at !== null).slice(0, ENDED_SHOWN_MAX);
+  if (shown.length === 0) return [];
+  return [
+    '',
+    ...table(
+      ['ENDED WORKER', 'STATE', 'AT', 'RETRIED'],
+      shown.map(({ worker_id, liveness, ended_at, tasks_retried }) => [
+        shorten(worker_id),
+        liveness,
+        ended_at ?? '',
+        String(tasks_retried),
+      ]),
+    ),
+    ...(ended_count > shown.length ? [`${ended_count - shown.length} more; run zkraft admin workers ls --all.`] : []),
   ];
 }
 

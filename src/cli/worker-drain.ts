@@ -39,6 +39,8 @@ export async function drainAndWait(
         outage = error;
       }
       if (worker) {
+        // An ephemeral worker loses its drain when it is forgotten.
+        if (!worker.drained && worker.ended_at !== null) return null;
         if (!worker.drained) throw new ZkraftError('worker_released', `worker ${id} was released during the wait`);
         const tasks = worker.leases.length;
         if (tasks === 0) return worker;

@@ -13,7 +13,7 @@ import {
   type Pool,
   type PresentWorker,
 } from './scheduler/index.ts';
-import { assignmentsOf, invitationOf, slotsUsed } from './state/index.ts';
+import { assignmentsOf, invitationOf, recentDeaths, slotsUsed } from './state/index.ts';
 
 export interface GaugesOptions {
   readonly replica: Replica;
@@ -37,19 +37,19 @@ export class Gauges {
   ofLeader(): LeaderGauges {
     const { replica, fleet, heartbeats, database, clock, now } = this.#options;
     const { state } = replica;
-    const count = { active: 0, suspect: 0, dead: 0 };
+    let active = 0;
     let slots = 0;
     let ejected = 0;
     for (const worker of state.workers.values()) {
       if (fleet.breaker.stateOf(worker.id) === 'ejected') ejected += 1;
-      count[heartbeats.liveness(worker.id, now())] += 1;
+      if (heartbeats.liveness(worker.id, now()) === 'active') active += 1;
       slots += worker.slots;
     }
     return {
       coordinator_workers_total: state.workers.size,
-      coordinator_workers_active: count.active,
-      coordinator_workers_suspect: count.suspect,
-      coordinator_workers_dead: count.dead,
+      coordinator_workers_active: active,
+      coordinator_workers_suspect: state.workers.size - active,
+      coordinator_workers_dead: recentDeaths(state, clock.wallNow()).length,
       coordinator_workers_ejected: ejected,
       coordinator_capacity_total: slots,
       coordinator_capacity_used: slotsUsed(state),

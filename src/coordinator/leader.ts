@@ -47,6 +47,7 @@ import {
   type StateEvent,
   tasksSharingEpoch,
   taskUnder,
+  type WorkerEnd,
 } from './state/index.ts';
 import { StatusPublisher } from './status.ts';
 import { WorkerAdmin } from './worker-admin.ts';
@@ -155,13 +156,14 @@ export class Leader {
       ownsDatabase,
       logger,
     });
+    const isPaused = (workerId: string) => this.status.backendProblems.of(workerId) === 'test_failed';
     this.fleet = new Fleet({
       replica,
       policy: this.policy,
       catalog,
       channel: streams,
       heartbeats: this.heartbeats,
-      isPaused: (workerId) => this.status.backendProblems.of(workerId) === 'test_failed',
+      isPaused,
       reconnectMs: limits['coordinator.heartbeat_timeout'],
       now,
     });
@@ -266,6 +268,7 @@ export class Leader {
       deliveryTimeoutMs: limits.deliveryTimeoutMs,
       reassignTimeoutMs: limits.reassignTimeoutMs,
       ableToRun: ({ spec }) => [...fleet.ableToRun(spec)],
+      isPaused,
       now,
       logger,
     });
@@ -376,6 +379,7 @@ export class Leader {
     switch (event.kind) {
       case 'worker_added':
         this.heartbeats.seen(event.workerId, now());
+        if (event.end !== undefined) this.#reportEnd(event.end, 'a new process registered with its ID');
         logger.info(
           { worker_id: event.workerId, session: event.sessionId, kept: event.kept.length },
           'worker registered',
@@ -404,7 +408,8 @@ export class Leader {
         this.fleet.forget(event.workerId);
         this.status.forget(event.workerId);
         this.speeds.forget(event.workerId);
-        logger.warn({ worker_id: event.workerId, reason: event.reason }, 'worker removed');
+        if (event.end !== undefined) this.#reportEnd(event.end, event.reason);
+        else logger.warn({ worker_id: event.workerId, reason: event.reason }, 'worker removed');
         const removed = new ZkraftError(
           'unknown_worker',
           `the leader removed this worker's registration (${event.reason}); the worker must register again`,
@@ -518,6 +523,17 @@ export class Leader {
   #onRetryDue(taskId: string): void {
     if (this.#options.replica.state.tasks.get(taskId)?.phase === 'pending') this.#dueRetries.add(taskId);
     else this.scheduler.rescan();
+  }
+
+  #reportEnd({ id, state, host, tasksRetried }: WorkerEnd, reason: string): void {
+    const { metrics, logger } = this.#options;
+    const fields = { worker_id: id, host, tasks_retried: tasksRetried };
+    if (state === 'stopped') {
+      logger.info(fields, 'worker shut down');
+      return;
+    }
+    metrics.add('coordinator_worker_deaths_total');
+    logger.warn({ ...fields, reason }, 'worker died: it ended without shutting down, or cannot reach the leader');
   }
 
   #warnOfVersion(workerId: string): void {

@@ -18,11 +18,15 @@ export const COORDINATOR_METRICS = {
   },
   coordinator_workers_suspect: {
     type: 'gauge',
-    help: 'Workers that have sent no heartbeat for at least half of coordinator.heartbeat_timeout but have not yet timed out. Always 0 on a non-leader.',
+    help: 'Registered workers that have sent no heartbeat for at least half of coordinator.heartbeat_timeout. Always 0 on a non-leader.',
   },
   coordinator_workers_dead: {
     type: 'gauge',
-    help: 'Workers that have sent no heartbeat for coordinator.heartbeat_timeout and await removal. Always 0 on a non-leader.',
+    help: 'Workers that ended without shutting down in the last hour, and have not returned. They are not registered. Always 0 on a non-leader.',
+  },
+  coordinator_worker_deaths_total: {
+    type: 'counter',
+    help: 'Workers that ended without shutting down or lost contact with the leader, including those that restarted at once. Only the leader counts.',
   },
   coordinator_workers_ejected: {
     type: 'gauge',

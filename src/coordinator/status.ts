@@ -30,9 +30,11 @@ import {
   isDrained,
   isQuarantined,
   loadOf,
+  recentDeaths,
   standingOf,
   tasksOf,
   type Worker,
+  type WorkerEnd,
 } from './state/index.ts';
 
 export interface StatusPublisherOptions {
@@ -57,6 +59,10 @@ export interface StatusPublisherOptions {
 const INTERVAL_MS = 1_000;
 /** Limit on the workers in the status. An administrator lists all workers with requests to the leader. */
 const WORKERS_MAX = 1_000;
+/** Limit on the dead and stopped workers in the status, which is written to the database every second. */
+const ENDED_MAX = 20;
+/** Limit on the recent deaths that the diagnosis names. */
+const DEATHS_MAX = 3;
 /** Ratio of the pause after a queue sample to the sample's duration, so that a slow database is sampled less often. */
 const SAMPLE_PAUSE_FACTOR = 30;
 /** Limit on that pause. Without it, one sample that a database stall delayed would postpone the next for minutes. */
@@ -68,7 +74,22 @@ const WINDOWS = 60_000 / WINDOW_MS;
 /** Time that a worker may take from its registration to opening its task stream. */
 const CONNECTING_MS = 3_000;
 
-const STOPPED_ADVICE = workerAdvice('The worker has shut down, and has no tasks.');
+const ASK_ITS_HOST = ["On the worker's host, run this command in its directory:", 'zkraft status'] as const;
+
+function explainEnd({ state, wasStopping, hasFailedTest }: WorkerEnd): WorkerAdvice {
+  if (hasFailedTest)
+    return workerAdvice(
+      'The worker ended after its backend failed its test proof.',
+      "Correct the cause that the worker's log gives, and start the worker again.",
+    );
+  if (state === 'stopped') return workerAdvice('The worker has shut down.');
+  if (wasStopping)
+    return workerAdvice(
+      'The worker began to shut down, but ended before it had finished or returned its tasks.',
+      'After the first signal, give a worker more than worker.drain_timeout before a second signal or a kill.',
+    );
+  return workerAdvice('The worker ended without shutting down, or cannot reach the leader.', ...ASK_ITS_HOST);
+}
 
 interface Output {
   circuitDigest: string;
@@ -218,7 +239,13 @@ export class StatusPublisher {
     this.#steadySinceMs ??= now();
     const peers = await replica.log.peers();
     const { nodeId, term } = replica.status();
-    const ids = knownWorkerIds(replica.state, this.#options.clock.wallNow());
+    const { ends } = replica.state;
+    const wallNowMs = this.#options.clock.wallNow();
+    const ids = knownWorkerIds(replica.state, wallNowMs);
+    // The diagnosis needs the quarantined invitations, however many workers there are.
+    const present = [...new Set([...ids.filter(isInvitationName), ...ids.filter((id) => !ends.has(id))])];
+    const lastEnded = [...ends.keys()].slice(-ENDED_MAX).reverse();
+    const deaths = recentDeaths(replica.state, wallNowMs);
     return {
       leader: nodeId,
       term,
@@ -233,12 +260,18 @@ export class StatusPublisher {
         raft_address: raftAddress,
         ...(link?.problem && { link_problem: link.problem }),
       })),
-      // The diagnosis needs the quarantined invitations, however many workers there are.
-      workers: [...new Set([...ids.filter(isInvitationName), ...ids])]
-        .slice(0, WORKERS_MAX)
-        .map((id) => this.describeWorker(id)),
+      workers: [...present.slice(0, WORKERS_MAX), ...lastEnded].map((id) => this.describeWorker(id)),
       worker_count: ids.length,
-      ended_count: 0,
+      ended_count: ends.size,
+      recent_deaths: {
+        count: deaths.length,
+        tasks_retried: deaths.reduce((sum, { tasksRetried }) => sum + tasksRetried, 0),
+        latest: deaths.slice(0, DEATHS_MAX).map(({ id, atMs, tasksRetried }) => ({
+          worker_id: id,
+          ended_at: new Date(atMs).toISOString(),
+          tasks_retried: tasksRetried,
+        })),
+      },
       backend_problems: this.backendProblems.list(),
     };
   }
@@ -248,7 +281,7 @@ export class StatusPublisher {
    * whose task stream may not be open yet.
    */
   conditionOf(workerId: string, isCalling = false): Pick<WorkerStatus, 'state'> & WorkerAdvice {
-    const { replica, heartbeats, streams, policy, breaker, now } = this.#options;
+    const { replica, streams, policy, breaker } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
     const identity = identityOf(state, workerId);
@@ -272,14 +305,12 @@ export class StatusPublisher {
         ),
       };
     }
-    const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const end = state.ends.get(workerId);
+    if (end !== undefined) return { state: end.state, ...explainEnd(end) };
+    const liveness = this.#livenessOf(workerId);
     const isConnected = liveness === 'active' && (isCalling || streams.isOpen(workerId));
     // The worker itself knows more about its backend.
     const problem = isCalling ? undefined : this.backendProblems.of(workerId);
-    // A stopping worker with tasks is also without a stream while it looks for a new leader.
-    const hasStopped = worker?.draining && !isConnected && loadOf(state, workerId) === 0;
-    if (hasStopped)
-      return { state: 'stopped', ...(problem === 'test_failed' ? BACKEND_ADVICE[problem] : STOPPED_ADVICE) };
     if (problem === 'test_failed') {
       const state = worker?.draining ? 'stopping' : 'paused';
       return { state: liveness === 'active' ? state : liveness, ...BACKEND_ADVICE[problem] };
@@ -297,8 +328,14 @@ export class StatusPublisher {
     const registeredForMs = now() - (this.#freedMs.get(workerId) ?? now());
     if (liveness === 'active' && registeredForMs < CONNECTING_MS)
       return { state: 'active', ...workerAdvice('The worker has yet to connect to the leader.') };
-    const remedy = "On the worker's host, run this command in its directory:";
-    return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', remedy, 'zkraft status') };
+    return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', ...ASK_ITS_HOST) };
+  }
+
+  /** A silent worker stays suspect until its end is committed, so a dead worker always has a record. */
+  #livenessOf(workerId: string): WorkerStatus['liveness'] {
+    const { replica, heartbeats, now } = this.#options;
+    if (!replica.state.workers.has(workerId)) return replica.state.ends.get(workerId)?.state ?? 'unregistered';
+    return heartbeats.liveness(workerId, now()) === 'active' ? 'active' : 'suspect';
   }
 
   #explainIdle(worker: Worker): WorkerAdvice {
@@ -315,7 +352,7 @@ export class StatusPublisher {
 
   /** Describes a worker. An ID that the replicated state does not contain is described as unregistered. */
   describeWorker(workerId: string): WorkerStatus {
-    const { replica, heartbeats, policy, breaker, catalog, speeds, now } = this.#options;
+    const { replica, policy, breaker, catalog, speeds } = this.#options;
     const { state } = replica;
     const worker = state.workers.get(workerId);
     const identity = identityOf(state, workerId);
@@ -323,7 +360,8 @@ export class StatusPublisher {
     const drained = isDrained(state, workerId);
     const quarantined = isQuarantined(state, workerId);
     const joined = state.joined.get(workerId);
-    const liveness = worker === undefined ? 'unregistered' : heartbeats.liveness(workerId, now());
+    const end = state.ends.get(workerId);
+    const lastKnown = worker ?? end;
     const condition = this.conditionOf(workerId);
     const reasons = [
       quarantined && 'quarantined',
@@ -335,9 +373,9 @@ export class StatusPublisher {
             remainingMs > 0 &&
             `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${formatMs(1_000 * Math.ceil(remainingMs / 1_000))}`,
         ),
-      this.backendProblems.of(workerId) === 'test_failed'
+      (end ? end.hasFailedTest : this.backendProblems.of(workerId) === 'test_failed')
         ? 'its backend failed a test proof'
-        : worker?.draining && (condition.state === 'stopped' ? 'stopped' : 'stopping'),
+        : worker?.draining && 'stopping',
       worker && policy.versionProblem(worker)?.join('; '),
     ];
     const { circuitDigest = '', proofsByWindow = [] } = this.#outputs.get(workerId) ?? {};
@@ -345,21 +383,21 @@ export class StatusPublisher {
     const circuitId = catalog.cached(circuitDigest)?.circuitId;
     const ms = speeds.of(workerId, circuitDigest);
     const expiresAtMs = joined?.expiresAtMs ?? this.#options.streams.certificateExpiryOf(workerId);
-    const kernel = worker && this.#usages.get(worker)?.kernel;
+    const kernel = (worker && this.#usages.get(worker)?.kernel) ?? lastKnown?.kernel;
     return {
       worker_id: workerId,
       identity,
       state: condition.state,
       reason: condition.reason,
-      liveness,
-      ended_at: null,
-      tasks_retried: null,
-      host: worker?.host ?? '',
-      software_version: worker?.softwareVersion ?? '',
-      backends: [...(worker?.backends ?? [])],
+      liveness: this.#livenessOf(workerId),
+      ended_at: end === undefined ? null : new Date(end.atMs).toISOString(),
+      tasks_retried: end?.tasksRetried ?? null,
+      host: lastKnown?.host ?? '',
+      software_version: lastKnown?.softwareVersion ?? '',
+      backends: [...(lastKnown?.backends ?? [])],
       ...(kernel && { kernel }),
       notes: this.usageOf(workerId)?.notes ?? [],
-      slots: worker?.slots ?? 0,
+      slots: lastKnown?.slots ?? 0,
       owners: joined?.limits?.owners?.slice() ?? null,
       slots_max: joined?.limits?.slots ?? null,
       used: loadOf(state, workerId),
@@ -368,7 +406,7 @@ export class StatusPublisher {
         circuitId === undefined || ms === undefined ? null : { circuit_id: circuitId, ms_per_proof: Math.round(ms) },
       drained,
       quarantined,
-      unschedulable_reason: reasons.filter(Boolean).join('; ') || null,
+      unschedulable_reason: reasons.filter(Boolean).join('; ') || (end?.state ?? null),
       bad_proofs: standing.badProofs,
       cached_circuits: worker?.cachedCircuits.length ?? 0,
       session_id: worker?.sessionId ?? null,
@@ -378,11 +416,12 @@ export class StatusPublisher {
 }
 
 /**
- * Returns, in order, the IDs of the workers that are registered or have an unexpired certificate from a join, and the
- * names that are drained, are quarantined or have sent invalid proofs but have no registered worker.
+ * Returns, in order, the IDs of the workers that are registered, have a recorded end or have an unexpired certificate
+ * from a join, and the names that are drained, are quarantined or have sent invalid proofs but have no registered worker.
  */
-export function knownWorkerIds({ workers, identities, standings, joined }: CoordinatorState, nowMs: number): string[] {
-  const ids = new Set(workers.keys());
+export function knownWorkerIds(state: CoordinatorState, nowMs: number): string[] {
+  const { workers, ends, identities, standings, joined } = state;
+  const ids = new Set([...workers.keys(), ...ends.keys()]);
   for (const [id, { expiresAtMs }] of joined) if (expiresAtMs > nowMs) ids.add(id);
   for (const [name, { drained, quarantined, badProofs }] of standings) {
     if ((drained || quarantined || badProofs > 0) && !identities.has(name)) ids.add(name);

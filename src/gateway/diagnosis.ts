@@ -70,8 +70,8 @@ export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
 });
 
 /**
- * Returns the problems, errors first. Only an administrator gets the details, the real remedies and the warnings, except
- * that every caller is warned about the workers and saturation, because its own tasks may wait.
+ * Returns the problems, errors first. Only an administrator gets the details, the real remedies, the warnings and the
+ * notes, except that every caller is warned about the workers and saturation, because its own tasks may wait.
  */
 export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boolean): Problem[] {
   const live = liveOf(facts.services);
@@ -104,12 +104,13 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     workerCertificateProblem(status?.workers ?? [], gateway.nowMs),
     clockProblem(live),
     releaseProblem(live),
+    deathNote(status),
   ].filter((one) => typeof one === 'object');
   const errors = found.filter(({ severity }) => severity === 'error');
   const warnings = found.filter(
     ({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker' || code === 'network_saturated'),
   );
-  if (isAdmin) return [...errors, ...warnings];
+  if (isAdmin) return [...errors, ...warnings, ...found.filter(({ severity }) => severity === 'note')];
   const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
   return [...errors, ...warnings].map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
 }
@@ -293,6 +294,26 @@ function backendProblem(status: PublishedStatus | null, kind: keyof typeof BACKE
   const { code, summary, effect } = BACKEND_PROBLEMS[kind];
   const remedy = "Correct the cause that the worker's log gives, and restart the worker.";
   return { code, severity: 'warning', summary, detail: `${listOf(ids)} ${effect}.`, remedy };
+}
+
+function deathNote(status: PublishedStatus | null): Problem | undefined {
+  const { count = 0, tasks_retried: total = 0, latest = [] } = status?.recent_deaths ?? {};
+  if (latest[0] === undefined) return undefined;
+  const sentences = latest.map(
+    ({ worker_id: id, ended_at: at, tasks_retried: tasks }) =>
+      `${id} was lost at ${at}, with ${plural(tasks, 'task')} retried.`,
+  );
+  if (count > latest.length)
+    sentences.push(`With ${count - latest.length} more, the total is ${plural(total, 'task')} retried.`);
+  return {
+    code: 'worker_died',
+    severity: 'note',
+    summary: `${plural(count, 'worker')} died in the last hour`,
+    detail: sentences.join(' '),
+    remedy:
+      "If that was unexpected, read the worker's log and its host's system log, and start it again. This command shows its host.",
+    command: `zkraft admin workers show ${latest[0].worker_id}`,
+  };
 }
 
 /** Describes the workers that are out of service, other than by an administrator's choice. */
@@ -569,7 +590,9 @@ function certificateProblem(services: readonly ServiceFacts[], nowMs: number): P
 
 function workerCertificateProblem(workers: readonly WorkerStatus[], nowMs: number): Problem | undefined {
   const all = workers.flatMap(({ worker_id: id, liveness, certificate_expires_at: at }) =>
-    at === null || liveness === 'unregistered' ? [] : { name: `the certificate of ${id}`, expiresAtMs: Date.parse(at) },
+    at === null || !['active', 'suspect'].includes(liveness)
+      ? []
+      : { name: `the certificate of ${id}`, expiresAtMs: Date.parse(at) },
   );
   const expiry = expiryOf(all, nowMs, "A worker's certificate");
   const remedy =

@@ -10,6 +10,7 @@
  *   coordinator that accepts and then drops connections does not cause a tight loop.
  * - Messages from an older term than the highest seen since registration are ignored.
  */
+import { randomBytes } from 'node:crypto';
 import {
   type BackendProblem,
   type BackoffOptions,
@@ -127,6 +128,7 @@ export class Link {
   readonly #stop = new AbortController();
   readonly #waiters = new Set<() => void>();
   readonly #faults = new ConnectionFaults();
+  readonly #processNonce = randomBytes(8).readBigUInt64BE();
   #leaderView = WORKING;
   /** Time at which the oldest unanswered heartbeat of this connection was sent. */
   #silentSinceMs: number | undefined;
@@ -400,6 +402,7 @@ export class Link {
       taskKinds: [...TASK_KINDS],
       usage: toUsage(this.#host.figures()),
       lostTerm: this.#leaderLost ? this.#term : 0n,
+      processNonce: this.#processNonce,
     });
     if (response.term > this.#term) this.#resetBackoff();
     this.#enterTerm(response);

@@ -105,6 +105,8 @@ export interface LivenessMonitorOptions {
   readonly reassignTimeoutMs: number;
   /** Returns the eligible workers that could run the task if they were idle. */
   readonly ableToRun: (task: LiveTask) => readonly Worker[];
+  /** Returns whether the worker's last heartbeat reported a failed test proof. */
+  readonly isPaused: (workerId: string) => boolean;
   /** Monotonic clock, in milliseconds. */
   readonly now: () => number;
   readonly logger: Logger;
@@ -146,14 +148,34 @@ export class LivenessMonitor {
   }
 
   sweep(): void {
-    const { replica, heartbeats, leases, heartbeatTimeoutMs, reassignTimeoutMs, now } = this.#options;
+    const { replica, leases, now } = this.#options;
     const nowMs = now();
     this.#compensateForPause(nowMs);
     if (this.#grace?.hasEnded(replica.state, nowMs)) this.#grace = undefined;
     const mayExpire = this.#grace === undefined;
     this.#forgetUnregistered(nowMs, mayExpire);
-    for (const action of leases.sweep(nowMs, mayExpire)) this.#execute(action);
-    if (!mayExpire) return;
+    this.#removeStopped();
+    if (mayExpire) this.#removeSilent(nowMs);
+    // A dead worker's leases are due at the same time as the worker. Its removal ends them, and counts them in its record.
+    for (const action of leases.sweep(nowMs, mayExpire)) {
+      if (!this.#removing.has(action.lease.workerId)) this.#execute(action);
+    }
+  }
+
+  /**
+   * Removes the workers that announced their shutdown, have no task and have disconnected. An ephemeral worker keeps its
+   * place until it leaves, because it may only have lost its connection.
+   */
+  #removeStopped(): void {
+    const { replica, channel } = this.#options;
+    for (const worker of replica.state.workers.values()) {
+      const hasStopped = worker.draining && loadOf(replica.state, worker.id) === 0 && !channel.isOpen(worker.id);
+      if (hasStopped && !this.#removing.has(worker.id)) this.#remove(worker, 'it shut down', true);
+    }
+  }
+
+  #removeSilent(nowMs: number): void {
+    const { replica, heartbeats, heartbeatTimeoutMs, reassignTimeoutMs } = this.#options;
     const idleWorkers = new Map<string, string[]>();
     const taken = new Set<string>();
     for (const worker of replica.state.workers.values()) {
@@ -168,7 +190,8 @@ export class LivenessMonitor {
 
   #remove({ id: workerId, sessionId }: Pick<Worker, 'id' | 'sessionId'>, reason: string, keepsPlace = false): void {
     this.#removing.add(workerId);
-    void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason, keepsPlace }).then(() =>
+    const hasFailedTest = this.#options.isPaused(workerId);
+    void this.#propose({ kind: 'worker_removed', workerId, sessionId, reason, keepsPlace, hasFailedTest }).then(() =>
       this.#removing.delete(workerId),
     );
   }

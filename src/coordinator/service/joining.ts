@@ -204,7 +204,7 @@ export class Joining {
     if (!isForgettable(replica.state, workerId)) return {};
     this.#options.limits.spend('Raft entries', workerId);
     const { sessionId = 0 } = replica.state.workers.get(workerId) ?? {};
-    await replica.propose({ kind: 'worker_removed', workerId, sessionId, reason: 'it left' });
+    await replica.propose({ kind: 'worker_removed', workerId, sessionId, reason: 'it left', hasLeft: true });
     return {};
   }
 

@@ -142,6 +142,7 @@ export function checkRegistration(
       cachedCircuits: request.cachedCircuits.map((circuit, i) =>
         toHex(checkDigest(circuit.manifestDigest, `cached_circuits[${i}].manifest_digest`)),
       ),
+      kernel: readUsage(request.usage)?.kernel,
       host: checkText(request.host, 'host'),
       ...credentials,
       chunkMax: Math.max(1, request.chunkMax),

@@ -122,6 +122,18 @@ const toWire = (lease: LeaseRef): Lease => ({ ...lease, epoch: BigInt(lease.epoc
 
 export function createWorkerService(options: WorkerServiceOptions): CoordinatorServiceServer {
   const { streams, artifacts, limits, metrics, logger, now } = options;
+  /** The `process_nonce` of each session that this node has registered, and the term in which it did. */
+  const processes = new WeakMap<Worker, { readonly nonce: bigint; readonly term: bigint }>();
+
+  /**
+   * Returns the ID of the worker's session if another process than the caller opened it. A session from an earlier term
+   * does not count, because its process may have shut down while there was no leader to tell.
+   */
+  function endedSessionOf(replica: Replica, { workerId, processNonce }: RegisterWorkerRequest): number | undefined {
+    const worker = replica.state.workers.get(workerId);
+    const opener = worker && processes.get(worker);
+    return opener?.term === replica.term && opener.nonce !== processNonce ? worker?.sessionId : undefined;
+  }
 
   function requireLeading(): LeaderContext {
     if (options.isClosing())
@@ -268,12 +280,17 @@ export function createWorkerService(options: WorkerServiceOptions): CoordinatorS
     const isListed = (lease: LeaseRef): boolean => sameLease(listed.get(`${lease.epoch} ${lease.taskId}`), lease);
     const unsent = leader.leases.undelivered(tasksOf(replica.state, id), 0).filter((lease) => !isListed(lease));
     const hasJoined = caller.joinedId !== undefined;
-    const { index, events } = await replica.propose({ ...command, hasJoined, held: [...command.held, ...unsent] });
+    const endedSessionId = endedSessionOf(replica, request);
+    const held = [...command.held, ...unsent];
+    const { index, events } = await replica.propose({ ...command, hasJoined, endedSessionId, held });
     const [event] = events;
     // A concurrent registration with a different key was committed first.
     if (event?.kind === 'worker_refused') throw workerIdTaken(id);
     const kept = event?.kind === 'worker_added' ? event.kept.filter(isListed) : [];
     for (const lease of kept) leader.leases.renew(lease, now());
+    const worker = replica.state.workers.get(id);
+    const nonce = request.processNonce;
+    if (worker?.sessionId === index && nonce !== undefined) processes.set(worker, { nonce, term: replica.term });
     leader.status.recordUsage(id, readUsage(request.usage));
     leader.status.backendProblems.registered(command.worker);
     const { term, clusterId } = replica.status();

@@ -11,6 +11,7 @@
 import { backoffMs } from '../../common/core/index.ts';
 import { claimsUnprovable, type Fault } from '../../tasks/index.ts';
 import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
+import { describeEnd, recordEnd } from './ends.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
   allowedSlots,
@@ -44,6 +45,7 @@ import {
   tasksSharingEpoch,
   taskUnder,
   type Worker,
+  type WorkerEnd,
 } from './model.ts';
 import { ensureStanding } from './standings.ts';
 import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
@@ -94,10 +96,11 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return addWorker(state, command, index);
     case 'worker_removed': {
       const { workerId, sessionId } = command;
-      const isCurrent = sessionId === (state.workers.get(workerId)?.sessionId ?? 0);
-      const losesPlace = isCurrent && !command.keepsPlace && isForgettable(state, workerId);
-      if (losesPlace) return revoke(state, workerId, command.reason, index);
-      return removeWorker(state, command, index);
+      // The leader may have ended the session of a stopped worker just before that worker said that it has left.
+      const currentSessionId = state.workers.get(workerId)?.sessionId ?? (command.hasLeft ? sessionId : 0);
+      const losesPlace = sessionId === currentSessionId && !command.keepsPlace && isForgettable(state, workerId);
+      const removed = removeWorker(state, command, index);
+      return losesPlace ? [forgetWorker(state, workerId), ...removed] : removed;
     }
     case 'worker_resized': {
       const worker = state.workers.get(command.workerId);
@@ -111,7 +114,7 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return createInvitation(state, command);
     case 'invitation_cancelled': {
       const workerIds = cancelInvitation(state, command.secretHash);
-      return workerIds.flatMap((id) => revoke(state, id, 'revoked', index));
+      return workerIds.flatMap((id) => revoke(state, id, index));
     }
     case 'worker_joined':
       return joinWorker(state, command);
@@ -123,7 +126,7 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       // The worker knows the invitation's secret, and could otherwise join again with another key.
       const invited = cancelInvitation(state, secretHash);
       const ids = new Set([command.workerId, ...invited]);
-      return [...ids].flatMap((id) => revoke(state, id, 'revoked', index));
+      return [...ids].flatMap((id) => revoke(state, id, index));
     }
     case 'chunk_assigned':
       return assignChunk(state, command, index);
@@ -178,6 +181,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const held = new Set(isResized ? [] : command.held.map((lease) => taskUnder(state, lease)));
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
   setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
+  state.ends.delete(worker.id);
   const kept: LeaseRef[] = [];
   const epochs = new Set<number>();
   const events: StateEvent[] = [];
@@ -194,7 +198,12 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
     }
   }
   const replacedSessionId = before?.sessionId;
-  return [{ kind: 'worker_added', workerId: worker.id, sessionId: index, replacedSessionId, kept }, ...events];
+  const hasRestarted = before !== undefined && before.sessionId === command.endedSessionId;
+  const restart = hasRestarted && { end: describeEnd(state, before, events) };
+  return [
+    { kind: 'worker_added', workerId: worker.id, sessionId: index, replacedSessionId, kept, ...restart },
+    ...events,
+  ];
 }
 
 function removeWorker(state: CoordinatorState, command: CommandOf<'worker_removed'>, index: number): StateEvent[] {
@@ -202,20 +211,34 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
   const worker = state.workers.get(workerId);
   // A removal proposed for an old session must not affect a worker that has since registered again.
   if (worker === undefined || worker.sessionId !== sessionId) return [];
+  // The leader rejects the heartbeats of a quarantined worker, so its silence does not show that it has ended.
+  const hasEnded = !isQuarantined(state, workerId);
+  const events = endSession(state, workerId, reason, index);
+  const removal = { kind: 'worker_removed', workerId, sessionId, reason } as const;
+  if (!hasEnded) return [removal, ...events];
+  const end: WorkerEnd = {
+    ...describeEnd(state, worker, events, command.hasLeft),
+    ...(command.hasFailedTest && { hasFailedTest: true }),
+    ...(isForgettable(state, workerId) && { wasEphemeral: true }),
+  };
+  recordEnd(state, end);
+  return [{ ...removal, end }, ...events];
+}
+
+function endSession(state: CoordinatorState, workerId: string, reason: string, index: number): StateEvent[] {
   const events = endAllLeases(state, workerId, `the worker was removed: ${reason}`, index);
   setWorker(state, workerId);
-  return [{ kind: 'worker_removed', workerId, sessionId, reason }, ...events];
+  return events;
 }
 
 /** Ends a joined worker's session, if it has one, and deletes every record of the worker. */
-function revoke(state: CoordinatorState, workerId: string, reason: string, index: number): StateEvent[] {
-  const sessionId = state.workers.get(workerId)?.sessionId ?? 0;
-  const removed = removeWorker(
-    state,
-    { kind: 'worker_removed', workerId, sessionId, reason, nowMs: state.nowMs },
-    index,
-  );
-  return [forgetWorker(state, workerId), ...removed];
+function revoke(state: CoordinatorState, workerId: string, index: number): StateEvent[] {
+  const sessionId = state.workers.get(workerId)?.sessionId;
+  state.ends.delete(workerId);
+  if (sessionId === undefined) return [forgetWorker(state, workerId)];
+  const reason = 'revoked';
+  const events = endSession(state, workerId, reason, index);
+  return [forgetWorker(state, workerId), { kind: 'worker_removed', workerId, sessionId, reason }, ...events];
 }
 
 function changeWorker(
@@ -375,7 +398,11 @@ function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
   const task = taskUnder(state, lease);
   if (task === undefined) return [stale(state, taskId)];
   const reported = reason === RETURNED;
-  if (reported) (state.workers.get(lease.workerId) as Worker).draining = true;
+  if (reported) {
+    const worker = state.workers.get(lease.workerId) as Worker;
+    worker.draining = true;
+    worker.tasksReturned = (worker.tasksReturned ?? 0) + 1;
+  }
   dropLease(state, task);
   task.phase = 'pending';
   task.attempt -= 1;

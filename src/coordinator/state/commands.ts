@@ -30,11 +30,13 @@ export interface ChunkResult extends Pick<LeaseRef, 'taskId' | 'attempt'> {
 export type CommandBody =
   | {
       readonly kind: 'worker_added';
-      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'owners'>;
+      readonly worker: Omit<Worker, 'sessionId' | 'draining' | 'tasksReturned' | 'owners'>;
       /** Leases that the worker claims to hold or has yet to receive. Applying the command expires its other leases. */
       readonly held: readonly LeaseRef[];
       /** Whether the worker presented a certificate from a join. */
       readonly hasJoined?: boolean;
+      /** The worker's previous session, if the leader knows that another process opened it. */
+      readonly endedSessionId?: number | undefined;
     }
   /** End of a session. `sessionId` is 0 for an ephemeral worker that is not registered. */
   | {
@@ -44,6 +46,10 @@ export type CommandBody =
       readonly reason: string;
       /** Whether an ephemeral worker stays joined, because it may not be dead. */
       readonly keepsPlace?: boolean;
+      /** Whether an ephemeral worker said that it has shut down. */
+      readonly hasLeft?: boolean;
+      /** Whether the worker's last heartbeat reported a failed test proof. */
+      readonly hasFailedTest?: boolean;
     }
   /** A change in the number of slots that a worker offers. Its leases stay, even if they exceed the new number. */
   | { readonly kind: 'worker_resized'; readonly workerId: string; readonly sessionId: number; readonly slots: number }
@@ -232,6 +238,7 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isCount(worker.protocol) &&
     isString(worker.softwareVersion) &&
     isStringArray(worker.backends) &&
+    isString(worker.kernel ?? '') &&
     isStringArray(worker.cachedCircuits) &&
     isString(worker.host) &&
     isString(worker.keyHash) &&

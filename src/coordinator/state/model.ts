@@ -107,6 +107,8 @@ export interface Worker {
   readonly protocol: number;
   readonly softwareVersion: string;
   readonly backends: readonly string[];
+  /** The kernel tier that the worker reported when it registered. */
+  readonly kernel?: string | undefined;
   /** Hex manifest digests of the circuits that the worker had cached when it registered. */
   readonly cachedCircuits: readonly string[];
   readonly host: string;
@@ -120,6 +122,23 @@ export interface Worker {
   readonly owners?: readonly string[] | undefined;
   /** Whether the worker has said that it is stopping. Its session then receives no further assignments. */
   draining: boolean;
+  /** Number of tasks that the worker has returned because it is stopping. Absent if there are none. */
+  tasksReturned?: number;
+}
+
+/** How a worker's last session ended, and its last known details. See ends.ts. */
+export interface WorkerEnd extends Pick<Worker, 'id' | 'host' | 'softwareVersion' | 'backends' | 'kernel' | 'slots'> {
+  readonly state: 'dead' | 'stopped';
+  /** Time at which the leader ended the session. A dead worker had then been silent for up to a heartbeat timeout. */
+  readonly atMs: number;
+  /** Number of tasks that went back to the queue because the worker ended. */
+  readonly tasksRetried: number;
+  /** Whether a dead worker had announced its shutdown. */
+  readonly wasStopping?: true;
+  /** Whether the worker's last heartbeat reported a failed test proof. */
+  readonly hasFailedTest?: true;
+  /** Whether the worker's invitation was ephemeral. */
+  readonly wasEphemeral?: true;
 }
 
 /**
@@ -197,6 +216,8 @@ export interface CoordinatorState {
   readonly workers: Map<string, Worker>;
   /** The IDs of the registered workers by identity, derived from `workers`. */
   readonly identities: Map<string, Set<string>>;
+  /** The ends of workers that are not registered, by worker ID, oldest first. */
+  readonly ends: Map<string, WorkerEnd>;
   readonly standings: Map<string, WorkerStanding>;
   /** Invitations by the hex SHA-256 of their secret. */
   readonly invitations: Map<string, Invitation>;
@@ -225,6 +246,7 @@ export function createState(): CoordinatorState {
     projectedIndex: 0,
     workers: new Map(),
     identities: new Map(),
+    ends: new Map(),
     standings: new Map(),
     invitations: new Map(),
     joined: new Map(),
@@ -365,10 +387,19 @@ export type StateEvent =
       readonly sessionId: number;
       readonly replacedSessionId: number | undefined;
       readonly kept: readonly LeaseRef[];
+      /** The end of the replaced session, if it belonged to an earlier process of the worker. */
+      readonly end?: WorkerEnd;
     }
   /** A rejected registration: the worker ID is already registered with a different key. */
   | { readonly kind: 'worker_refused'; readonly workerId: string }
-  | { readonly kind: 'worker_removed'; readonly workerId: string; readonly sessionId: number; readonly reason: string }
+  | {
+      readonly kind: 'worker_removed';
+      readonly workerId: string;
+      readonly sessionId: number;
+      readonly reason: string;
+      /** Absent if the worker was revoked or is quarantined, because its process may still run. */
+      readonly end?: WorkerEnd;
+    }
   | { readonly kind: 'worker_resized'; readonly workerId: string }
   | { readonly kind: 'worker_changed'; readonly workerId: string; readonly to: string }
   | { readonly kind: 'invitation_created' }

@@ -17,6 +17,7 @@ import {
   setWorker,
   type Task,
   type Worker,
+  type WorkerEnd,
   type WorkerStanding,
 } from './model.ts';
 import { checkStateVersion, STATE_VERSION, unreadableError } from './versions.ts';
@@ -27,6 +28,7 @@ interface SnapshotJson {
   readonly nowMs: number;
   readonly projectedIndex: number;
   readonly workers: readonly Worker[];
+  readonly ends: readonly WorkerEnd[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
@@ -42,6 +44,7 @@ export function encodeState(state: CoordinatorState): Uint8Array {
     nowMs: state.nowMs,
     projectedIndex: state.projectedIndex,
     workers: [...state.workers.values()],
+    ends: [...state.ends.values()],
     standings: [...state.standings],
     invitations: [...state.invitations],
     joined: [...state.joined],
@@ -66,9 +69,16 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   if (json?.version !== undefined) checkStateVersion(json.version, supported);
   if (
     json?.version === undefined ||
-    ![json.workers, json.standings, json.invitations, json.joined, json.tasks, json.outbox, json.history].every(
-      Array.isArray,
-    )
+    ![
+      json.workers,
+      json.ends,
+      json.standings,
+      json.invitations,
+      json.joined,
+      json.tasks,
+      json.outbox,
+      json.history,
+    ].every(Array.isArray)
   ) {
     throw unreadableError('the Raft snapshot has a format');
   }
@@ -81,6 +91,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.nowMs = json.nowMs;
   state.projectedIndex = json.projectedIndex;
   for (const worker of json.workers) setWorker(state, worker.id, worker);
+  for (const end of json.ends) state.ends.set(end.id, end);
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
   for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
   for (const [id, worker] of json.joined) state.joined.set(id, worker);

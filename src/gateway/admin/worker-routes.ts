@@ -44,7 +44,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         operationId: 'listWorkers',
         summary: 'List the workers',
         description:
-          'Includes unregistered workers that are drained, are quarantined, have sent invalid proofs or joined with a token. ' +
+          'Includes the last 1,000 workers that ended, and unregistered ones that are drained, are quarantined, have sent invalid proofs or joined with a token. ' +
           'Unlike GET /api/v1/cluster, this route needs a leader. Requires the admin scope.',
         tags,
         querystring: schemas.listQuery,
@@ -53,7 +53,8 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
     },
     async (request) => {
       const limit = Number(request.query.limit);
-      const workers = await leader.send('list', { after: request.query.cursor ?? '', limit });
+      const { cursor: after = '', ended } = request.query;
+      const workers = await leader.send('list', { after, limit, ...(ended && { hasEnded: ended === 'true' }) });
       const last = workers[limit - 1];
       return successBody(request, { workers, ...(last && { next_cursor: last.worker_id }) });
     },

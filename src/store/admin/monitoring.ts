@@ -119,6 +119,12 @@ export interface PublishedStatus {
   readonly workers: WorkerStatus[];
   readonly worker_count: number;
   readonly ended_count: number;
+  /** The workers that died in the last hour and have not returned. `latest` lists a few, newest first. */
+  readonly recent_deaths?: {
+    readonly count: number;
+    readonly tasks_retried: number;
+    readonly latest: readonly { worker_id: string; ended_at: string; tasks_retried: number }[];
+  };
   /** What workers report about their backends. A worker that stopped after a failed test stays listed for some minutes. */
   readonly backend_problems: { worker_id: string; problem: 'test_failed' | 'gpu_stopped' }[];
 }

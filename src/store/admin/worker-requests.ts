@@ -42,8 +42,8 @@ export interface InvitationStatus {
 
 /** What the leader does on request. Arguments and results are JSON. A change resolves after its Raft commit. */
 export interface WorkerActions {
-  /** Lists up to `limit` workers whose IDs follow `after`, in order. */
-  list(args: { after: string; limit: number }): Promise<WorkerStatus[]>;
+  /** Lists up to `limit` workers whose IDs follow `after`, in order. `hasEnded` selects by a recorded end. */
+  list(args: { after: string; limit: number; hasEnded?: boolean | undefined }): Promise<WorkerStatus[]>;
   show(args: { workerId: string }): Promise<WorkerDetails>;
   drain(args: { workerId: string }): Promise<WorkerDetails>;
   quarantine(args: { workerId: string }): Promise<WorkerDetails>;

@@ -169,13 +169,28 @@ const revoke = gatewayCommand(
   },
 );
 
+/** Number of dead and stopped workers that `ls` prints without `--all`. */
+const ENDED_SHOWN_MAX = 10;
+
 const ls = gatewayCommand(
   'ls',
   'List workers with their state, slots and version',
-  (yargs) => gatewayFlags(yargs).example('$0 admin workers ls --json', 'Print every field of every worker'),
-  async (_argv, { client, terminal, signal }) => {
+  (yargs) =>
+    gatewayFlags(yargs)
+      .option('all', {
+        type: 'boolean',
+        describe: `Print every dead or stopped worker, not only the last ${ENDED_SHOWN_MAX}`,
+      })
+      .example('$0 admin workers ls --json', 'Print every field of every worker'),
+  async (argv, { client, terminal, signal }) => {
     const all = await listWorkers({ client, signal });
-    const rows = all.map((worker) => [
+    const endedAtMs = ({ ended_at }: ClusterWorker): number => Date.parse(ended_at ?? '');
+    const ended = all.filter(({ ended_at }) => ended_at !== null).sort((a, b) => endedAtMs(b) - endedAtMs(a));
+    const shown = [
+      ...all.filter(({ ended_at }) => ended_at === null),
+      ...(argv.all ? ended : ended.slice(0, ENDED_SHOWN_MAX)),
+    ];
+    const rows = shown.map((worker) => [
       worker.worker_id,
       worker.state,
       `${worker.used}/${worker.slots}`,
@@ -183,6 +198,7 @@ const ls = gatewayCommand(
       describeBackend(worker.backends, worker.kernel),
       worker.host,
       [
+        endText(worker),
         noteOf(worker) || (backendNote(worker) ?? ''),
         limitsText(worker.owners, worker.slots_max),
         ...describeNotes(worker.notes).map(({ label }) => label),
@@ -194,6 +210,8 @@ const ls = gatewayCommand(
       { success: true, workers: all },
       table(['WORKER', 'STATE', 'SLOTS', 'VERSION', 'BACKENDS', 'HOST', 'NOTE'], rows),
     );
+    if (all.length > shown.length && !argv.json)
+      terminal.note(`To list ${plural(all.length - shown.length, 'earlier dead or stopped worker')}, add --all.`);
     for (const line of fleetNoteLines(all)) terminal.note(line);
   },
 );
@@ -201,6 +219,10 @@ const ls = gatewayCommand(
 /** Returns why a worker receives no tasks, unless its state already says so. */
 const noteOf = ({ state, unschedulable_reason: reason }: ClusterWorker): string =>
   reason === state ? '' : (reason ?? '');
+
+/** Says when and how a worker ended, or returns an empty string if it has not. */
+const endText = ({ liveness, ended_at: at, tasks_retried: tasks }: ClusterWorker): string =>
+  at === null ? '' : `${liveness === 'dead' ? 'lost' : 'stopped'} at ${at}, ${plural(tasks ?? 0, 'task')} retried`;
 
 /** Defines a command that prints one worker after calling the client's `method`. */
 const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, describe: string, example: string) =>
@@ -237,6 +259,7 @@ function linesOf(worker: WorkerDetails): string[] {
     ...factLines({ Worker: worker.worker_id }),
     ...conditionLines(worker),
     ...factLines({
+      Ended: endText(worker),
       Note: state === 'incompatible' && !worker.drained ? undefined : noteOf(worker),
       ...(usage && describeFigures(usage, worker.memory_bytes)),
       Slots: `${worker.used} of ${worker.slots} in use`,
@@ -244,7 +267,7 @@ function linesOf(worker: WorkerDetails): string[] {
       Backend: describeBackend(worker.backends, worker.kernel),
       Version: worker.software_version,
       Host: worker.host,
-      Liveness: liveness === state || liveness === 'active' || state === 'stopped' ? undefined : liveness,
+      Liveness: liveness === state || liveness === 'active' || worker.ended_at !== null ? undefined : liveness,
       Identity: worker.identity,
       Expires: worker.certificate_expires_at && `${worker.certificate_expires_at} (certificate)`,
       Limits: limitsText(worker.owners, worker.slots_max),

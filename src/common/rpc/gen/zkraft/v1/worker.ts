@@ -139,6 +139,8 @@ export interface RegisterWorkerRequest {
     | undefined;
   /** number of the protocol that the worker speaks */
   protocol: number;
+  /** A random number that a process sends in all its registrations. By it, the leader tells a restart from a reconnection. */
+  processNonce?: bigint | undefined;
 }
 
 export interface RegisterWorkerResponse {
@@ -882,6 +884,7 @@ function createBaseRegisterWorkerRequest(): RegisterWorkerRequest {
     memoryBytes: 0n,
     usage: undefined,
     protocol: 0,
+    processNonce: undefined,
   };
 }
 
@@ -931,6 +934,12 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
     }
     if (message.protocol !== 0) {
       writer.uint32(104).uint32(message.protocol);
+    }
+    if (message.processNonce !== undefined) {
+      if (BigInt.asUintN(64, message.processNonce) !== message.processNonce) {
+        throw new globalThis.Error("value provided for field message.processNonce of type fixed64 too large");
+      }
+      writer.uint32(113).fixed64(message.processNonce);
     }
     return writer;
   },
@@ -1050,6 +1059,14 @@ export const RegisterWorkerRequest: MessageFns<RegisterWorkerRequest> = {
             }
 
             message.protocol = reader.uint32();
+            continue;
+          }
+          case 14: {
+            if (tag !== 113) {
+              break;
+            }
+
+            message.processNonce = reader.fixed64() as bigint;
             continue;
           }
         }
