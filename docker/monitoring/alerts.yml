@@ -23,7 +23,7 @@ groups:
           summary: Tasks are waiting, a circuit is failing or suspended, and nothing has been proved for 30 minutes
           description: Run `zkraft status` with an admin key. After a bad rollout, resume the circuit and requeue the failed tasks.
       - alert: ZkraftDegraded
-        expr: max by (code) (gateway_problems{level="warning"} or (gateway_problems and on () max(gateway_can_prove) == 1))
+        expr: max by (code) (gateway_problems{level="warning"} or (gateway_problems{level="error"} and on () max(gateway_can_prove) == 1))
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -182,6 +182,13 @@ groups:
         annotations:
           summary: 'Worker {{ $labels.instance }} is not connected to a coordinator'
           description: Check the worker's log for an invalid token, certificate or address.
+      - alert: ZkraftWorkerDied
+        # The counter includes a worker that has restarted. The gauge outlasts the loss of the leader that counted.
+        expr: sum(increase(coordinator_worker_deaths_total[1h])) > 0 or max(coordinator_workers_dead) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: A worker ended without shutting down in the last hour
+          description: The leader's log names it, and so does `zkraft status` until it returns. Its tasks were retried.
       - alert: ZkraftWorkerEjected
         expr: sum(increase(coordinator_ejections_total[30m])) > 0
         labels: { severity: ticket }

@@ -15,7 +15,7 @@ const DIAGNOSIS_METRICS = {
   },
   gateway_problems: {
     type: 'gauge',
-    help: "1 for each problem in this gateway's diagnosis, by its code and its level (error or warning). Other series are absent.",
+    help: "1 for each problem in this gateway's diagnosis, by its code and its level (error, warning or note). Other series are absent.",
     labels: ['code', 'level'],
   },
 } as const;

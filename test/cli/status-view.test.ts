@@ -15,7 +15,7 @@ const RESPONSE = { success: true, request_id: 'r' } as const;
 const worker = (worker_id: string, fields: Partial<ClusterWorker> = {}) =>
   ({
     ...{ worker_id, state: 'active', slots: 4, used: 1, proofs_last_minute: 12_000, speed: null },
-    ...{ unschedulable_reason: null, reason: null, notes: [] },
+    ...{ unschedulable_reason: null, reason: null, notes: [], ended_at: null },
     ...fields,
   }) as ClusterWorker;
 
@@ -44,6 +44,7 @@ function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
     cluster: {
       ...{ ...RESPONSE, leader: 'c1', term: 1, updated_at: '2026-01-01T00:00:00.000Z', is_stale: isStale, members: [] },
       ...{ workers, worker_count: workers.length, failures_tolerated: 0 },
+      ended_count: workers.filter(({ ended_at }) => ended_at !== null).length,
     },
   };
   return statusLines(status, { withDays: false }).join('\n');
@@ -58,12 +59,27 @@ test('only the slots of workers that can receive tasks count as capacity', () =>
     worker('a'),
     worker('b', { state: 'drained' }),
     worker('c', { state: 'quarantined' }),
-    worker('d', { state: 'dead' }),
+    worker('d', { state: 'suspect' }),
     worker('e', { state: 'incompatible', reason: 'Its version is too old.' }),
   ]);
   assert.match(text, /^Capacity +1 of 4 slots in use; workers available: 1 of 5$/m);
-  assert.deepEqual(text.match(/(?<=^[a-e] {2,})\w+/gm), ['active', 'drained', 'quarantined', 'dead', 'incompatible']);
+  assert.deepEqual(text.match(/(?<=^[a-e] {2,})\w+/gm), [
+    'active',
+    'drained',
+    'quarantined',
+    'suspect',
+    'incompatible',
+  ]);
   assert.match(text, /^e: Its version is too old\.$/m);
+});
+
+test('workers that ended are no capacity, and only the last few are listed', () => {
+  const end = { state: 'dead', liveness: 'dead', ended_at: '2026-01-01T16:55:00.000Z', tasks_retried: 16 } as const;
+  const text = textOf([worker('a'), ...Array.from({ length: 20 }, (_, i) => worker(`${i}`.padEnd(128, 'x'), end))]);
+  assert.match(text, /workers available: 1 of 1$/m);
+  assert.equal(text.match(/ dead +2026-01-01T16:55:00\.000Z +16$/gm)?.length, 5);
+  assert.match(text, /^15 more;/m);
+  assert.ok(text.split('\n').every((line) => line.length <= 80));
 });
 
 test('a reason that a fleet shares is printed once', () => {

@@ -11,6 +11,7 @@ import {
   type CommandBody,
   createState,
   decodeState,
+  ENDS_MAX,
   encodeCommand,
   encodeState,
   isObsolete,
@@ -43,6 +44,7 @@ class Pool {
       replica: { state: this.state, propose: async (command: CommandBody) => this.commit(command) },
       ...{ heartbeatTimeoutMs: TIMEOUT_MS, deliveryTimeoutMs: 5_000, reassignTimeoutMs: 10_000 },
       ...{ heartbeats, leases: { sweep: () => [] }, now: () => this.nowMs, logger: silentLogger },
+      isPaused: () => false,
     } as never);
     monitor.resetDeadlines();
     return { heartbeats, monitor };
@@ -99,7 +101,7 @@ class Pool {
   }
 
   leave(workerId: string, sessionId = this.#sessionOf(workerId)): void {
-    this.commit({ kind: 'worker_removed', workerId, sessionId, reason: 'it left' });
+    this.commit({ kind: 'worker_removed', workerId, sessionId, reason: 'it left', hasLeft: true });
   }
 
   /** Joins, sends invalid proofs and leaves. Returns the reason if the join is rejected. */
@@ -112,9 +114,11 @@ class Pool {
     return undefined;
   }
 
-  /** The encoded state without its counters. */
+  /** The encoded state without its counters and the records of ends. */
   get snapshot(): string {
-    return Buffer.from(encodeState({ ...this.state, index: 0, nowMs: 0, projectedIndex: 0 })).toString();
+    return Buffer.from(
+      encodeState({ ...this.state, index: 0, nowMs: 0, projectedIndex: 0, ends: new Map() }),
+    ).toString();
   }
 
   #sessionOf(workerId: string): number {
@@ -122,7 +126,7 @@ class Pool {
   }
 }
 
-test('20,000 workers that leave, die or never register leave nothing in the state, also across elections', async () => {
+test('20,000 workers that leave, die or never register leave only their ends in the state, also across elections', async () => {
   const pool = new Pool(100);
   const empty = pool.snapshot;
   for (let wave = 0; wave < 200; wave++) {
@@ -139,6 +143,11 @@ test('20,000 workers that leave, die or never register leave nothing in the stat
     await pool.wait(TIMEOUT_MS);
     assert.equal(pool.snapshot, empty);
   }
+  assert.equal(pool.state.ends.size, ENDS_MAX);
+  assert.ok(
+    [...pool.state.ends.keys()].every((id) => Number(id.split('-')[1]) >= 187),
+    'the oldest are dropped',
+  );
 });
 
 test('a registration and a removal that cross in the log leave the worker either whole or absent', () => {
@@ -151,6 +160,24 @@ test('a registration and a removal that cross in the log leave the worker either
   pool.leave('w');
   pool.register('w');
   assert.equal(pool.snapshot, empty);
+});
+
+test('a worker that leaves frees its place at once, even if the leader has just ended its session', () => {
+  const pool = new Pool(1);
+  pool.join('w');
+  pool.register('w');
+  const sessionId = pool.state.index;
+  pool.commit({ kind: 'worker_removed', workerId: 'w', sessionId, reason: 'it shut down', keepsPlace: true });
+  pool.leave('w', sessionId);
+  assert.equal(pool.join('next'), undefined);
+});
+
+test('a worker that leaves has stopped, and a snapshot keeps the ends in their order', () => {
+  const pool = new Pool(1);
+  for (const id of ['b', 'a', 'c', 'b']) pool.cheat(id, 0);
+  pool.failOver();
+  const ends = [...pool.state.ends.values()].map(({ id, state }) => `${id} ${state}`);
+  assert.deepEqual(ends, ['a stopped', 'c stopped', 'b stopped']);
 });
 
 test('a quarantined worker keeps its place until it is released', async () => {

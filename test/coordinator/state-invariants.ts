@@ -57,6 +57,7 @@ export function checkInvariants(state: CoordinatorState): void {
     const held = [...epochs.values()].filter((holder) => holder === worker.id).length;
     invariant(load === held, `the load of worker ${worker.id} equals the number of its distinct lease epochs`);
   }
+  for (const id of state.ends.keys()) invariant(!state.workers.has(id), `ended worker ${id} is not registered`);
   let previous = 0;
   for (const [id, index] of state.outbox) {
     invariant(state.tasks.has(id), `outbox entry ${id} has a task`);

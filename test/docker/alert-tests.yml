@@ -70,6 +70,31 @@ tests:
         eval_time: 2h
         exp_samples:
           - { labels: '{alertname="ZkraftDegraded"}', value: 1 }
+  - name: a death fires one alert, which resolves after an hour
+    interval: 1m
+    input_series:
+      - { series: 'gateway_can_prove{instance="a"}', values: 1x120 }
+      - { series: 'gateway_problems{instance="a",code="worker_died",level="note"}', values: _x10 1x59 stale }
+      - { series: 'coordinator_workers_dead', values: 0x9 1x59 0x50 }
+      - { series: 'coordinator_worker_deaths_total', values: 0x9 1x110 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - { labels: '{alertname="ZkraftWorkerDied"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
+        eval_time: 2h
+        exp_samples: []
+  - name: a worker crashed and restarted at once
+    interval: 1m
+    input_series:
+      - { series: 'coordinator_workers_dead', values: 0x60 }
+      - { series: 'coordinator_worker_deaths_total', values: 0x9 1x50 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname!="ZkraftNoLeader",alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - { labels: '{alertname="ZkraftWorkerDied"}', value: 1 }
   - name: one of two gateways lacks the database
     interval: 1h
     input_series:

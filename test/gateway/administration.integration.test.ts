@@ -70,6 +70,7 @@ before(async () => {
     members: [],
     workers: [],
     worker_count: 0,
+    ended_count: 0,
     steady_ms: 0,
     symptoms: {},
     backend_problems: [],

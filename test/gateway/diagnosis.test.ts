@@ -44,6 +44,7 @@ function problemsOf(
     })),
     status: {
       ...{ leader: 'a', term: 1, worker_count: workers.length, steady_ms: 0, symptoms: {}, backend_problems: [] },
+      ended_count: 0,
       members: voters.map((name) => ({
         ...{ name, role: 'voter' as const, is_leader: name === 'a', is_active: name !== inactive },
         ...{ lag_entries: 0, raft_address: '' },
@@ -93,7 +94,10 @@ const HEALTHY: Readonly<Record<string, Changes>> = {
   'a certificate has 31 days left': { reports: { a: expiring(31) } },
   'a gateway that is gone had an expired certificate': { reports: { g: { ...silent, ...expiring(-1) } } },
   'a worker that is gone has an old certificate': {
-    workers: [{}, { liveness: 'unregistered', certificate_expires_at: due }],
+    workers: [
+      {},
+      ...(['unregistered', 'dead', 'stopped'] as const).map((liveness) => ({ liveness, certificate_expires_at: due })),
+    ],
   },
   'a clock is wrong by less than a minute, or was wrong long ago': {
     reports: { a: { skewMs: 59_000 }, b: { ...fast, ...silent } },
@@ -274,4 +278,13 @@ test('without the admin scope, a caller gets only the summaries of errors, worke
       ),
     );
   }
+});
+
+test('recent deaths are one note for administrators, which names the latest and counts the others', () => {
+  const latest = [{ worker_id: 'w9', ended_at: due, tasks_retried: 16 }];
+  const changes = { published: { recent_deaths: { count: 700, tasks_retried: 900, latest } } };
+  const [note, ...others] = problemsOf(changes);
+  assert.deepEqual([note?.severity, note?.code, others], ['note', 'worker_died', []]);
+  assert.match(note?.detail ?? '', new RegExp(`^w9 .*${due}.* 16 tasks .* 699 more.* 900 tasks`));
+  assert.deepEqual(problemsOf(changes, false), []);
 });

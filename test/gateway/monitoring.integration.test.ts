@@ -67,6 +67,7 @@ const statusOf = (leader: string, term: number): PublishedStatus => ({
   term,
   members: [],
   worker_count: 1,
+  ended_count: 0,
   steady_ms: 0,
   symptoms: {},
   backend_problems: [],

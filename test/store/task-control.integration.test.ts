@@ -87,6 +87,7 @@ describe('task cancellation, resubmission and history', () => {
       members: [],
       workers: [],
       worker_count: 0,
+      ended_count: 0,
       steady_ms: 0,
       symptoms: {},
       backend_problems: [],

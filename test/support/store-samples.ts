@@ -111,5 +111,7 @@ export const sampleWorker = (id: string, changes: Partial<WorkerStatus> = {}): W
   cached_circuits: 0,
   session_id: 1,
   certificate_expires_at: null,
+  ended_at: null,
+  tasks_retried: null,
   ...changes,
 });

@@ -20,10 +20,10 @@ import {
   Reports,
   TaskStreams,
 } from '../../../src/coordinator/service/index.ts';
-import type { StateEvent } from '../../../src/coordinator/state/index.ts';
+import type { CoordinatorState, StateEvent } from '../../../src/coordinator/state/index.ts';
 import type { CircuitCost } from '../../../src/prover/artifacts/types.ts';
 import type { StateMachine } from '../../../src/raft/index.ts';
-import { DatabaseClock, type ScheduledVersion, type Symptoms } from '../../../src/store/index.ts';
+import { DatabaseClock, type PublishedStatus, type ScheduledVersion, type Symptoms } from '../../../src/store/index.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { VirtualClock } from './clock.ts';
 import { SimulatedStore, type SimulatedTask } from './store.ts';
@@ -249,6 +249,20 @@ export class Network {
     assert.equal(wrong.length, 0, `${wrong.length} tasks ended wrongly, such as ${JSON.stringify(wrong[0]?.written)}`);
   }
 
+  get leader(): Leader {
+    return this.#leader ?? assert.fail('there is no leader');
+  }
+
+  get state(): CoordinatorState {
+    return this.#shared.replica.state;
+  }
+
+  /** Has the leader publish its status, which takes up to two virtual minutes, and returns it. */
+  async publishedStatus(): Promise<PublishedStatus> {
+    await this.leader.status.publish();
+    return this.store.status ?? assert.fail('no status was published');
+  }
+
   workersWanted(): number | undefined {
     return this.#leader?.gauges.ofQueue()?.coordinator_workers_wanted[0]?.value;
   }
@@ -281,8 +295,8 @@ export class Network {
     return this.#leader?.status.conditionOf(id).state === 'ejected';
   }
 
-  /** Returns the number of ejections or preemptions under all leaders. */
-  async count(what: 'ejections' | 'preemptions'): Promise<number> {
+  /** Returns the number of ejections, preemptions or deaths under all leaders. */
+  async count(what: 'ejections' | 'preemptions' | 'worker_deaths'): Promise<number> {
     const metric = this.#shared.metrics.registry.getSingleMetric(`coordinator_${what}_total`);
     assert.ok(metric);
     return (await metric.get()).values.reduce((sum, { value }) => sum + value, 0);

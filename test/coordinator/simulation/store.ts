@@ -2,6 +2,7 @@
 
 import type {
   CancelRequest,
+  PublishedStatus,
   ReadyFilter,
   ReadyKey,
   ReadyTask,
@@ -25,7 +26,7 @@ export interface SimulatedTask {
 }
 
 const QUERY_MS = 2;
-/** Nothing reads the published status, so a slow write saves the time to describe 1,000 workers every second. */
+/** A slow write of the status saves the time to describe 1,000 workers every second. */
 const STATUS_WRITE_MS = 60_000;
 const PRIORITY = 5;
 const BUILT_IN = { kind: 'merkle', root: '0', externalHash: '0' } as const;
@@ -51,8 +52,12 @@ export class SimulatedStore implements SchedulingStore {
   readonly unfinished = new Set<SimulatedTask>();
   readonly versions = new Map<string, ScheduledVersion>();
   readonly workerRequests = new FakeWorkerRequests();
+  status: PublishedStatus | undefined;
   readonly leaderStatus = {
-    publishStatus: () => this.#clock.sleep(STATUS_WRITE_MS),
+    publishStatus: (_clusterId: string, status: PublishedStatus) => {
+      this.status = status;
+      return this.#clock.sleep(STATUS_WRITE_MS);
+    },
     sampleQueue: () => this.#clock.sleep(STATUS_WRITE_MS),
     report: async () => {},
   };

@@ -104,6 +104,7 @@ export class SimulatedWorker {
   #connecting: Timer | undefined;
   #stageEnd: Timer | undefined;
   #drain: Timer | undefined;
+  #starts = 0n;
   #reports = 0;
   #updatedMs = 0;
   #backlogMs = 0;
@@ -123,6 +124,7 @@ export class SimulatedWorker {
   start(): void {
     this.update();
     this.state = 'up';
+    this.#starts += 1n;
     this.reconnect();
   }
 
@@ -167,6 +169,7 @@ export class SimulatedWorker {
       const request = {
         host: '',
         lostTerm: 0n,
+        processNonce: this.#starts,
         workerId: this.id,
         slots: this.slots,
         memoryBytes: BigInt(this.#memoryBytes),
