@@ -222,12 +222,15 @@ class CoordinatorNode implements Coordinator {
   status(): CoordinatorStatus {
     const replica = this.#replica;
     const state = replica?.state;
-    const workers = { total: state?.workers.size ?? 0, active: 0, suspect: 0, dead: 0 };
+    const gauges = this.#leader?.gauges.ofLeader();
+    const workers = {
+      total: state?.workers.size ?? 0,
+      active: gauges?.coordinator_workers_active ?? 0,
+      suspect: gauges?.coordinator_workers_suspect ?? 0,
+      dead: gauges?.coordinator_workers_dead ?? 0,
+    };
     let slots = 0;
-    for (const worker of state?.workers.values() ?? []) {
-      slots += worker.slots;
-      if (this.#leader !== undefined) workers[this.#leader.heartbeats.liveness(worker.id, performance.now())] += 1;
-    }
+    for (const worker of state?.workers.values() ?? []) slots += worker.slots;
     return {
       coordinatorId: this.#options['coordinator.id'],
       raft: replica?.status() ?? this.#notStarted(),

@@ -6,13 +6,14 @@ import { drainAndWait } from '../../src/cli/worker-drain.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 
 /** Each step is a number of leases, an error or an event. The last step repeats. */
-function drain(steps: (number | ErrorCode | 'release' | 'interrupt')[], timeoutMs = 5_000) {
+function drain(steps: (number | ErrorCode | 'release' | 'leave' | 'interrupt')[], timeoutMs = 5_000) {
   const calls: string[] = [];
   const stop = new AbortController();
   const respond = (method: string) => async () => {
     const step = steps[calls.length] ?? steps.at(-1);
     calls.push(method);
-    if (step === 'release') return { drained: false, leases: [] };
+    if (step === 'release') return { drained: false, ended_at: null, leases: [] };
+    if (step === 'leave') return { drained: false, ended_at: '2026-01-01T00:00:00.000Z', leases: [] };
     if (step === 'interrupt') stop.abort();
     if (typeof step === 'string') throw new ZkraftError(step === 'interrupt' ? 'cancelled' : step, 'scripted');
     return { drained: true, leases: new Array(step) };
@@ -30,6 +31,7 @@ test('the wait outlasts elections and outages, and ends with the last lease', as
 
 test('a worker that is forgotten has no task, but a wrong name or URL is an error', async () => {
   assert.equal(await drain([1, 'worker_not_found']).done, null);
+  assert.equal(await drain([1, 'leave']).done, null);
   for (const code of ['worker_not_found', 'gateway_unavailable'] as const)
     await assert.rejects(drain([code]).done, { code });
 });

@@ -7,6 +7,11 @@ import { WORKER_REQUEST_WAIT_MS } from '../../src/store/index.ts';
 import { until } from '../support/polling.ts';
 import { CoordinatorFixture, makeProofs, type Proofs } from './fixture.ts';
 
+const USAGE = {
+  ...{ threads: 1, busyThreads: 0, cpus: 1, memoryUsedBytes: 0n, notes: [] },
+  ...{ proofsCompleted: 0n, proofsFailed: 0n, proofsPerMinute: 0, uptimeSeconds: 0 },
+};
+
 describe('worker administration', () => {
   let proofs: Proofs;
   let fixture: CoordinatorFixture;
@@ -79,6 +84,18 @@ describe('worker administration', () => {
     await send('drain', 'w1');
     worker.disconnect();
     await until(async () => (await send('release', 'w1')).state === 'stopped');
+  });
+
+  test('the failed test and the kernel of a stopped worker outlast its leader', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const worker = fixture.client('w1');
+    await worker.register({ usage: { ...USAGE, kernel: 'avx2' } });
+    await worker.heartbeat([], true, 0, 'test_failed');
+    await until(async () => (await send('show', 'w1')).state === 'stopped');
+    await fixture.restart();
+    const { state, kernel, reason } = await send('show', 'w1');
+    assert.deepEqual([state, kernel], ['stopped', 'avx2']);
+    assert.match(reason ?? '', /failed its test proof/);
   });
 
   test('a worker whose test proof fails gets no task until it reports that the test passes', async () => {

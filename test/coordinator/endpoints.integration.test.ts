@@ -38,6 +38,17 @@ describe("the coordinator's HTTP endpoints", () => {
     assert.equal((await fixture.http('/nowhere')).status, 404);
   });
 
+  coordinatorTest(
+    '/health counts a dead worker, which is no longer registered',
+    async (fixture) => {
+      const worker = await fixture.worker('w1');
+      worker.stopHeartbeats();
+      await fixture.until(() => fixture.coordinator.status().workers.total === 0);
+      assert.deepEqual((await fixture.http('/health')).body.workers, { total: 0, active: 0, suspect: 0, dead: 1 });
+    },
+    { 'coordinator.heartbeat_timeout': 500 },
+  );
+
   coordinatorTest('/metrics exposes exactly the documented coordinator and Raft metrics', async (fixture) => {
     const worker = await fixture.worker('w1');
     const row = fixture.submit();

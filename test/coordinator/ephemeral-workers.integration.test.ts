@@ -85,7 +85,7 @@ class Pool {
     this.#leader.heartbeats.seen(id, this.nowMs);
   }
 
-  prove(workerId: string, isValid: boolean): void {
+  assign(workerId: string) {
     const payload = { kind: 'merkle', root: '0', externalHash: '0' } as const;
     const [event] = this.commit({
       ...{ kind: 'chunk_assigned', owner: 'o', circuitId: 'c', circuitDigest: 'd', workerId },
@@ -94,7 +94,11 @@ class Pool {
       sessionId: this.#sessionOf(workerId),
     });
     assert.ok(event?.kind === 'assigned');
-    const { lease } = event;
+    return event.lease;
+  }
+
+  prove(workerId: string, isValid: boolean): void {
+    const lease = this.assign(workerId);
     const failure = { code: 'invalid_proof', message: '', fault: 'worker', retryable: true, badProof: true } as const;
     this.commit(isValid ? completionOf(lease) : { kind: 'task_failed', lease, ...failure });
     this.commit({ kind: 'projected', upto: this.state.index });
@@ -179,6 +183,23 @@ test('a worker that leaves has stopped, and a snapshot keeps the ends in their o
   const ends = [...pool.state.ends.values()].map(({ id, state }) => `${id} ${state}`);
   assert.deepEqual(ends, ['a stopped', 'c stopped', 'b stopped']);
 });
+
+for (const [isStarted, expected] of [
+  [false, 'stopped'],
+  [true, 'dead'],
+] as const) {
+  test(`a stopping worker that ends with a task that it has ${isStarted ? '' : 'not '}started is ${expected}`, () => {
+    const pool = new Pool(1);
+    pool.join('w');
+    pool.register('w');
+    const sessionId = pool.state.index;
+    const lease = pool.assign('w');
+    if (isStarted) pool.commit({ kind: 'task_started', lease });
+    pool.commit({ kind: 'worker_state', workerId: 'w', to: 'draining' });
+    pool.commit({ kind: 'worker_removed', workerId: 'w', sessionId, reason: 'silent' });
+    assert.equal(pool.state.ends.get('w')?.state, expected);
+  });
+}
 
 test('a quarantined worker keeps its place until it is released', async () => {
   const pool = new Pool(1);

@@ -590,7 +590,9 @@ describe('ephemeral invitations', () => {
     await until(() => warn.mock.callCount() > 0);
     assert.match(String(warn.mock.calls[0]?.arguments[1]), /has no free place/);
     await first.close();
-    assert.ok(!cluster.latestState((await cluster.leader()).name).includes(first.workerId));
+    const { ends, ...others } = JSON.parse(cluster.latestState((await cluster.leader()).name));
+    assert.ok(!JSON.stringify(others).includes(first.workerId));
+    assert.equal(ends.find(({ id }: { id: string }) => id === first.workerId)?.state, 'stopped');
     await assert.rejects(registerAs(first.workerId, first.access().credentials), { code: 'worker_revoked' });
     await replacing;
   });

@@ -145,6 +145,10 @@ describe('a task retried after its worker was killed', () => {
     ]);
     const listed = await zkraft(['admin', 'workers', 'ls', '--url', gateway.ready.http as string]);
     assert.match(listed.stdout, /^second .* wasm \(avx2\) /m, listed.stderr);
+    assert.match(listed.stdout, /^second .*\nfirst +dead .* wasm \(fma2\) .* lost at \S+Z, 1 task retried/m);
+    const client = createClient({ url: gateway.ready.http as string });
+    const idsOf = async (ended: boolean) => (await client.workers({ ended })).workers.map(({ worker_id: id }) => id);
+    assert.deepEqual([await idsOf(true), await idsOf(false)], [['first'], ['second']]);
   });
 
   it('zkraft admin tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {
@@ -185,7 +189,7 @@ describe('a task retried after its worker was killed', () => {
         ['completed', 2, 'second', null],
       ],
     );
-    assert.match(transitions[1]?.message ?? '', /no heartbeat for 8000 ms|did not renew the lease/);
+    assert.match(transitions[1]?.message ?? '', /no heartbeat for 8000 ms/);
     const times = events.map(({ at }) => Date.parse(at));
     assert.deepEqual(
       times,

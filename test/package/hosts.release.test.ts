@@ -172,7 +172,10 @@ describe('a network that is deployed from the tarball', { skip }, () => {
 
   const workerOf = async (version: string) => {
     const { workers } = await api<{ workers: Record<string, string>[] }>(first(), 'cluster/workers');
-    return workers.find((each) => each.software_version === version) ?? assert.fail(`no worker of ${version}`);
+    return (
+      workers.find((each) => each.software_version === version && !each.ended_at) ??
+      assert.fail(`no worker of ${version}`)
+    );
   };
 
   const post = <Body = Task>(host: Machine, path: string, body: object) =>

@@ -74,7 +74,7 @@ test('a worker that gets SIGTERM during a proof of over 60 s delivers it to the 
   assert.equal((await client.waitForTask(taskId)).status, 'completed');
   await replacement.untilReady();
   assert.equal(await replacement.stop(), 0);
-  assert.deepEqual([await presentIn(id), (await client.workers()).workers], [0, []]);
+  assert.deepEqual([await presentIn(id), (await client.workers({ ended: false })).workers], [0, []]);
 });
 
 test('a second signal stops a draining worker at once', async (t) => {
@@ -127,5 +127,5 @@ test('1,000 workers join at once, and are forgotten because they never register'
   t.diagnostic(`joined in ${Math.round(performance.now() - startMs)} ms`);
   assert.equal(new Set(joined.map((identity) => identity?.workerId)).size, 1_000);
   await until(async () => await sleep(1_000, (await presentIn(id)) === 0));
-  assert.deepEqual((await client.workers()).workers, []);
+  assert.deepEqual((await client.workers({ ended: false })).workers, []);
 });

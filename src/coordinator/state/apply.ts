@@ -11,7 +11,7 @@
 import { backoffMs } from '../../common/core/index.ts';
 import { claimsUnprovable, type Fault } from '../../tasks/index.ts';
 import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
-import { describeEnd, recordEnd } from './ends.ts';
+import { countRetries, describeEnd, recordEnd } from './ends.ts';
 import { pruneHistory, recordHistory } from './history.ts';
 import {
   allowedSlots,
@@ -180,6 +180,8 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
   const isResized = state.joined.get(worker.id)?.limits?.slots !== undefined && before?.chunkMax !== worker.chunkMax;
   const held = new Set(isResized ? [] : command.held.map((lease) => taskUnder(state, lease)));
   if (before !== undefined && !mayAct(before, worker.keyHash)) return [{ kind: 'worker_refused', workerId: worker.id }];
+  const hasRestarted = before !== undefined && before.sessionId === command.endedSessionId;
+  const end = hasRestarted ? describeEnd(state, before) : undefined;
   setWorker(state, worker.id, { ...worker, sessionId: index, draining: false });
   state.ends.delete(worker.id);
   const kept: LeaseRef[] = [];
@@ -198,8 +200,7 @@ function addWorker(state: CoordinatorState, command: CommandOf<'worker_added'>, 
     }
   }
   const replacedSessionId = before?.sessionId;
-  const hasRestarted = before !== undefined && before.sessionId === command.endedSessionId;
-  const restart = hasRestarted && { end: describeEnd(state, before, events) };
+  const restart = end && { end: countRetries(end, events) };
   return [
     { kind: 'worker_added', workerId: worker.id, sessionId: index, replacedSessionId, kept, ...restart },
     ...events,
@@ -213,11 +214,12 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
   if (worker === undefined || worker.sessionId !== sessionId) return [];
   // The leader rejects the heartbeats of a quarantined worker, so its silence does not show that it has ended.
   const hasEnded = !isQuarantined(state, workerId);
+  const described = describeEnd(state, worker, command.hasLeft);
   const events = endSession(state, workerId, reason, index);
   const removal = { kind: 'worker_removed', workerId, sessionId, reason } as const;
   if (!hasEnded) return [removal, ...events];
   const end: WorkerEnd = {
-    ...describeEnd(state, worker, events, command.hasLeft),
+    ...countRetries(described, events),
     ...(command.hasFailedTest && { hasFailedTest: true }),
     ...(isForgettable(state, workerId) && { wasEphemeral: true }),
   };

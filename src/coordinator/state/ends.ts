@@ -1,5 +1,5 @@
 /** Keeps the last end of each worker that has not registered since. The records are only displayed and counted. */
-import type { CoordinatorState, StateEvent, Worker, WorkerEnd } from './model.ts';
+import { type CoordinatorState, type StateEvent, tasksOf, type Worker, type WorkerEnd } from './model.ts';
 
 /** Limit on `WorkerEnd` records. At the limit, adding a record drops the oldest. */
 export const ENDS_MAX = 1_000;
@@ -7,26 +7,21 @@ export const ENDS_MAX = 1_000;
 export const RECENT_DEATH_MS = 3_600_000;
 
 /**
- * Describes the end of a session. `events` are those with which the worker's remaining leases ended.
+ * Describes the end of a session. Call this before ending the worker's leases, and `countRetries` afterwards.
  *
- * A worker has stopped if it announced its shutdown and then finished or returned all its tasks, or if it said that it
- * has left. Any other worker is dead.
+ * A worker has stopped if it announced its shutdown and then finished or returned the tasks that it had started, or if
+ * it said that it has left. Any other worker is dead. A task that it has not started may never have reached it.
  */
-export function describeEnd(
-  state: CoordinatorState,
-  worker: Worker,
-  events: readonly StateEvent[],
-  hasLeft = false,
-): WorkerEnd {
+export function describeEnd(state: CoordinatorState, worker: Worker, hasLeft = false): WorkerEnd {
   const { id, host, softwareVersion, backends, kernel, slots, draining, tasksReturned = 0 } = worker;
-  const hasLostTasks = events.some(({ kind }) => kind === 'lease_ended');
-  const hasStopped = hasLeft || (draining && !hasLostTasks);
+  const wasProving = tasksOf(state, id).some(({ phase }) => phase === 'in_progress');
+  const hasStopped = hasLeft || (draining && !wasProving);
   return {
     id,
     state: hasStopped ? 'stopped' : 'dead',
     ...(draining && !hasStopped && { wasStopping: true }),
     atMs: state.nowMs,
-    tasksRetried: tasksReturned + events.filter(({ kind }) => kind === 'retry_scheduled').length,
+    tasksRetried: tasksReturned,
     host,
     softwareVersion,
     backends,
@@ -34,6 +29,12 @@ export function describeEnd(
     slots,
   };
 }
+
+/** Adds the retries among `events`, with which the worker's remaining leases ended. */
+export const countRetries = (end: WorkerEnd, events: readonly StateEvent[]): WorkerEnd => ({
+  ...end,
+  tasksRetried: end.tasksRetried + events.filter(({ kind }) => kind === 'retry_scheduled').length,
+});
 
 /** Stores the end of a worker that was registered until now, and therefore has no record. */
 export function recordEnd({ ends }: CoordinatorState, end: WorkerEnd): void {
