@@ -5,6 +5,7 @@ import {
   applyEntry,
   type CommandBody,
   createState,
+  ENDS_MAX,
   encodeCommand,
   INVITATIONS_MAX,
   JOINED_WORKERS_MAX,
@@ -117,7 +118,7 @@ function randomLog(seed: number): StateLog {
         return { ...body, worker, held: one(body.held, held), hasJoined: rarely() };
       }
       case 'worker_removed':
-        return { ...body, keepsPlace: one(true, false) };
+        return { ...body, keepsPlace: one(true, false), hasLeft: rarely(), hasFailedTest: rarely() };
       case 'worker_resized':
         return { ...body, slots: one(1, 2, 7) };
       case 'chunk_assigned': {
@@ -211,6 +212,14 @@ const SCRIPTS: readonly ((recorder: Recorder) => void)[] = [
     r.invite('many', { uses: 2 * JOINED_WORKERS_MAX });
     r.addMany(JOINED_WORKERS_MAX - 1, (i) => r.join(`${i}`, 'many', 2_000 + i));
     for (r.nowMs of [2_000, 1_999, 2_000, 2_000]) r.join(`late ${r.log.length}`, 'many');
+  },
+  (r) => {
+    const end = (workerId: string): void => {
+      r.register(workerId, { kernel: 'avx2' });
+      r.add({ kind: 'worker_removed', workerId, sessionId: r.state.index, reason: '' });
+    };
+    r.addMany(ENDS_MAX - 1, (i) => end(`${i}`));
+    for (const id of ['0', 'last', 'late', 'later']) end(id);
   },
   (r) => {
     r.invite('i');
