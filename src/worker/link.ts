@@ -72,8 +72,8 @@ export interface LinkHost {
   onDrop(leases: readonly Lease[]): void;
   onReconnect(): void;
   /**
-   * Called when the cluster appears to have been restored from a backup. The leader may then grant leases with the same
-   * task ID, attempt and epoch as leases that the worker has already finished.
+   * Called when the cluster's ID has changed or its term has decreased, as after a restore from a backup. The leader may
+   * then grant leases with the same task ID, attempt and epoch as earlier leases of the worker.
    */
   onRestored(): void;
   onHeartbeat(lagMs: number, acknowledged: boolean): void;
@@ -444,13 +444,15 @@ export class Link {
    * same cluster means that the cluster was restored from a backup. Terms of different clusters are not comparable.
    */
   #enterTerm({ clusterId, term }: RegisterWorkerResponse): void {
-    if (clusterId === this.#clusterId && term < this.#term) {
+    const isSameCluster = clusterId === this.#clusterId;
+    const isRestored = isSameCluster && term < this.#term;
+    if (isRestored) {
       this.#options.logger.warn(
         { term: String(term), seen: String(this.#term) },
         'the Raft term decreased; assuming the cluster was restored from a backup',
       );
-      this.#host.onRestored();
     }
+    if (isRestored || !isSameCluster) this.#host.onRestored();
     this.#clusterId = clusterId;
     this.#term = term;
   }

@@ -2,6 +2,7 @@
 
 import { LRUCache } from 'lru-cache';
 import { ZkraftError } from '../common/index.ts';
+import type { Lease } from '../common/rpc/index.ts';
 import { builtInCircuit } from '../prover/internal.ts';
 import type { ProveResult, Prover } from '../prover/types.ts';
 import { kindOf } from '../tasks/index.ts';
@@ -39,6 +40,8 @@ export class Reporter {
   readonly totals = { completed: 0, onGpu: 0, failed: 0 };
   readonly #options: ReporterOptions;
   readonly #finished = new LRUCache<string, true>({ max: FINISHED_LEASES_MAX });
+  /** Keys of the leases that the worker held when the cluster was restored. The restored cluster may grant them again. */
+  #obsolete = new Set<string>();
 
   constructor(options: ReporterOptions) {
     this.#options = options;
@@ -50,8 +53,16 @@ export class Reporter {
     return this.outbox.has(key) || this.#finished.has(key);
   }
 
-  forgetFinished(): void {
+  /** Forgets the finished leases, and will not remember the `held` ones when they end. */
+  forgetFinished(held: readonly Lease[]): void {
     this.#finished.clear();
+    this.#obsolete = new Set(held.map(leaseKey));
+  }
+
+  #rememberFinished(lease: Lease): void {
+    const key = leaseKey(lease);
+    if (this.#obsolete.has(key)) this.#obsolete.delete(key);
+    else this.#finished.set(key, true);
   }
 
   /**
@@ -87,7 +98,7 @@ export class Reporter {
     if (result.kind === 'proved') this.#onProved(task, result.result);
     else if (result.kind === 'failed') this.#onFailed(task, result.error, result.outcome);
     else {
-      this.#finished.set(leaseKey(task.lease), true);
+      this.#rememberFinished(task.lease);
       this.#count(task.circuit.circuitId, result.outcome);
     }
     if (!expectsMore) this.outbox.flush(task.lease);
@@ -133,7 +144,7 @@ export class Reporter {
   }
 
   #onSettled(report: Report, settlement: Settlement, elapsedMs: number): void {
-    this.#finished.set(leaseKey(report.lease), true);
+    this.#rememberFinished(report.lease);
     this.#options.metrics.time('worker_stage_duration_seconds', elapsedMs, { stage: 'report' });
     if (report.kind === 'completion') {
       this.#count(report.circuitId, settlement === 'acknowledged' ? 'completed' : settlement, report.backend);

@@ -211,7 +211,7 @@ class RunningWorker implements Worker {
           for (const lease of leases) this.#intake.revoke(lease, 'dropped');
         },
         onReconnect: () => metrics.add('worker_reconnects_total'),
-        onRestored: () => this.#reporter.forgetFinished(),
+        onRestored: () => this.#reporter.forgetFinished(this.#intake.heldLeases()),
         onHeartbeat: (lagMs, acknowledged) => {
           metrics.add('worker_heartbeats_total', { acknowledged: acknowledged ? 'yes' : 'no' });
           metrics.time('worker_heartbeat_lag_seconds', lagMs);

@@ -449,6 +449,32 @@ describe('Raft terms', () => {
     restored.assign(assignment);
     await restored.until(() => restored.of('reportCompletion').length === 1, 'the proof is reported again');
   });
+
+  it('a worker accepts from a cluster with another ID the leases that it had finished or was running', async () => {
+    const leader = await coordinatorWithCircuit();
+    const restored = await coordinatorWithCircuit();
+    restored.clusterId = 'cluster-2';
+    restored.keep = () => [];
+    const { prover, open } = gatedProver();
+    const { onProve: hold } = prover;
+    prover.onProve = async () => {};
+    const started = await worker({ coordinatorAddresses: [leader.address, restored.address], prover });
+    await leader.until(() => leader.streams === 1, 'the worker is registered');
+    const assignments = [assignmentFor('w1', circuit), assignmentFor('w1', circuit)] as const;
+    leader.assign(assignments[0]);
+    await leader.until(() => leader.of('reportCompletion').length === 1, 'the proof is reported');
+    await leader.until(() => started.state().reports_pending === 0, 'the report is acknowledged');
+    prover.onProve = hold;
+    leader.assign(assignments[1]);
+    await leader.until(() => prover.active === 1, 'the second task runs');
+    leader.stop();
+    await restored.until(() => restored.streams === 1 && prover.active === 0, 'the worker has dropped that task');
+    open();
+    for (const [i, assignment] of assignments.entries()) {
+      restored.assign(assignment);
+      await restored.until(() => restored.of('reportCompletion').length === i + 1, `task ${i} is proved`);
+    }
+  });
 });
 
 describe('fatal and recoverable errors', () => {
