@@ -8,6 +8,7 @@ import type { Static } from '../api/typebox.ts';
 import { ERROR_TABLE, formatMs, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type {
+  BlockingSession,
   FailedAttempts,
   HealthFacts,
   LeaderStage,
@@ -29,6 +30,16 @@ export interface GatewayFacts {
   readonly allowsSingleParty: boolean;
   readonly keyProvider: Omit<KeyProvider, 'provide'> | undefined;
   readonly keyError: ZkraftError | undefined;
+  readonly outage?: SubmissionOutage | undefined;
+}
+
+/** A period in which a gateway's trial submissions fail. */
+export interface SubmissionOutage {
+  /** Start of the first trial that failed, in milliseconds since the Unix epoch. */
+  readonly sinceMs: number;
+  /** The error of the last trial, and the sessions for whose locks it waited. */
+  readonly error: ZkraftError;
+  readonly blockers: readonly BlockingSession[];
 }
 
 /** These two equal the thresholds of the alerts in docker/monitoring/alerts.yml. */
@@ -57,17 +68,65 @@ const STANDBY_PROBLEM: Problem = {
   remedy: 'Start the standby, or correct synchronous_standby_names. The services resume by themselves.',
 };
 
-/** Describes a database that the gateway cannot use. No API key can be checked then, so every caller gets the remedy. */
-export const databaseProblem = ({ code, message }: ZkraftError): Problem => ({
-  code: 'database_unavailable',
-  severity: 'error',
-  summary: `The database is ${code === 'database_unavailable' ? 'unavailable' : 'unusable'}`,
-  detail: sentence(message),
-  remedy:
-    code === 'database_unavailable'
-      ? "Correct what the error names. If it names no cause, check that PostgreSQL runs as a primary, and its load, its disk and the gateway's connection to it. The services reconnect by themselves."
-      : 'Check the logs of the gateway and of PostgreSQL.',
-});
+/**
+ * Describes a database that the gateway cannot use. No API key can be checked then, so every caller gets the remedy. If a
+ * lock is the cause, describes that instead, because the submissions that wait for it can occupy every connection.
+ */
+export function databaseProblem(
+  { code, message }: ZkraftError,
+  outage?: SubmissionOutage | undefined,
+  isAdmin = false,
+): Problem {
+  if (outage?.blockers.length) return isAdmin ? outageProblem(outage) : withoutDetails(outageProblem(outage));
+  return {
+    code: 'database_unavailable',
+    severity: 'error',
+    summary: `The database is ${code === 'database_unavailable' ? 'unavailable' : 'unusable'}`,
+    detail: `${sentence(message)}${outage ? ` No task has been accepted since ${timeText(outage.sinceMs)}.` : ''}`,
+    remedy:
+      code === 'database_unavailable'
+        ? "Correct what the error names. If it names no cause, check that PostgreSQL runs as a primary, and its load, its disk and the gateway's connection to it. The services reconnect by themselves."
+        : 'Check the logs of the gateway and of PostgreSQL.',
+  };
+}
+
+/** Describes why a gateway cannot store submissions. */
+export function outageProblem({ sinceMs, error, blockers }: SubmissionOutage): Problem {
+  const summary = `The gateway has been unable to accept tasks since ${timeText(sinceMs)}`;
+  const base = { code: 'submissions_failing', severity: 'error', summary } as const;
+  if (blockers.length === 0) {
+    const remedy =
+      "Correct what the error names. If it names no cause, read PostgreSQL's log, and check its load and its disk. The gateway resumes by itself.";
+    return { ...base, detail: sentence(error.message), remedy };
+  }
+  const sentences = blockers.map(({ pid, table, role, application, ageMs }) => {
+    const facts = [
+      application && `application ${application}`,
+      role && `role ${role}`,
+      ageMs !== null && `in a transaction for ${Math.round(ageMs / 1_000)} s`,
+    ].filter(Boolean);
+    const session = pid === 0 ? 'A prepared transaction' : `The PostgreSQL session with PID ${pid}`;
+    return `${session}${facts.length > 0 ? ` (${facts.join(', ')})` : ''} blocks the table ${table} with a lock.`;
+  });
+  const detail = sentences.join(' ');
+  const calls = blockers.flatMap(({ pid }) => (pid === 0 ? [] : `pg_terminate_backend(${pid})`));
+  if (calls.length === 0)
+    return { ...base, detail, remedy: 'Commit or roll back that transaction, which pg_prepared_xacts lists.' };
+  return {
+    ...base,
+    detail,
+    remedy:
+      'Wait until that transaction ends, or roll it back with this command. Set DATABASE_URL to connect as its role or as a superuser; zkraft dev and zkraft cluster up print such a URL.',
+    command: `psql "$DATABASE_URL" -c 'SELECT ${calls.join(', ')}'`,
+  };
+}
+
+const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+
+function withoutDetails({ code, severity, summary }: Problem): Problem {
+  const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
+  return { code, severity, summary, remedy };
+}
 
 /**
  * Returns the problems, errors first. Only an administrator gets the details, the real remedies, the warnings and the
@@ -83,6 +142,8 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   // With full disks, no leader can confirm its majority, and no worker can register.
   const isFull = disk?.severity === 'error';
   const causes = [
+    // A missing master key has its own problem.
+    gateway.outage && !gateway.outage.error.code.startsWith('encryption_key') && outageProblem(gateway.outage),
     disk,
     !facts.hasLeader && (facts.awaitsStandby ? STANDBY_PROBLEM : leaderProblem(facts, live, isFull)),
     facts.hasLeader && !isFull && workerProblem(facts, live),
@@ -92,7 +153,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   const found = [
     ...causes,
     ...(hasCause ? [] : progressProblems(status?.symptoms ?? {})),
-    submissionProblem(live),
+    !gateway.outage && submissionProblem(live),
     ...(status ? memberProblems(status, facts.services) : []),
     facts.capacity.length > 0 && backendProblem(status, 'test_failed'),
     backendProblem(status, 'gpu_stopped'),
@@ -111,8 +172,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     ({ severity, code }) => severity === 'warning' && (isAdmin || code === 'no_worker' || code === 'network_saturated'),
   );
   if (isAdmin) return [...errors, ...warnings, ...found.filter(({ severity }) => severity === 'note')];
-  const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
-  return [...errors, ...warnings].map(({ code, severity, summary }) => ({ code, severity, summary, remedy }));
+  return [...errors, ...warnings].map(withoutDetails);
 }
 
 /**

@@ -218,6 +218,9 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     };
     // Checking a large file takes minutes, which must not delay the other operations.
     void runMaintenance({ byAge: {}, others: { check_files: checkFile } }, maintenance);
+    // Without requests, only this check logs the start and the end of an outage. A blocked cleanup must not delay it.
+    const checkSubmissions = () => checks.checkSubmissions().then(() => false);
+    void runMaintenance({ byAge: {}, others: { check_submissions: checkSubmissions } }, maintenance);
     return { port, url, close, [Symbol.asyncDispose]: close };
   } catch (thrown) {
     await close();

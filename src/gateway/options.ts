@@ -28,7 +28,7 @@ import type { KeyProvider } from './circuits/key-provider.ts';
 export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS> {
   readonly tasks: TaskStore;
   readonly batches: BatchStore;
-  readonly health: StoreHealth & StoreClock & Pick<Store, 'isEmbedded'>;
+  readonly health: StoreHealth & StoreClock & Pick<Store, 'isEmbedded' | 'trySubmission'>;
   readonly monitoring: MonitoringStore;
   readonly keys: ApiKeyStore;
   readonly workerRequests: WorkerRequestStore;

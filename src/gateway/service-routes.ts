@@ -6,11 +6,11 @@ import { errorResponses, serviceErrorResponses } from '../api/common.ts';
 import * as schemas from '../api/service.ts';
 import { Type } from '../api/typebox.ts';
 import { errorResponse, type HttpServer } from '../common/http/index.ts';
-import { VERSION, withTimeout, ZkraftError } from '../common/index.ts';
-import type { HealthFacts } from '../store/index.ts';
+import { type Logger, VERSION, withTimeout, ZkraftError } from '../common/index.ts';
+import type { BlockingSession, HealthFacts } from '../store/index.ts';
 import { type AccessOptions, addAccessControl } from './access.ts';
 import type { Circuits } from './circuits/cache.ts';
-import { databaseProblem, diagnose, type Problem } from './diagnosis.ts';
+import { databaseProblem, diagnose, outageProblem, type Problem, type SubmissionOutage } from './diagnosis.ts';
 import type { GatewayOptions } from './options.ts';
 import { sendConsole } from './web.ts';
 
@@ -153,9 +153,18 @@ export class HealthChecks {
   readonly #checkCircuits: Check<void>;
   readonly #readFacts: Readonly<Record<'brief' | 'detailed', Check<HealthFacts>>>;
   readonly #policy: { readonly allowsSingleParty: boolean; readonly keyProvider: GatewayOptions['keyProvider'] };
+  readonly #logger: Logger;
+  /** Resolves to the current outage of submissions, if there is one. */
+  readonly checkSubmissions: () => Promise<SubmissionOutage | undefined>;
+  #outage: SubmissionOutage | undefined;
+  #storedSubmissions = 0;
   #failedSubmission: { readonly message: string; readonly atMs: number } | undefined;
 
-  constructor({ health, monitoring, keyProvider }: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
+  constructor(options: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
+    const { health, monitoring, keyProvider } = options;
+    this.#logger = options.logger;
+    // The embedded database runs one transaction at a time, so whatever blocks a submission also blocks `ping`.
+    this.checkSubmissions = health.isEmbedded ? async () => undefined : shared(() => this.#trySubmission(health));
     const timeoutMs = health.isEmbedded ? EMBEDDED_CHECK_TIMEOUT_MS : CHECK_TIMEOUT_MS;
     this.#checkDatabase = cachedCheck(timeoutMs, () => health.ping());
     this.#checkKey = cachedCheck(timeoutMs, () => health.checkEncryptionKey());
@@ -173,14 +182,46 @@ export class HealthChecks {
 
   /** Records that a submission has failed, or without `error`, that it was stored. */
   recordSubmission(error?: unknown): void {
-    if (error === undefined) this.#failedSubmission = undefined;
+    if (error === undefined) {
+      this.#failedSubmission = undefined;
+      this.#storedSubmissions += 1;
+    }
     if (!(error instanceof ZkraftError && STORE_ERRORS.has(error.code))) return;
     // The text of an unexpected error could quote a private input.
     const message = error.code === 'internal' ? 'an internal error' : error.message;
-    // The diagnosis reports a database outage separately. Record nothing then, so that no warning outlasts it.
-    void this.#checkDatabase().then((outage) => {
-      this.#failedSubmission = outage ? undefined : { message, atMs: performance.now() };
+    // The diagnosis reports an outage separately. Record nothing then, so that no warning outlasts it.
+    const earlier = this.#outage;
+    void Promise.all([this.#checkDatabase(), this.checkSubmissions()]).then(([databaseError, outage]) => {
+      const isOutage = Boolean(earlier ?? databaseError ?? outage);
+      this.#failedSubmission = isOutage ? undefined : { message, atMs: performance.now() };
     });
+  }
+
+  async #trySubmission(health: GatewayOptions['health']): Promise<SubmissionOutage | undefined> {
+    const previous = this.#outage;
+    const startMs = Date.now();
+    const storedBefore = this.#storedSubmissions;
+    let blockers: BlockingSession[] = [];
+    const trial = health.trySubmission((sessions) => {
+      blockers = sessions;
+    });
+    const error = await withTimeout(trial, CHECK_TIMEOUT_MS, () => noResponse(CHECK_TIMEOUT_MS)).then(
+      () => undefined,
+      (thrown) => ZkraftError.from(thrown),
+    );
+    if (error?.code === 'shutting_down') return previous;
+    // On a saturated gateway, the trial can time out while real submissions are stored.
+    const isOnlyBusy = blockers.length === 0 && this.#storedSubmissions > storedBefore;
+    this.#outage = error && !isOnlyBusy ? { sinceMs: previous?.sinceMs ?? startMs, error, blockers } : undefined;
+    const hasNewBlocker = blockers.some(({ pid }) => !previous?.blockers.some((known) => known.pid === pid));
+    if (this.#outage && (previous === undefined || hasNewBlocker)) {
+      const { detail, remedy, command } = outageProblem(this.#outage);
+      this.#logger.error({ reason: detail, remedy, command }, 'tasks cannot be accepted');
+    } else if (previous && !this.#outage) {
+      // This is a warning so that every log with the start of the outage also has its end.
+      this.#logger.warn({ since: new Date(previous.sinceMs).toISOString() }, 'tasks can be accepted again');
+    }
+    return this.#outage;
   }
 
   /** The error of the last submission, if that was recent and the database responded but did not store it. */
@@ -192,17 +233,18 @@ export class HealthChecks {
   async health(
     isAdmin: boolean,
   ): Promise<CheckResult & { can_prove: boolean; problems: Problem[]; generates_keys?: true }> {
-    const [error, key, read] = await Promise.all([
+    const [error, key, read, outage] = await Promise.all([
       this.#checkDatabase(),
       this.#checkKey(),
       this.#readFacts[isAdmin ? 'detailed' : 'brief'](),
+      this.checkSubmissions(),
     ]);
     const facts = error ?? read;
     const keyError = key?.code.startsWith('encryption_key') ? key : undefined;
     const problems =
       facts instanceof ZkraftError
-        ? [databaseProblem(facts)]
-        : diagnose(facts, { ...this.#policy, keyError, nowMs: Date.now() }, isAdmin);
+        ? [databaseProblem(facts, outage, isAdmin)]
+        : diagnose(facts, { ...this.#policy, keyError, outage, nowMs: Date.now() }, isAdmin);
     const canProve = problems.every(({ severity }) => severity !== 'error');
     const keys = this.#policy.keyProvider?.hasAllDepths && { generates_keys: true as const };
     return { checks: { database: error?.code ?? 'ok' }, error, can_prove: canProve, problems, ...keys };
@@ -223,27 +265,31 @@ export class HealthChecks {
 /** Resolves to the result of a check, or to its error if it fails or times out. */
 type Check<T> = () => Promise<(T extends void ? undefined : T) | ZkraftError>;
 
+const cachedCheck = <T>(timeoutMs: number, check: () => Promise<T>): Check<T> =>
+  shared(() => attempt(timeoutMs, check)) as Check<T>;
+
 /** Wraps `check` so that calls share one run. The next run starts after it has ended and is `CHECK_CACHE_MS` old. */
-function cachedCheck<T>(timeoutMs: number, check: () => Promise<T>): Check<T> {
-  let result: Promise<T | ZkraftError>;
+function shared<T>(check: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T>;
   let untilMs = 0;
   return () => {
     const nowMs = performance.now();
     if (untilMs <= nowMs) {
       untilMs = Number.POSITIVE_INFINITY;
-      result = attempt(timeoutMs, check).finally(() => {
+      result = check().finally(() => {
         untilMs = nowMs + CHECK_CACHE_MS;
       });
     }
-    return result as ReturnType<Check<T>>;
+    return result;
   };
 }
 
+const noResponse = (timeoutMs: number): ZkraftError =>
+  new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${timeoutMs / 1_000} s`);
+
 async function attempt<T>(timeoutMs: number, check: () => Promise<T>): Promise<T | ZkraftError> {
-  const timeoutError = () =>
-    new ZkraftError('database_unavailable', `PostgreSQL did not respond within ${timeoutMs / 1_000} s`);
   try {
-    return await withTimeout(check(), timeoutMs, timeoutError);
+    return await withTimeout(check(), timeoutMs, () => noResponse(timeoutMs));
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     return error.code === 'internal'

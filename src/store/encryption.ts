@@ -220,6 +220,13 @@ export class Keyring {
     if (!(await this.#readTaskKey())?.fingerprint.equals(taskKey.fingerprint)) throw databaseReplaced();
   }
 
+  /** Like `tasks`, but reads or creates the key in the transaction of `run`, which may be rolled back. */
+  async tasksWithin(run: Run): Promise<DataKey> {
+    const read = async () => (await run(SELECT_KEY, [TASK_KEY_ID]))[0];
+    const row = (await read()) ?? ((await this.#insertTaskKey(run).then(read)) as Row);
+    return new DataKey(this.#unwrap(row));
+  }
+
   /**
    * Creates a tree's key in the transaction of `run`. The key is wrapped with the database's active master key, so
    * every process that can read the existing data can also read the new tree.

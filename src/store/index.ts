@@ -122,6 +122,7 @@ export {
 export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
 export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
+export type { BlockingSession } from './tasks/trial-submission.ts';
 export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
 export { memberLeaves } from './trees/members.ts';

@@ -30,6 +30,7 @@ import { PgSchedulingStore, PROJECTION_CONNECTION, type SchedulingStore } from '
 import { TaskSuccessors } from './tasks/successors.ts';
 import { idsToWake, TaskStore } from './tasks/tasks.ts';
 import { TerminalWaiters } from './tasks/terminal-waiters.ts';
+import { type BlockingSession, trySubmission } from './tasks/trial-submission.ts';
 import { TREE_POOL_LIMITS, TreeStore } from './trees/index.ts';
 
 export interface StoreOptions extends DatabaseOptions {
@@ -41,7 +42,7 @@ export interface StoreOptions extends DatabaseOptions {
   /**
    * Maximum connections in the pool. Default 25. Outside the pool, the store uses one connection for notifications. A
    * leader uses two more connections: one for reading ready tasks and one for writing task changes. A gateway uses up
-   * to ten more connections for changing trees.
+   * to ten more connections for changing trees, and one for finding the sessions that block submissions.
    */
   readonly maxConnections?: number;
   /** Number of connections kept open when idle. Default 5. */
@@ -104,6 +105,8 @@ export interface Store {
   readonly isEmbedded: boolean;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
+  /** Rejects if a submission could not be stored now. Continues in `trySubmission` in src/store/tasks/trial-submission.ts. */
+  trySubmission(onBlocked: (sessions: BlockingSession[]) => void): Promise<void>;
   /** Returns the database's time, in milliseconds since the Unix epoch. */
   time(): Promise<number>;
   /** Brings back some deadlines that a fast database clock put far in the future. Returns whether more may remain. */
@@ -175,6 +178,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     applicationName: PROJECTION_CONNECTION,
   });
   const queue = openPool({ ...singleConnection, plannerSettings: { enable_sort: 'off' } });
+  const observer = openPool(singleConnection);
   const bucket = options.s3 && new S3Bucket(options.s3);
   const objects = new Objects(database, bucket);
   const blobs = new PgBlobStore(database, objects);
@@ -201,6 +205,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     encryption: keyring,
     isEmbedded: isEmbedded(options),
     ping: () => database.ping(),
+    trySubmission: (onBlocked) => trySubmission({ database, observer, keyring }, onBlocked),
     time: () => databaseTime(database.runner("reading the database's clock")),
     resetFutureTimes: () => resetFutureTimes(database.runner('resetting times in the future')),
     artifacts: { blobs, circuits, registrations: new RegistrationStore(database, keyring) },
@@ -222,6 +227,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
         await listener.close();
         await treeWriter.close();
         await queue.close();
+        await observer.close();
         await projection.close();
         await database.close();
       })();

@@ -97,6 +97,7 @@ describe('a stalled database or client', { concurrency: true }, () => {
           time: async () => Date.now(),
           resetFutureTimes: async () => false,
           ping: () => new Promise(() => {}),
+          trySubmission: () => new Promise(() => {}),
           checkEncryptionKey: async () => {},
         },
       },

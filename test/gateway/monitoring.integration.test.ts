@@ -354,12 +354,15 @@ test("the status, the metrics and a task's reason agree on full disks, releases 
   assert.match(text, /^Releases of the workers: \S+ \(1\)/m);
 });
 
-test('a gateway warns while the database responds but stores no submission', async () => {
+test('a gateway warns if its latest submission failed, although others could be stored', async () => {
   await using gateway = await gatewayOn(store, { artifacts: store.artifacts, maintenanceIntervalMs: 100 });
   const client = createClient({ url: gateway.url, retry: { retriesMax: 0 } });
   const submit = () => client.submitMerkleTask({ leaves: [1n, 2n], leaf_index: 0, depth: 4 });
-  const warns = async () => (await client.health()).problems.some(({ code }) => code === 'submissions_failing');
-  await pg.query('ALTER TABLE tasks ADD CONSTRAINT broken CHECK (false) NOT VALID');
+  const warns = async () =>
+    (await client.health()).problems.some(
+      ({ code, severity }) => `${severity} ${code}` === 'warning submissions_failing',
+    );
+  await pg.query(`ALTER TABLE tasks ADD CONSTRAINT broken CHECK (circuit_id <> 'merkle-4') NOT VALID`);
   await assert.rejects(
     submit().finally(() => pg.query('ALTER TABLE tasks DROP CONSTRAINT broken')),
     { code: 'internal' },

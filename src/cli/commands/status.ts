@@ -118,6 +118,8 @@ function parseInterval(text: string): number {
 async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {
   const { healthy, can_prove, problems } = await context.client.health({ signal: context.signal });
   const diagnosis = { can_prove, problems, window: selection.window };
+  // What blocks submissions often blocks the figures too, and the diagnosis must not wait for them.
+  if (problems.some(({ code, severity }) => code === 'submissions_failing' && severity === 'error')) return diagnosis;
   try {
     return { ...diagnosis, ...(healthy && (await readFigures(selection, context))) };
   } catch (error) {
