@@ -5,6 +5,7 @@ import type { FollowOptions, FollowProgress, Mapping } from '../client/node.ts';
 import { messageOf, parseDurationMs, plural } from '../common/index.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from './gateway-calls.ts';
 import { argument, requiredOption, stringOption, usageError } from './options.ts';
+import { runAsService } from './run.ts';
 import type { Progress, Terminal } from './terminal.ts';
 
 /** Minimum time between two lines of progress. */
@@ -69,6 +70,7 @@ export const follow = gatewayCommand(
         'Follow a contract whose only event appends leaves',
       ),
   async (argv, { client, terminal, signal }) => {
+    if (!argv.once) runAsService();
     const { followTree } = await import('../client/node.ts');
     const { proxiedFetch } = await import('../common/proxy.ts');
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;

@@ -2,14 +2,17 @@
  * Connects a command to its process. Converts errors to a message and an exit code (see docs/reference/errors.md), and
  * converts termination signals to an AbortSignal.
  */
+import { closeSync, fstatSync, openSync } from 'node:fs';
+import { isatty } from 'node:tty';
 import { ZkraftError } from '../common/index.ts';
+import { boundStandardStreams, reopenLogFiles } from '../common/logging/outputs.ts';
 import type { Terminal } from './terminal.ts';
 
 export interface CommandContext {
   readonly terminal: Terminal;
   /**
    * Aborts on the first SIGINT, SIGTERM or SIGHUP. If a SIGINT or SIGTERM arrives more than a second later, the process
-   * exits immediately.
+   * exits immediately. For a service, see `runAsService`.
    */
   readonly signal: AbortSignal;
 }
@@ -27,6 +30,44 @@ let stopMsMax = 60_000;
 export function extendShutdown(ms: number): void {
   stopMsMax += ms;
 }
+
+/** What the process runs. It is undefined if the command runs inside another program. */
+let role: 'command' | 'terminal service' | 'background service' | undefined;
+
+/**
+ * Declares that the command runs until it is stopped, and has no result to print. From now on, output that cannot be
+ * written is dropped, and SIGHUP reopens the log files.
+ *
+ * SIGHUP still stops a service that writes to a terminal. If the service also has a log file, the signal can mean a
+ * rotation, so the service stops only if the terminal has closed.
+ */
+export function runAsService(): void {
+  if (role !== 'command') return;
+  role = writesToTerminal() ? 'terminal service' : 'background service';
+  boundStandardStreams();
+  // A service can outlive its terminal. On exit, Node 20 aborts if it cannot restore the settings of an open descriptor.
+  const terminals = [0, 1, 2].filter((fd) => isatty(fd));
+  process.once('exit', () => {
+    for (const fd of terminals) if (!isatty(fd)) closeSync(fd);
+  });
+}
+
+/** Returns whether output goes to an open terminal, directly or through a program such as `tee`. */
+function writesToTerminal(): boolean {
+  if (isatty(1) || isatty(2)) return true;
+  const stderr = fstatSync(2);
+  if (!stderr.isFIFO() && !stderr.isSocket()) return false;
+  try {
+    // Only a process with a controlling terminal can open this file.
+    closeSync(openSync('/dev/tty', 'r'));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Time by which the closing of a terminal can follow its SIGHUP, as when the shell exits first. */
+const TERMINAL_CLOSE_MS = 2_000;
 
 const DUPLICATE_SIGNAL_MS = 1_000;
 
@@ -59,6 +100,7 @@ export async function runAsProcess(parsed: Parsed): Promise<void> {
     process.exitCode = parsed;
     return;
   }
+  role = 'command';
   const abort = new AbortController();
   let firstSignalMs = 0;
   const onSignal = (): void => {
@@ -75,9 +117,20 @@ export async function runAsProcess(parsed: Parsed): Promise<void> {
   };
   // A closed terminal or a lost SSH connection sends SIGHUP. Without a handler, the command would leave its child
   // processes running.
-  const onHangUp = (): void => {
+  const hangUp = (): void => {
     if (!abort.signal.aborted) onSignal();
     if (process.platform !== 'win32') process.once('exit', endByHangUp);
+  };
+  const hangUpIfClosed = (): void => {
+    if (!writesToTerminal()) hangUp();
+  };
+  const onHangUp = (): void => {
+    const hasLogFiles = reopenLogFiles();
+    if (role === 'command' || (role === 'terminal service' && !hasLogFiles)) hangUp();
+    else if (role === 'terminal service') {
+      hangUpIfClosed();
+      setTimeout(hangUpIfClosed, TERMINAL_CLOSE_MS).unref();
+    }
   };
   process.on('SIGINT', onSignal);
   process.on('SIGTERM', onSignal);

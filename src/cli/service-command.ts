@@ -9,7 +9,7 @@ import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
 import { defineCommand } from './command.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
-import { stopped } from './run.ts';
+import { runAsService, stopped } from './run.ts';
 import { Terminal } from './terminal.ts';
 
 function readyLine({ name, addresses: { http, grpc }, readyText }: RunningService): string {
@@ -57,6 +57,7 @@ export function serviceCommand(definition: {
     async (argv, { terminal, signal }) => {
       const config = settingsOf({ ...argv, ...(await definition.settingsFrom?.(argv)) });
       if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
+      runAsService();
       const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
       const logging = {
         level: config.get('logging.level'),

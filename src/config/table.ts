@@ -495,7 +495,11 @@ export const SETTINGS = {
     'auto',
     'Log format: json (one object per line), console (readable text), or auto (console on a terminal, otherwise json).',
   ),
-  'logging.output': setting(text(1024), 'stderr', 'Log destination: stdout, stderr or a file path.'),
+  'logging.output': setting(
+    text(1024),
+    'stderr',
+    'Log destination: stdout, stderr or a file path. To rotate a file, rename it, and then send SIGHUP or create a new file.',
+  ),
 
   'metrics.enabled': setting(flag, true, 'Serve Prometheus metrics on the gateway, the coordinator and workers.'),
   'metrics.host': setting(

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { it } from 'node:test';
 import { createLogger } from '../../src/common/logging/index.ts';
+import { LineWriter, LogFile, reportOutputProblemsTo } from '../../src/common/logging/outputs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 it('the logger redacts leaves, witnesses, tokens and passwords', () => {
@@ -56,22 +59,64 @@ it('the logger does not crash the process if the disk is full, but throws if the
   assert.notEqual(run('/dev/null/log').status, 0);
 });
 
-it('the logger spends only a limited time waiting if the reader of its output pipe stalls', async () => {
+it('the logger drops lines while the reader of its pipe stalls, and then says how many', async () => {
   const program = `
     import { createLogger } from '${new URL('../../src/common/logging/index.js', import.meta.url)}';
     const log = createLogger({ level: 'info', format: 'json', output: 'stderr' });
-    process.stderr;
-    let waits = 0;
-    Atomics.wait = () => { waits += 1; };
-    for (let line = 0; line < 100; line += 1) log.info({ text: 'x'.repeat(10_000) }, 'logged');
-    process.stdout.write(String(waits));`;
+    for (let line = 0; line < 300; line += 1) log.info({ line, text: 'x'.repeat(10_000) }, 'logged');
+    process.stdout.write('done');
+    process.stdin.resume();`;
   const child = spawn(process.execPath, ['--input-type=module', '--eval', program]);
-  child.stderr.pause();
-  let text = '';
-  for await (const part of child.stdout) text += part;
-  child.stderr.resume();
-  // A logger that blocked on every line that does not fit in the pipe would call Atomics.wait about 3,000 times.
-  assert.ok(Number(text) > 0 && Number(text) < 500, `${text} waits`);
+  await once(child.stdout, 'data');
+  const records: { line?: number; msg: string }[] = [];
+  for await (const line of createInterface({ input: child.stderr })) {
+    records.push(JSON.parse(line));
+    if (records.at(-1)?.line === undefined) child.stdin.end();
+  }
+  const warning = records.pop();
+  assert.deepEqual(
+    records.map(({ line }) => line),
+    [...records.keys()],
+  );
+  assert.match(warning?.msg ?? '', new RegExp(`^dropped ${300 - records.length} lines`));
+});
+
+it('a busy terminal later gets every line, but only the first and the last of consecutive status lines', () => {
+  let screen: string | undefined;
+  const writer = new LineWriter('the terminal', (bytes) => {
+    if (screen === undefined) throw Object.assign(new Error(), { code: 'EAGAIN' });
+    screen += bytes.toString('utf8', 0, 1);
+    return 1;
+  });
+  for (const text of ['\rone', '\rtwo', '\r', 'note\n', '\rthree', '\rfour']) writer.write(text);
+  screen = '';
+  assert.equal(writer.flush(), true);
+  assert.equal(screen, '\rone\rnote\n\rfour');
+});
+
+it('a renamed log file is used until a new file appears or it is reopened, and is kept if reopening fails', () => {
+  const path = join(temporaryDirectory('log'), 'log');
+  const warnings: string[] = [];
+  reportOutputProblemsTo((message) => warnings.push(message));
+  const file = new LogFile(path, 0o600);
+  renameSync(path, `${path}.1`);
+  file.write('a');
+  file.reopen();
+  file.write('b');
+  renameSync(path, `${path}.2`);
+  writeFileSync(path, '');
+  file.write('c');
+  renameSync(path, `${path}.3`);
+  mkdirSync(path);
+  file.reopen();
+  file.write('d');
+  file.close();
+  assert.deepEqual(
+    [1, 2, 3].map((n) => readFileSync(`${path}.${n}`, 'utf8')),
+    ['a', 'b', 'cd'],
+  );
+  assert.equal(statSync(`${path}.2`).mode & 0o777, 0o600);
+  assert.match(warnings.join(), /EISDIR/);
 });
 
 it('the console format writes a record and its fields on one line, and an error with its stack trace', () => {

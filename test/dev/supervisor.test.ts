@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import { reopenLogFiles } from '../../src/common/logging/outputs.ts';
 import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -40,6 +41,20 @@ it('a supervised process that keeps draining gets a second SIGTERM before it is 
   await supervised.start();
   await supervised.stop();
   assert.match(readFileSync(logFile, 'utf8'), /second signal/);
+});
+
+it('the standard error of a supervised process goes to the new log file after a rotation', async () => {
+  const logFile = join(temporaryDirectory('rotated'), 'log');
+  const supervised = new SupervisedProcess({
+    ...{ name: 'rotated', command: process.execPath, env: process.env, logFile, logger: silentLogger },
+    args: ['-e', `process.on('SIGTERM', () => { throw new Error('last words'); }); ${READY}`],
+    ...{ onSpawn: () => {}, stopMsMax: 60_000 },
+  });
+  await supervised.start();
+  renameSync(logFile, `${logFile}.1`);
+  reopenLogFiles();
+  await supervised.stop();
+  assert.match(readFileSync(logFile, 'utf8'), /last words/);
 });
 
 it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async () => {

@@ -70,6 +70,8 @@ const ENTRY_POINTS = new Set([
   'src/client/job-rows.ts',
   'src/client/block-export.ts',
   'src/common/logging/index.ts',
+  // Every command loads this module, and most of them do not need pino.
+  'src/common/logging/outputs.ts',
   'src/common/rpc/index.ts',
   'src/common/http/index.ts',
   'src/common/metrics/index.ts',

@@ -12,7 +12,7 @@ import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
 import { cliCommand } from '../process-info.ts';
-import { stopped } from '../run.ts';
+import { runAsService, stopped } from '../run.ts';
 import { table } from '../terminal.ts';
 
 const common = <T>(yargs: Argv<T>) =>
@@ -204,6 +204,7 @@ const up = defineCommand(
         field: 'workers',
       });
     }
+    runAsService();
     const ignored = settingVariables().filter((name) => process.env[name]);
     if (ignored.length > 0) {
       terminal.warn(

@@ -8,7 +8,7 @@ import { defineCommand } from '../command.ts';
 import { parseDepths, parseThreads } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { stopped } from '../run.ts';
+import { runAsService, stopped } from '../run.ts';
 
 const SECTIONS = [
   'data',
@@ -79,6 +79,7 @@ export const dev = defineCommand(
     });
     const depths = depthsOf(argv.depths);
     if (argv['print-config'] === true) return await printConfig('dev', config, terminal);
+    runAsService();
     const url = argv['database-url'];
     if (url === undefined && config.get('database.url') !== '') {
       terminal.warn(

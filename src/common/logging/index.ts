@@ -7,7 +7,7 @@
 import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
 import pino, { type Logger, type LoggerOptions } from 'pino';
-import { LineWriter } from './line-writer.ts';
+import { LogFile, reportOutputProblemsTo, standardWriter } from './outputs.ts';
 
 export type { Logger };
 
@@ -84,7 +84,14 @@ function messageWithFields({
   return [msg, ...Object.entries(fields).map(([name, value]) => `${name}=${text(value)}`)].join(' ');
 }
 
+/** Creates the logger of this process, which also reports dropped output. Throws if its file cannot be opened. */
 export function createLogger(options: LoggingOptions): Logger {
+  const logger = openLogger(options);
+  reportOutputProblemsTo((message) => logger.warn(message));
+  return logger;
+}
+
+function openLogger(options: LoggingOptions): Logger {
   const config: LoggerOptions = {
     level: options.level,
     base: {},
@@ -93,8 +100,8 @@ export function createLogger(options: LoggingOptions): Logger {
     formatters: { level: (label) => ({ level: label }), log: redactNested },
     serializers: { err: (error: Error) => withoutSecrets(pino.stdSerializers.err(error)) },
   };
-  const fd = options.output === 'stdout' ? 1 : options.output === 'stderr' ? 2 : options.output;
-  const destination = new LineWriter(fd);
+  const { output } = options;
+  const destination = output === 'stdout' || output === 'stderr' ? standardWriter(output) : new LogFile(output);
   if (logFormatOf(options) === 'console') {
     // On a terminal, erase the current line first, because it may hold a progress bar.
     const prefix = isTerminal(options.output) ? '\r\u001b[K' : '';

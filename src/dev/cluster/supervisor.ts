@@ -3,12 +3,13 @@
  * priority.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { copyFile, stat, truncate } from 'node:fs/promises';
 import { getPriority, setPriority } from 'node:os';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
+import { LogFile } from '../../common/logging/outputs.ts';
 import type { ProcessKind } from './plan.ts';
 
 export interface SupervisedProcessOptions {
@@ -16,7 +17,7 @@ export interface SupervisedProcessOptions {
   readonly command: string;
   readonly args: readonly string[];
   readonly env: NodeJS.ProcessEnv;
-  /** File to which standard error is appended. `rotateLog` rotates the file. */
+  /** File to which standard error is appended, and to which the process may also log. `rotateLog` bounds its size. */
   readonly logFile: string;
   readonly logger: Logger;
   /** Callback invoked after every spawn, including the first. */
@@ -44,6 +45,7 @@ export class SupervisedProcess {
   readonly #options: SupervisedProcessOptions;
   readonly #stop = new AbortController();
   #child: ChildProcess | undefined;
+  #log: LogFile | undefined;
   /** The last child terminated by `kill()`, whose exit is expected. */
   #killed: ChildProcess | undefined;
   #exited: Promise<unknown> = Promise.resolve();
@@ -100,6 +102,7 @@ export class SupervisedProcess {
     await Promise.all([this.#running, this.#exited]);
     clearTimeout(again);
     clearTimeout(timer);
+    this.#log?.close();
   }
 
   /** Simulates a crash with SIGKILL. The process is then restarted. */
@@ -138,16 +141,16 @@ export class SupervisedProcess {
 
   #spawn(): { readonly started: Promise<void>; readonly exited: Promise<number | null> } {
     const { command, args, env, logFile } = this.#options;
-    const log = openSync(logFile, 'a', 0o600);
-    try {
-      // Use a separate process group, so that Ctrl-C reaches only the supervisor, which then stops the child.
-      this.#child = spawn(command, [...args], { env, detached: true, stdio: ['ignore', 'pipe', log] });
-    } finally {
-      closeSync(log);
-    }
+    // Standard error goes through this process, because a child cannot reopen it after the file has been renamed.
+    this.#log ??= new LogFile(logFile, 0o600);
+    const log = this.#log;
+    log.reopen();
+    // Use a separate process group, so that Ctrl-C reaches only the supervisor, which then stops the child.
+    this.#child = spawn(command, [...args], { env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     const child = this.#child;
+    child.stderr?.on('data', (bytes: Buffer) => log.write(bytes));
     const exited = new Promise<number | null>((resolve) => {
-      child.once('exit', (code) => resolve(code));
+      child.once('close', (code) => resolve(code));
       child.once('error', () => resolve(null));
     });
     const started = new Promise<void>((resolve) => {

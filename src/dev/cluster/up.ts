@@ -121,7 +121,10 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
       return new SupervisedProcess({
         name: planned.name,
         command: main.command,
-        args: [...main.args, planned.kind, '--config', settingsFile(dir, planned.name), '--json'],
+        args: [
+          ...[...main.args, planned.kind, '--config', settingsFile(dir, planned.name), '--json'],
+          ...['--logging-output', logFile(dir, planned.name)],
+        ],
         env: {
           ...environmentWithoutSettings(),
           ...(planned.kind !== 'worker' && memoryTuning(planned.kind)),
