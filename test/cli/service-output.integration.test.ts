@@ -70,7 +70,7 @@ describe('a service on a terminal', { skip: !hasScript && 'needs script from uti
     process.kill(pid, 'SIGUSR2');
     await waitFor('printed');
     terminal.stdin.write('\u0011');
-    await until(() => /dropped \d+ lines/.test(screen()));
+    await until(() => /dropped [\d,]+ lines/.test(screen()));
     const flags = () => /flags:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/fdinfo/1`, 'utf8'))?.[1] ?? '';
     await until(() => (Number.parseInt(flags(), 8) & 0o4000) === 0, 'O_NONBLOCK is off');
   });
