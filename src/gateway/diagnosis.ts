@@ -82,7 +82,7 @@ export function databaseProblem(
     code: 'database_unavailable',
     severity: 'error',
     summary: `The database is ${code === 'database_unavailable' ? 'unavailable' : 'unusable'}`,
-    detail: `${sentence(message)}${outage ? ` No task has been accepted since ${timeText(outage.sinceMs)}.` : ''}`,
+    detail: `${sentence(message)}${outage ? ` The gateway has been unable to accept tasks since ${timeText(outage.sinceMs)}.` : ''}`,
     remedy:
       code === 'database_unavailable'
         ? "Correct what the error names. If it names no cause, check that PostgreSQL runs as a primary, and its load, its disk and the gateway's connection to it. The services reconnect by themselves."

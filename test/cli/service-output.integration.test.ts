@@ -75,8 +75,8 @@ describe('a service on a terminal', { skip: !hasScript && 'needs script from uti
     await until(() => (Number.parseInt(flags(), 8) & 0o4000) === 0, 'O_NONBLOCK is off');
   });
 
-  test('exits on SIGTERM after Ctrl-S', async (t) => {
-    const { terminal, pid, waitFor, read } = await start(t, 'stderr');
+  test('exits on SIGTERM after Ctrl-S, also if the path of its log names the terminal', async (t) => {
+    const { terminal, pid, waitFor, read } = await start(t, '/dev/stdout');
     terminal.stdin.write('\u0013');
     process.kill(pid, 'SIGUSR2');
     await waitFor('printed');

@@ -5,7 +5,7 @@
  * Writes are synchronous as long as the destination takes them, so that no line is left in a buffer if the process
  * crashes. Pino's own destination would instead block the process after a `fatal` record until the write succeeds.
  */
-import { closeSync, fstatSync, mkdirSync, openSync, type Stats, statSync, writeSync } from 'node:fs';
+import { closeSync, constants, fstatSync, mkdirSync, openSync, type Stats, statSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { messageOf, plural, systemCodeOf } from '../core/index.ts';
@@ -114,6 +114,9 @@ function countLines(bytes: Buffer): number {
 
 const fileIdOf = ({ dev, ino }: Stats): string => `${dev}:${ino}`;
 
+/** The path can also name a terminal or a pipe, such as /dev/stdout. */
+const APPEND = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NONBLOCK | constants.O_NOCTTY;
+
 const logFiles = new Set<LogFile>();
 
 /** A file to which lines are appended. If the file is renamed and another takes its path, later lines go to the new one. */
@@ -127,7 +130,7 @@ export class LogFile {
   constructor(path: string, mode = 0o666) {
     mkdirSync(dirname(path), { recursive: true });
     this.#path = path;
-    this.#fd = openSync(path, 'a', mode);
+    this.#fd = openSync(path, APPEND, mode);
     this.#fileId = fileIdOf(fstatSync(this.#fd));
     this.#writer = new LineWriter(path, (bytes) => writeSync(this.#fd, bytes));
     logFiles.add(this);
@@ -159,7 +162,7 @@ export class LogFile {
 
   #open(): void {
     const previous = this.#fd;
-    this.#fd = openSync(this.#path, 'a', fstatSync(previous).mode & 0o777);
+    this.#fd = openSync(this.#path, APPEND, fstatSync(previous).mode & 0o777);
     this.#fileId = fileIdOf(fstatSync(this.#fd));
     closeSync(previous);
   }
