@@ -34,7 +34,7 @@ export const problem = Type.Object(
         'gpu_stopped',
         'network_saturated',
       ],
-      { description: 'kind of problem; only the SDK reports gateway_unavailable' },
+      { description: 'kind of problem' },
     ),
     severity: Type.Enum(['error', 'warning', 'note'], {
       description: 'with an error, the network cannot prove or cannot be reached; a note reports a past event',

@@ -1,16 +1,21 @@
 /** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` keeps in its data directory. */
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   AbortScope,
   type DirLock,
+  describeExit,
   diskFailure,
   type ErrorCode,
+  formatSecond,
   lockDir,
   lockHolder,
+  lockRefreshedAt,
   makePrivateDirectory,
   replaceFile,
+  type ServiceExit,
+  serviceExitOf,
   shellWord,
   tryReadFile,
   type WorkerAdvice,
@@ -29,7 +34,8 @@ const RESPONSE_MS_MAX = 5_000;
 type Run =
   | { readonly phase: 'starting'; readonly step: string }
   | { readonly phase: 'running'; readonly worker_id: string; readonly url: string }
-  | { readonly phase: 'failed'; readonly at: string; readonly code: ErrorCode; readonly message: string };
+  | { readonly phase: 'stopped'; readonly at: string }
+  | ({ readonly phase: 'failed' } & ServiceExit);
 
 /** Returns whether `zkraft worker` has run with this data directory. */
 export const isWorkerDirectory = (dataDir: string): boolean =>
@@ -39,7 +45,7 @@ export const isWorkerDirectory = (dataDir: string): boolean =>
 export class RunRecord {
   readonly #path: string;
   readonly #lock: DirLock;
-  #isStarting = true;
+  #phase: Run['phase'] = 'starting';
   #written = Promise.resolve();
 
   /** Rejects with `already_running` if another worker keeps the record, or with `config_invalid` if it is not writable. */
@@ -70,7 +76,7 @@ export class RunRecord {
 
   /** Has no effect once the worker serves HTTP, because `zkraft status` then asks the worker. */
   async setStep(step: string): Promise<void> {
-    if (this.#isStarting) await this.#write({ phase: 'starting', step });
+    if (this.#phase === 'starting') await this.#write({ phase: 'starting', step });
   }
 
   setRunning(workerId: string, httpUrl: string): Promise<void> {
@@ -78,18 +84,27 @@ export class RunRecord {
     return this.#write({ phase: 'running', worker_id: workerId, url });
   }
 
-  setFailed({ code, message }: { readonly code: ErrorCode; readonly message: string }): Promise<void> {
-    return this.#write({ phase: 'failed', at: new Date().toISOString(), code, message });
+  setFailed(error: ZkraftError): Promise<void> {
+    const run: Run = { phase: 'failed', ...serviceExitOf(error, new Date()) };
+    try {
+      // After an uncaught exception, the process exits before an asynchronous write could finish.
+      writeFileSync(this.#path, `${JSON.stringify(run)}\n`);
+    } catch {
+      // The write below tries again.
+    }
+    return this.#write(run);
   }
 
+  /** Records a clean stop, unless the worker has failed. A record that stays in an earlier phase means a kill. */
   async close(): Promise<void> {
+    if (this.#phase !== 'failed') void this.#write({ phase: 'stopped', at: new Date().toISOString() });
     await this.#written;
     this.#lock.release();
   }
 
   /** Never rejects. If the disk is full, removes the record, which would otherwise describe an earlier phase. */
   #write(run: Run): Promise<void> {
-    this.#isStarting = run.phase === 'starting';
+    this.#phase = run.phase;
     this.#written = this.#written
       .then(() => replaceFile(this.#path, `${JSON.stringify(run)}\n`))
       .catch(() => rm(this.#path).catch(() => {}));
@@ -98,14 +113,16 @@ export class RunRecord {
 }
 
 /** What is known about a worker that does not respond over HTTP. */
-type LocalCondition = WorkerAdvice & { readonly state: 'starting' | 'stopped' | 'unknown' };
+type LocalCondition = WorkerAdvice & { readonly state: 'starting' | 'stopped' | 'dead' | 'unknown' };
 
 /** Returns the state of the worker that last started in `dataDir`. Rejects only if `signal` is aborted. */
 export async function readLocalWorker(dataDir: string, signal: AbortSignal): Promise<WorkerHealth | LocalCondition> {
   const run = readRun(dataDir);
-  if (run?.phase === 'starting' && (await lockHolder(join(dataDir, 'worker'), LOCK_FILE)) !== undefined)
-    return { state: 'starting', ...workerAdvice(`The worker is ${run.step}.`) };
-  if (run?.phase !== 'running') return describeStopped(dataDir, run);
+  if (run?.phase !== 'starting' && run?.phase !== 'running') return describeEnd(dataDir, run);
+  // Read the record again, because the worker may have stopped cleanly in the meantime.
+  if ((await lockHolder(join(dataDir, 'worker'), LOCK_FILE)) === undefined)
+    return describeEnd(dataDir, readRun(dataDir));
+  if (run.phase === 'starting') return { state: 'starting', ...workerAdvice(`The worker is ${run.step}.`) };
   const timeout = new AbortScope(signal, RESPONSE_MS_MAX);
   try {
     const response = await fetch(`${run.url}/health`, { signal: timeout.signal });
@@ -117,7 +134,13 @@ export async function readLocalWorker(dataDir: string, signal: AbortSignal): Pro
   } finally {
     timeout.release();
   }
-  if (!timeout.isTimedOut) return describeStopped(dataDir, run);
+  if (!timeout.isTimedOut) {
+    const reason = `The worker in ${dataDir} runs, but does not respond at ${run.url}.`;
+    return {
+      state: 'unknown',
+      ...workerAdvice(reason, 'It may be shutting down. If it runs in a container, run this command there.'),
+    };
+  }
   const reason = `The worker in ${dataDir} did not respond within ${RESPONSE_MS_MAX / 1_000} s.`;
   return {
     state: 'unknown',
@@ -133,15 +156,27 @@ function readRun(dataDir: string): Run | undefined {
   }
 }
 
-function describeStopped(dataDir: string, run: Run | undefined): LocalCondition {
+function describeEnd(dataDir: string, run: Run | undefined): LocalCondition {
   const state = 'stopped';
+  const worker = `The worker in ${dataDir}`;
   const start = `zkraft worker --data-dir ${shellWord(dataDir)}`;
   const restart = 'start its service, or run this command with your usual options:';
-  if (run?.phase !== 'failed') {
-    const ending = run?.phase === 'starting' ? `was interrupted or killed while it was ${run.step}` : 'is not running';
-    return { state, ...workerAdvice(`The worker in ${dataDir} ${ending}.`, `Read its log. Then ${restart}`, start) };
+  if (run === undefined)
+    return { state, ...workerAdvice(`${worker} is not running.`, `Read its log. Then ${restart}`, start) };
+  if (run.phase === 'stopped')
+    return {
+      state,
+      ...workerAdvice(`${worker} was shut down at ${formatSecond(run.at)}.`, `To use it again, ${restart}`, start),
+    };
+  if (run.phase !== 'failed') {
+    const aliveAt = lockRefreshedAt(join(dataDir, 'worker'), LOCK_FILE);
+    const when = aliveAt === undefined ? '' : ` at about ${formatSecond(aliveAt.toISOString())}`;
+    const step = run.phase === 'starting' ? `, while it was ${run.step}` : '';
+    const reason = `${worker} ended without shutting down${when}${step}. It was killed, or its host went down.`;
+    const remedy = `Look for a lack of memory in its log and in the kernel's (dmesg). Then ${restart}`;
+    return { state: 'dead', ...workerAdvice(reason, remedy, start) };
   }
-  const reason = `The worker in ${dataDir} stopped at ${run.at}: ${run.message}`;
+  const reason = describeExit(worker, run);
   if (!JOIN_AGAIN.includes(run.code))
     return { state, ...workerAdvice(reason, `When the cause is corrected, ${restart}`, start) };
   const remedy =

@@ -43,6 +43,8 @@ export interface GatewayAddress {
   readonly ca?: string | undefined;
   /** Whether the gateway was found through the directory of a local network. */
   readonly isLocal: boolean;
+  /** That directory. */
+  readonly dir?: string | undefined;
 }
 
 /** Adds `--dir`, for a command that uses the database or a coordinator directly. */
@@ -69,14 +71,15 @@ export function findGateway(argv: NetworkArgs): GatewayAddress {
   const ownKey = process.env.ZKRAFT_API_KEY || undefined;
   const login = ownKey && !urls.some((url) => /^https:/i.test(url)) ? undefined : readLogin();
   const others = urls.filter((url) => !login?.urls.some((saved) => isSameUrl(saved, url)));
-  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, isLocal };
+  const origin = { isLocal, ...(isLocal && { dir: found.dir }) };
+  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, ...origin };
   // Such a list would work only until the first failover.
   if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
     const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL`;
     const remedy = 'remove it, or run zkraft login with the whole list';
     throw usageError(message, 'url', remedy);
   }
-  return { urls, apiKey: ownKey, isLocal };
+  return { urls, apiKey: ownKey, ...origin };
 }
 
 /** Returns the URLs of the gateways, or the local network to which the gateway belongs. */
@@ -122,12 +125,18 @@ export async function findWorker(
     );
   }
   if (found === undefined || (!worker && candidates.some((path) => readLocalNetwork(path)?.running))) return undefined;
-  if (!worker && dir === undefined && (await readLocalWorker(found, signal)).state === 'stopped' && readLogin()) {
+  if (!worker && dir === undefined && (await hasEnded(found, signal)) && readLogin()) {
     process.stderr.write(`The worker in ${found} is not running; see zkraft status --worker\n`);
     return undefined;
   }
   return announce(found, `the worker in ${found} (for a network, give --url)`);
 }
+
+/** Loads the functions that inspect and control the processes of a local cluster. */
+export const clusterControl = () => import('../dev/cluster/control.ts');
+
+const hasEnded = async (dataDir: string, signal: AbortSignal): Promise<boolean> =>
+  ['stopped', 'dead'].includes((await readLocalWorker(dataDir, signal)).state);
 
 const DATABASE_KEYS = ['url', 'host', 'port', 'database', 'user', 'password'].map(
   (name) => `database.${name}` as SettingKey,
@@ -171,17 +180,22 @@ export function findLocalNetwork(argv: NetworkArgs): LocalNetwork | undefined {
 
 /**
  * Returns the settings for a command that calls a coordinator's Raft port: the user's own, or those of the local
- * network, whose address is 127.0.0.1 and `coordinator.raft.raft_port`. Throws `network_not_found` if that network is
- * stopped, and `usage` if it is a dev network.
+ * network, with the Raft addresses of its coordinators. Throws `network_not_found` if that network is stopped, and
+ * `usage` if it is a dev network.
  */
-export function directSettings(argv: NetworkArgs): Config {
+export function directSettings(argv: NetworkArgs): { readonly config: Config; readonly addresses?: readonly string[] } {
   const local = findLocalNetwork(argv);
   if (local?.kind === 'dev') {
     throw usageError(
       'zkraft dev has one coordinator and no Raft port; see its state with zkraft status, or start several coordinators with zkraft cluster up',
     );
   }
-  return local === undefined ? settingsOf(argv) : localSettings(argv, local, addressesOf(local).databaseUrl);
+  if (local === undefined) return { config: settingsOf(argv) };
+  const config = localSettings(argv, local, addressesOf(local).databaseUrl);
+  return {
+    config,
+    addresses: coordinatorSettings(local).map((one) => `127.0.0.1:${one.get('coordinator.raft.raft_port')}`),
+  };
 }
 
 /**
@@ -229,7 +243,7 @@ const RAFT_KEYS = [
 
 /** Returns the settings of a local network. They override the environment, which may describe another network. */
 function localSettings(argv: NetworkArgs, local: LocalNetwork, databaseUrl: string | undefined): Config {
-  const coordinator = coordinatorSettings(local);
+  const [coordinator] = coordinatorSettings(local);
   const settings = {
     'database.url': databaseUrl,
     'encryption.key': tryReadFile(encryptionKeyFile(local.dir)) ?? '',

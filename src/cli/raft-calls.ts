@@ -27,6 +27,26 @@ const QUERY_TIMEOUT_MS = 10_000;
 /** Timeout for membership and leadership changes. The timeout must exceed the duration of a leadership transfer. */
 const CHANGE_TIMEOUT_MS = 30_000;
 const HOPS_MAX = 3;
+/** Time for which `chooseNode` waits for a node before it prefers a later one. */
+const PROBE_TIMEOUT_MS = 3_000;
+
+export const isQuery = (method: RaftMethod): boolean => QUERIES.includes(method);
+
+/**
+ * Returns the first address whose node knows a leader. Without one, returns the first whose node responds, or else the
+ * first of all, so that the caller's request fails with that node's error.
+ */
+export async function chooseNode(addresses: readonly string[], security: RaftTarget['security']): Promise<string> {
+  const [first = ''] = addresses;
+  if (addresses.length === 1) return first;
+  let responsive: string | undefined;
+  for (const address of addresses) {
+    const status = await callRaft({ address, security }, 'status', {}, PROBE_TIMEOUT_MS).catch(() => undefined);
+    if (status?.leader) return address;
+    if (status !== undefined) responsive ??= address;
+  }
+  return responsive ?? first;
+}
 
 /**
  * Performs one admin call, following redirects to the leader. Throws if the address is malformed, the connection fails,
@@ -36,8 +56,8 @@ export async function callRaft<Method extends RaftMethod>(
   target: RaftTarget,
   method: Method,
   request: RaftRequest<Method>,
+  deadlineMs = isQuery(method) ? QUERY_TIMEOUT_MS : CHANGE_TIMEOUT_MS,
 ): Promise<RaftResponse<Method>> {
-  const deadlineMs = QUERIES.includes(method) ? QUERY_TIMEOUT_MS : CHANGE_TIMEOUT_MS;
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
     const channel = operatorChannel(address, target.security);

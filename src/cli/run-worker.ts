@@ -42,7 +42,10 @@ export async function runWorker(
   stepLogger.info({ version: VERSION, data_dir: dataDir }, 'the worker is starting');
   const opened = await RunRecord.open(dataDir, signal).catch((thrown) => ZkraftError.from(thrown));
   const record = opened instanceof RunRecord ? opened : undefined;
-  if (record !== undefined) services.addClosable('record', () => record.close());
+  if (record !== undefined) {
+    services.addClosable('record', () => record.close());
+    services.setFailureRecorder((error) => record.setFailed(error));
+  }
   const launch = await import('../launch/worker.ts');
   if (opened instanceof ZkraftError) {
     // A joined worker needs the directory for its identity, so it would get the same error after its test proof.
@@ -65,9 +68,8 @@ export async function runWorker(
     if (isNews) show(newsLines(health, new Date()));
     line?.show(statusLineParts(health));
   };
-  const recordAndThrow = async (thrown: unknown): Promise<never> => {
+  const endSteps = (thrown: unknown): never => {
     steps.end();
-    if (!signal.aborted) await record?.setFailed(ZkraftError.from(thrown));
     throw thrown;
   };
 
@@ -90,8 +92,8 @@ export async function runWorker(
       show(closingLines(service.health()));
     });
     await record?.setRunning(service.health().worker_id, service.addresses.http ?? '');
-    return { ...service, done: service.done.catch(recordAndThrow) };
+    return { ...service, done: service.done.catch(endSteps) };
   } catch (thrown) {
-    return await recordAndThrow(thrown);
+    return endSteps(thrown);
   }
 }

@@ -165,14 +165,15 @@ function exitOnceWritten(): void {
   else process.exit();
 }
 
-/** Prints an error and returns its exit code. */
-export function report(terminal: Terminal, error: ZkraftError): number {
+/** Prints an error and returns its exit code. `withStack` is false if a log already has the stack trace. */
+export function report(terminal: Terminal, error: ZkraftError, { withStack = true } = {}): number {
   terminal.stopProgress();
   // Use one line, because the command may be one that prints JSON lines.
   if (terminal.json) terminal.event({ success: false, error: error.toJSON() }, []);
   else terminal.note(`zkraft: ${error.message} [${error.code}]`);
   // An internal error indicates a bug, so print the stack trace of its cause.
-  if (error.code === 'internal' && error.cause instanceof Error) process.stderr.write(`${error.cause.stack}\n`);
+  if (withStack && error.code === 'internal' && error.cause instanceof Error)
+    process.stderr.write(`${error.cause.stack}\n`);
   return error.row.exit;
 }
 

@@ -3,11 +3,11 @@
  * termination signal arrives or the service stops by itself. The command then closes the service's resources.
  */
 import type { Argv, CommandModule } from 'yargs';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import type { Logger } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 import type { ServiceCommand } from '../launch/check-settings.ts';
 import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
-import { defineCommand } from './command.ts';
+import { defineService } from './exit-log.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
 import { runAsService, stopped } from './run.ts';
 import { Terminal } from './terminal.ts';
@@ -41,7 +41,7 @@ export function serviceCommand(definition: {
     terminal: Terminal,
   ) => Promise<RunningService>;
 }): CommandModule {
-  return defineCommand(
+  return defineService(
     definition.name,
     definition.describe,
     (yargs) => {
@@ -54,22 +54,26 @@ export function serviceCommand(definition: {
         describe: 'Print a JSON line when the service is ready and when it has stopped',
       });
     },
-    async (argv, { terminal, signal }) => {
+    async (argv, { terminal, signal, log }) => {
       const config = settingsOf({ ...argv, ...(await definition.settingsFrom?.(argv)) });
       if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
       runAsService();
-      const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
+      const { logFormatOf } = await import('../common/logging/index.ts');
       const logging = {
         level: config.get('logging.level'),
         format: config.get('logging.format'),
         output: config.get('logging.output'),
       };
-      const logger = createLogger(logging);
+      const logger = log.open(logging);
       // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
       const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
       const events = hasJsonLogs ? new Terminal(true) : terminal;
       const { ServiceStack } = await import('../launch/lifecycle.ts');
       const services = new ServiceStack(logger);
+      log.onFailure((error) => {
+        // A signal that interrupts the start is an ordinary stop.
+        if (!signal.aborted) services.recordFailure(error);
+      });
       try {
         const service = services.add(await definition.start(config, services, logger, signal, events));
         const fields = { service: service.name, ...service.addresses };
@@ -80,10 +84,7 @@ export function serviceCommand(definition: {
         );
         await Promise.race([stopped(signal), service.done ?? stopped(signal)]);
       } catch (thrown) {
-        if (!hasJsonLogs || argv.json || !logger.isLevelEnabled('fatal')) throw thrown;
-        const error = ZkraftError.from(thrown);
-        logger.fatal({ code: error.code, ...(error.code === 'internal' && { err: error.cause }) }, error.message);
-        return error.row.exit;
+        return log.fail(thrown);
       } finally {
         await services.close();
       }

@@ -1069,7 +1069,7 @@ export interface Health {
 }
 
 export interface Problem {
-  /** Kind of problem; only the SDK reports gateway_unavailable. */
+  /** Kind of problem. */
   code:
     | 'gateway_unavailable'
     | 'database_unavailable'

@@ -51,10 +51,9 @@ export interface Coordinator {
   status(): CoordinatorStatus;
   /**
    * Tries to transfer leadership if this node is the leader, then stops the coordinator. Accepted proofs are already
-   * durable in the Raft log. It is safe to call this method more than once. The diagnosis shows `fatalError` as the
-   * reason why this coordinator has stopped.
+   * durable in the Raft log. It is safe to call this method more than once.
    */
-  close(fatalError?: Error): Promise<void>;
+  close(): Promise<void>;
 }
 
 const TOKEN_CHARS_MIN = 16;
@@ -132,8 +131,6 @@ class CoordinatorNode implements Coordinator {
   /** Promise that resolves when the `Leader` instances from this node's earlier periods of leadership have stopped. */
   #deposing: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
-  #report: (() => Promise<void>) | undefined;
-  #fatalError: Error | undefined;
 
   constructor(options: CoordinatorOptions) {
     this.#options = withDefaults(options);
@@ -177,14 +174,14 @@ class CoordinatorNode implements Coordinator {
     // Wait for leadership only in a single-node cluster, where the node elects itself immediately. A member of a larger
     // cluster may never be elected.
     if (replica.status().peers === 1) await this.#waitUntilLeading(replica);
-    this.#report = () => this.#storeReport(replica, clientAddress);
-    void this.#keepReporting(this.#report);
+    void this.#keepReporting(replica, clientAddress);
     logger.info({ grpc_port: this.grpcPort, http_port: this.#httpPort, id }, 'coordinator started');
   }
 
-  async #keepReporting(report: () => Promise<void>): Promise<void> {
-    while (!this.#isClosed) {
-      await report();
+  async #keepReporting(replica: Replica, address: string): Promise<void> {
+    // A report would erase the error with which this coordinator is exiting.
+    while (!this.#isClosed && replica.status().state !== 'Shutdown') {
+      await this.#storeReport(replica, address);
       await sleep(REPORT_INTERVAL_MS, undefined, { ref: false });
     }
   }
@@ -200,9 +197,9 @@ class CoordinatorNode implements Coordinator {
     const { nodeId: name, clusterId, leaderId: leader, isFull: isDiskFull } = replica.status();
     const preparations = this.#leader?.status.preparations();
     const state = { isLeader: replica.isLeader, leader, isDiskFull, lacksMasterKey, preparations };
-    const errors = { error: this.#leader?.databaseError?.message, fatalError: this.#fatalError?.message };
+    const error = this.#leader?.databaseError?.message;
     await store.leaderStatus
-      .report({ role: 'coordinator', name, address, peers, certificates, ...state, ...errors }, clusterId)
+      .report({ role: 'coordinator', name, address, peers, certificates, ...state, error }, clusterId)
       .catch((error: unknown) => this.#logger.debug({ err: error }, 'could not store the report; will retry'));
   }
 
@@ -246,14 +243,12 @@ class CoordinatorNode implements Coordinator {
     };
   }
 
-  close(fatalError?: Error): Promise<void> {
-    this.#fatalError ??= fatalError;
+  close(): Promise<void> {
     this.#closing ??= this.#shutDown();
     return this.#closing;
   }
 
   async #shutDown(): Promise<void> {
-    if (this.#fatalError) await Promise.race([this.#report?.(), sleep(REPORT_INTERVAL_MS, undefined, { ref: false })]);
     // Transfer leadership while the gRPC server is still up, so that workers are redirected to the new leader.
     await this.#log?.handOver();
     this.#isClosed = true;

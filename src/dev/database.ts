@@ -54,7 +54,11 @@ export async function startLocalDatabase(
   const server = await startPrivatePostgres({ dir: postgresDir(dir), restart: true, ...options });
   const message = `the private PostgreSQL server in ${dir} keeps exiting`;
   const remedy = 'see postgres/postgres.log there';
-  return { kind, ...server, exited: server.exited.then(() => new ZkraftError('postgres_failed', message, { remedy })) };
+  return {
+    kind,
+    ...server,
+    exited: server.exited.then((reason) => new ZkraftError('postgres_failed', `${message}: ${reason}`, { remedy })),
+  };
 }
 
 /** The URL is not saved, so that the files of a cloned project cannot direct private inputs to another machine. */

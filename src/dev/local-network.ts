@@ -44,10 +44,12 @@ export const privatePaths = (dir: string): string[] => [
   ...Object.values(RECORD_FILES).map((name) => join(dir, name)),
 ];
 
-/** Reads the settings of the first coordinator: its Raft directory, port and certificates. */
-export function coordinatorSettings({ kind, dir }: LocalNetwork): Config {
-  if (kind === 'cluster') return loadConfig({ file: settingsFile(dir, 'coordinator-1') });
-  return loadConfig({ flags: { 'coordinator-raft-raft-dir': devRaftDir(dir) } });
+/** Reads the settings of each coordinator, in order: its Raft directory, port and certificates. */
+export function coordinatorSettings({ kind, dir }: LocalNetwork): [Config, ...Config[]] {
+  if (kind === 'dev') return [loadConfig({ flags: { 'coordinator-raft-raft-dir': devRaftDir(dir) } })];
+  const first = loadConfig({ file: settingsFile(dir, 'coordinator-1') });
+  const others = first.get('coordinator.raft.peers').slice(1);
+  return [first, ...others.map(({ id }) => loadConfig({ file: settingsFile(dir, id) }))];
 }
 
 /**

@@ -5,7 +5,17 @@
 
 import type { problem } from '../api/service.ts';
 import type { Static } from '../api/typebox.ts';
-import { ERROR_TABLE, formatMs, isErrorCode, isInvitationName, plural, type ZkraftError } from '../common/index.ts';
+import {
+  describeExit,
+  ERROR_TABLE,
+  formatMs,
+  isErrorCode,
+  isInvitationName,
+  LOCAL_RESTART,
+  plural,
+  shellWord,
+  type ZkraftError,
+} from '../common/index.ts';
 import { merkleCircuitId, sparseCircuitId } from '../prover/internal.ts';
 import type {
   BlockingSession,
@@ -30,6 +40,8 @@ export interface GatewayFacts {
   readonly allowsSingleParty: boolean;
   readonly keyProvider: Omit<KeyProvider, 'provide'> | undefined;
   readonly keyError: ZkraftError | undefined;
+  /** The directory of the `zkraft cluster up` that runs the network, if one does. */
+  readonly clusterDir?: string | undefined;
   readonly outage?: SubmissionOutage | undefined;
 }
 
@@ -52,12 +64,16 @@ const UNREPORTED_MS = 20_000;
 /** Time in which the first leader of a cluster promotes the learners that respond to it. */
 const FORMATION_MS = 20_000;
 const NAMES_MAX = 5;
+/** Time for which a gateway's exit is shown. The gateway that replaces it can have another name. */
+const GATEWAY_EXIT_MS = 600_000;
 
 const RESTART = {
   remedy:
     'On a host from zkraft cluster init, run this command as root, or with --user if a normal user started the host.',
   command: 'systemctl restart zkraft-coordinator',
 };
+
+const REMOVE_FIRST = 'If it has lost its Raft directory, also run zkraft admin raft remove-peer NAME.';
 
 /** While commits wait for a standby, coordinators cannot store their reports, and would otherwise seem to have stopped. */
 const STANDBY_PROBLEM: Problem = {
@@ -145,7 +161,7 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     // A missing master key has its own problem.
     gateway.outage && !gateway.outage.error.code.startsWith('encryption_key') && outageProblem(gateway.outage),
     disk,
-    !facts.hasLeader && (facts.awaitsStandby ? STANDBY_PROBLEM : leaderProblem(facts, live, isFull)),
+    !facts.hasLeader && (facts.awaitsStandby ? STANDBY_PROBLEM : leaderProblem(facts, live, isFull, gateway)),
     facts.hasLeader && !isFull && workerProblem(facts, live),
     masterKeyProblem(live, gateway),
   ];
@@ -154,7 +170,8 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
     ...causes,
     ...(hasCause ? [] : progressProblems(status?.symptoms ?? {})),
     !gateway.outage && submissionProblem(live),
-    ...(status ? memberProblems(status, facts.services) : []),
+    ...(status ? memberProblems(status, facts.services, gateway) : []),
+    gatewayExitProblem(facts.services, gateway),
     facts.capacity.length > 0 && backendProblem(status, 'test_failed'),
     backendProblem(status, 'gpu_stopped'),
     exclusionProblem(status?.workers ?? []),
@@ -209,7 +226,7 @@ function diskProblem({ status, hasLeader }: HealthFacts, live: readonly ServiceF
 }
 
 /** Describes the coordinators that a working leader cannot rely on. */
-function memberProblems(status: PublishedStatus, services: readonly ServiceFacts[]): Problem[] {
+function memberProblems(status: PublishedStatus, services: readonly ServiceFacts[], gateway: GatewayFacts): Problem[] {
   const members = status.members.toSorted((a, b) => a.name.localeCompare(b.name));
   const tolerance = toleranceText(describeMembers(status, services).tolerated);
   const problems: Problem[] = [];
@@ -217,20 +234,21 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
   if (lost.length > 0) {
     const names = listOf(lost.map(({ name }) => name));
     const link = lost.find((member) => member.link_problem)?.link_problem;
-    const cause =
-      fatalErrorText(
-        lost.map(({ name }) => name),
-        services,
-      ) || (link ? `${sentence(link)} ` : '');
+    const exited = exitedOf(
+      lost.map(({ name }) => name),
+      services,
+    );
+    const cause = exitText(exited) || (link ? `${sentence(link)} ` : '');
     const areRunning = lost.every(({ name }) => reportOf(name, liveOf(services)));
     problems.push({
       code: 'coordinator_unreachable',
       severity: 'warning',
       summary: 'A coordinator is unreachable',
       detail: `The leader cannot reach ${names}. ${cause}${tolerance}`,
-      ...(areRunning
+      ...(areRunning && exited.length === 0
         ? { remedy: `Check the Raft port and the log of ${names}, which reported to the database a moment ago.` }
-        : { ...RESTART, remedy: `Start ${names}, or if it runs, read its log. ${RESTART.remedy}` }),
+        : (replacementOf(exited, gateway) ??
+          startAdvice(exited, `Start ${names}, or if it runs, read its log. ${REMOVE_FIRST}`, gateway))),
     });
   }
   const listed = new Set(members.flatMap(({ name }) => reportOf(name, liveOf(services))?.peers ?? []));
@@ -243,7 +261,7 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
       code: 'coordinator_not_voter',
       severity: 'warning',
       summary: 'A configured coordinator is not a voter',
-      detail: `The voters do not include ${listOf([...listed].sort())}, which coordinator.raft.peers lists. ${tolerance}`,
+      detail: `The voters do not include ${listOf([...listed].sort())}, which coordinator.raft.peers lists. ${exitText(exitedOf([...listed], services))}${tolerance}`,
       remedy: `Start that coordinator and open its Raft port; the log of the leader, ${status.leader}, says why it cannot join. If you have removed it on purpose, take it out of the other coordinators' settings, and restart them.`,
     });
   }
@@ -267,6 +285,7 @@ function leaderProblem(
   { status, services }: HealthFacts,
   live: readonly ServiceFacts[],
   isFull: boolean,
+  gateway: GatewayFacts,
 ): Problem | undefined {
   const base = { code: 'no_majority', severity: 'error', summary: 'The coordinators have no majority' } as const;
   const voters = status?.members.flatMap(({ name, role }) => (role === 'voter' ? name : [])).sort() ?? [];
@@ -287,22 +306,115 @@ function leaderProblem(
       remedy: `Read the log of ${leader}, and check its database settings and its connection to PostgreSQL.${failing ? '' : ' If you stop it, the others elect a new leader.'}`,
     };
   }
+  // Before the first election, the coordinators are known only from their exits.
+  const exited = exitedOf(voters.length === 0 ? services.map(({ name }) => name) : silent, services);
   if (running.length >= majorityOf(voters.length)) {
     return {
       ...base,
-      detail: `${running.length} of ${plural(voters.length, 'coordinator')} can reach the database, but none is leading. Tasks wait.`,
+      detail: `${running.length} of ${plural(voters.length, 'coordinator')} can reach the database, but none is leading. ${exitText(exited)}Tasks wait.`,
       remedy:
         'Check that the coordinators can reach each other on the Raft port. Their logs name a rejected certificate or a stalled disk.',
     };
   }
+  // Only a majority can replace a damaged coordinator, so the others must be started first.
+  const damaged = damagedOf(exited);
+  const mendable = exited.filter((one) => !damaged.includes(one));
+  const startable = silent.filter((voter) => !damaged.some(({ name }) => name === voter));
+  const start = `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(startable)}. If they run, their logs say why they cannot use the database, which may belong to another cluster.`;
   return {
     ...base,
     detail:
       voters.length === 0
-        ? 'No leader has used this database yet. Tasks wait.'
-        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot write to the database. ${fatalErrorText(silent, services)}Tasks wait.`,
-    remedy: `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(silent)}. If they run, their logs say why they cannot use the database, which may belong to another cluster. ${RESTART.remedy}`,
-    command: RESTART.command,
+        ? `No leader has used this database yet. ${exitText(exited)}Tasks wait.`
+        : `${listOf(silent)} (${silent.length} of ${voters.length}) stopped, or cannot write to the database. ${exitText(exited)}Tasks wait.`,
+    ...(recoveryOf(exited, voters.length, gateway) ?? startAdvice(mendable, start, gateway)),
+  };
+}
+
+type Advice = Pick<Problem, 'remedy' | 'command'>;
+type Exited = ServiceFacts & Required<Pick<ServiceFacts, 'exit'>>;
+
+const hasExit = (report: ServiceFacts | undefined): report is Exited => report?.exit !== undefined;
+const exitedOf = (members: readonly string[], services: readonly ServiceFacts[]): Exited[] =>
+  members.map((name) => reportOf(name, services)).filter(hasExit);
+const damagedOf = (exited: readonly Exited[]) => exited.filter(({ exit }) => exit.code === 'log_corrupt');
+
+/** Returns a sentence, followed by a space, for each of the first exits. */
+const exitText = (exited: readonly Exited[]): string =>
+  exited
+    .slice(0, NAMES_MAX)
+    .map((one) => `${describeExit(nameOf(one), one.exit)} `)
+    .join('');
+
+/** Says how to start coordinators. `unexplained` is the advice if no error is known. */
+function startAdvice(exited: readonly Exited[], unexplained: string, { clusterDir }: GatewayFacts): Advice {
+  const correct = 'Correct the cause that the error names.';
+  if (clusterDir !== undefined) {
+    const command = `zkraft cluster status --dir ${shellWord(clusterDir)}`;
+    const remedy =
+      exited.length > 0
+        ? `${correct} ${LOCAL_RESTART}`
+        : `${unexplained} zkraft cluster up restarts a process that exits.`;
+    return { remedy: `${remedy} This command shows the processes and names their logs.`, command };
+  }
+  const remedy =
+    exited.length > 0 ? `${correct} Then start the coordinator, unless its service manager does.` : unexplained;
+  return { ...RESTART, remedy: `${remedy} ${RESTART.remedy}` };
+}
+
+/** Says how to replace a coordinator whose log is damaged or outdated, while the others have a majority. */
+function replacementOf(exited: readonly Exited[], { clusterDir }: GatewayFacts): Advice | undefined {
+  const [damaged] = damagedOf(exited);
+  if (damaged === undefined) return undefined;
+  const remove = `zkraft admin raft remove-peer ${shellWord(damaged.name)}`;
+  const intro = `A restart does not repair the log. Replace ${damaged.name}, which loses no data`;
+  if (clusterDir !== undefined) {
+    const remedy = `${intro}: this command moves its Raft directory aside and removes the old member. It then joins again by itself.`;
+    return { remedy, command: `${moveAside(damaged, clusterDir)} && ${remove} --dir ${shellWord(clusterDir)}` };
+  }
+  return {
+    remedy: `${intro}: stop it, move its Raft directory aside, run this command, and start it. SETTINGS is operator/settings.yaml of zkraft cluster init. In a container of another coordinator, omit --config.`,
+    command: `${remove} --config SETTINGS`,
+  };
+}
+
+/** Says how to go on if so many logs are damaged that the other voters are no majority. */
+function recoveryOf(exited: readonly Exited[], voters: number, { clusterDir }: GatewayFacts): Advice | undefined {
+  const damaged = damagedOf(exited);
+  if (damaged[0] === undefined || voters - damaged.length >= majorityOf(voters)) return undefined;
+  const intro = 'A restart does not repair the log.';
+  if (voters !== 1) return { remedy: `${intro} See "Recover from the loss of a majority" in docs/guides/recover.md.` };
+  const release = 'zkraft admin raft release-database --force-new-cluster';
+  const effect =
+    'Tasks and proofs are kept, but invited workers must join again. To restore a backup of the directory instead, see docs/guides/recover.md.';
+  if (clusterDir !== undefined) {
+    const remedy = `${intro} This command moves the Raft directory aside, and lets the coordinator start with a new one. ${effect}`;
+    return { remedy, command: `${moveAside(damaged[0], clusterDir)} && ${release} --dir ${shellWord(clusterDir)}` };
+  }
+  const remedy = `${intro} Stop the coordinator, move its Raft directory aside, run this command with its settings file, and start it. ${effect}`;
+  return { remedy, command: `${release} --config SETTINGS` };
+}
+
+/** The new name contains the time of the exit, so that it differs from that of an earlier replacement. */
+function moveAside({ name, exit }: Exited, clusterDir: string): string {
+  const dir = `${clusterDir}/${name}/raft`;
+  return `mv ${shellWord(dir)} ${shellWord(`${dir}.${exit.at.slice(0, 19).replaceAll(/[-:]/g, '')}`)}`;
+}
+
+function gatewayExitProblem(services: readonly ServiceFacts[], { nowMs }: GatewayFacts): Problem | undefined {
+  const exited = services
+    .filter(hasExit)
+    .filter(
+      ({ role, ageMs, exit }) =>
+        role === 'gateway' && ageMs >= SILENT_MS.gateway && nowMs - Date.parse(exit.at) < GATEWAY_EXIT_MS,
+    );
+  if (exited.length === 0) return undefined;
+  return {
+    code: 'gateway_unavailable',
+    severity: 'warning',
+    summary: 'A gateway is not running',
+    detail: exitText(exited).trimEnd(),
+    remedy: 'Correct the cause that the error names. Then start the gateway, unless its service manager does.',
   };
 }
 
@@ -695,15 +807,9 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   };
 }
 
-/** Returns a sentence that quotes the fatal error of one of these coordinators, or an empty string if none reported one. */
-function fatalErrorText(members: readonly string[], services: readonly ServiceFacts[]): string {
-  const report = members.map((name) => reportOf(name, services)).find((one) => one?.fatalError);
-  return report ? `The last error of ${report.name} was: ${report.fatalError}. ` : '';
-}
-
 /** Returns the reports of the services that are running. */
 export const liveOf = (services: readonly ServiceFacts[]) =>
-  services.filter(({ role, ageMs, fatalError }) => ageMs < SILENT_MS[role] && fatalError === undefined);
+  services.filter(({ role, ageMs }) => ageMs < SILENT_MS[role]);
 const reportOf = (member: string, services: readonly ServiceFacts[]) =>
   services.find(({ role, name }) => role === 'coordinator' && name === member);
 const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;

@@ -62,6 +62,10 @@ const REGISTRATION_RETENTION_MS = 86_400_000;
 /** Time for which daily totals, the operators' audit rows and revoked or expired API keys are kept: five years. */
 const HISTORY_RETENTION_MS = 1_826 * 86_400_000;
 
+/** Returns the name under which a gateway reports. It has the address, if one is set, so that gateways on one machine and port differ. */
+export const gatewayName = (host: string, port: number): string =>
+  `${isWildcard(host) || host === '127.0.0.1' ? hostname() : host}:${port}`;
+
 /**
  * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `port_in_use` or
  * `config_invalid`.
@@ -161,8 +165,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     validators.start();
     dispatcher?.start();
     const certificates = expiriesOf('tls.cert_file', options.tls?.cert);
-    // Reports are stored by name. Use the address, if one is set, so that gateways on one machine and port have different names.
-    const name = `${isWildcard(host) || host === '127.0.0.1' ? hostname() : host}:${port}`;
+    const name = gatewayName(host, port);
     const clock = new DatabaseClock(() => options.health.time());
     const report = async (): Promise<boolean> => {
       await clock.refresh().catch((error: unknown) => {

@@ -1,6 +1,6 @@
 /** The HTTP gateway. See README.md. */
 export type { KeyLookup } from './authentication.ts';
 export type { KeyProvider } from './circuits/key-provider.ts';
-export { type Gateway, startGateway } from './gateway.ts';
+export { type Gateway, gatewayName, startGateway } from './gateway.ts';
 export { CIRCUIT_LIMITS, checkBind, type GatewayOptions } from './options.ts';
 export { addressMatcher } from './rate-limit.ts';

@@ -38,6 +38,8 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly validate?: typeof validateCircuit;
   /** The source of keys for built-in circuits that have none. Only `zkraft dev` sets this option. */
   readonly keyProvider?: KeyProvider | undefined;
+  /** The directory of the `zkraft cluster up` that runs this gateway, if one does. */
+  readonly clusterDir?: string | undefined;
   readonly trees: TreeStore;
   /** Hasher for stored trees and submitted leaves. The caller must close the hasher. */
   readonly hasher: TreeHasher;

@@ -10,7 +10,14 @@ import { type Logger, VERSION, withTimeout, ZkraftError } from '../common/index.
 import type { BlockingSession, HealthFacts } from '../store/index.ts';
 import { type AccessOptions, addAccessControl } from './access.ts';
 import type { Circuits } from './circuits/cache.ts';
-import { databaseProblem, diagnose, outageProblem, type Problem, type SubmissionOutage } from './diagnosis.ts';
+import {
+  databaseProblem,
+  diagnose,
+  type GatewayFacts,
+  outageProblem,
+  type Problem,
+  type SubmissionOutage,
+} from './diagnosis.ts';
 import type { GatewayOptions } from './options.ts';
 import { sendConsole } from './web.ts';
 
@@ -152,7 +159,7 @@ export class HealthChecks {
   readonly #checkKey: Check<void>;
   readonly #checkCircuits: Check<void>;
   readonly #readFacts: Readonly<Record<'brief' | 'detailed', Check<HealthFacts>>>;
-  readonly #policy: { readonly allowsSingleParty: boolean; readonly keyProvider: GatewayOptions['keyProvider'] };
+  readonly #policy: Pick<GatewayFacts, 'allowsSingleParty' | 'keyProvider' | 'clusterDir'>;
   readonly #logger: Logger;
   /** Resolves to the current outage of submissions, if there is one. */
   readonly checkSubmissions: () => Promise<SubmissionOutage | undefined>;
@@ -161,7 +168,7 @@ export class HealthChecks {
   #failedSubmission: { readonly message: string; readonly atMs: number } | undefined;
 
   constructor(options: GatewayOptions, circuits: Circuits, allowsSingleParty: boolean) {
-    const { health, monitoring, keyProvider } = options;
+    const { health, monitoring, keyProvider, clusterDir } = options;
     this.#logger = options.logger;
     // The embedded database runs one transaction at a time, so whatever blocks a submission also blocks `ping`.
     this.checkSubmissions = health.isEmbedded ? async () => undefined : shared(() => this.#trySubmission(health));
@@ -177,7 +184,7 @@ export class HealthChecks {
     const read = (withDetail: boolean) =>
       cachedCheck(timeoutMs, () => monitoring.healthFacts(withDetail, allowsSingleParty));
     this.#readFacts = { brief: read(false), detailed: read(true) };
-    this.#policy = { allowsSingleParty, keyProvider };
+    this.#policy = { allowsSingleParty, keyProvider, clusterDir };
   }
 
   /** Records that a submission has failed, or without `error`, that it was stored. */

@@ -47,7 +47,7 @@ export async function launchCoordinator(
   const fail = (error: Error): void => {
     // Keep the last error. After a failed write, the first says only that the log has stopped, and the second says why.
     fatalError = error;
-    reject(error);
+    setImmediate(() => reject(fatalError ?? error));
   };
   const coordinator = await startCoordinator({
     ...config.settings,
@@ -61,7 +61,7 @@ export async function launchCoordinator(
     certificates: CERTIFICATE_SETTINGS.flatMap((setting) => expiriesOf(setting, readCertificates(config, setting))),
     onFatal: fail,
     logger: dependencies.logger.child({ service: 'coordinator' }),
-  });
+  }).catch((error: unknown) => Promise.reject(fatalError ?? error));
   const { grpcPort, httpPort } = coordinator;
   return {
     name: 'coordinator',
@@ -70,7 +70,7 @@ export async function launchCoordinator(
       http: `http://${config.get('metrics.host')}:${httpPort}`,
     },
     done,
-    close: () => coordinator.close(fatalError),
+    close: () => coordinator.close(),
   };
 }
 

@@ -11,7 +11,7 @@ import type { RunningService } from './lifecycle.ts';
 import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { readTlsIdentity } from './tls.ts';
 
-export type { KeyProvider } from '../gateway/index.ts';
+export { gatewayName, type KeyProvider } from '../gateway/index.ts';
 
 /** Threads with which a gateway hashes trees. The bound leaves CPUs for requests on a large machine. */
 const HASH_THREADS_MAX = 4;
@@ -21,7 +21,10 @@ export const GATEWAY_FILES: ServiceFiles = { name: 'gateway', files: 64 };
 
 export async function launchGateway(
   config: Config,
-  dependencies: { store: Store; logger: Logger } & Pick<GatewayOptions, 'keyProvider' | 'connectionsMax'>,
+  dependencies: { store: Store; logger: Logger } & Pick<
+    GatewayOptions,
+    'keyProvider' | 'connectionsMax' | 'clusterDir'
+  >,
 ): Promise<RunningService> {
   const connectionsMax = dependencies.connectionsMax ?? fitConnections([GATEWAY_FILES], config, dependencies.logger);
   const tls = readTlsIdentity(config);
@@ -43,6 +46,7 @@ export async function launchGateway(
     workerRequests: dependencies.store.workerRequests,
     artifacts: dependencies.store.artifacts,
     keyProvider: dependencies.keyProvider,
+    clusterDir: dependencies.clusterDir,
     trees: dependencies.store.trees,
     owners: dependencies.store.owners,
     hasher,

@@ -3,7 +3,7 @@
  * logged and the other services are still closed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AbortScope, formatMs, type Logger, withTimeout } from '../common/index.ts';
+import { AbortScope, formatMs, type Logger, withTimeout, type ZkraftError } from '../common/index.ts';
 
 export interface RunningService {
   /** Service name for logs, for example `gateway`. */
@@ -22,12 +22,17 @@ export interface RunningService {
   close(): Promise<void>;
 }
 
+/** The variable through which `zkraft cluster up` tells its gateway the cluster's directory, for use in remedies. */
+export const CLUSTER_DIR_VARIABLE = 'ZKRAFT_LOCAL_CLUSTER';
+
 const CLOSE_MS_MAX = 20_000;
+const RECORD_MS_MAX = 2_000;
 
 export class ServiceStack {
   readonly #services: RunningService[] = [];
   readonly #logger: Logger;
   #closing: Promise<void> | undefined;
+  #recorder: ((error: ZkraftError) => Promise<void>) | undefined;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -41,6 +46,19 @@ export class ServiceStack {
   /** Adds a resource that has no address, such as a connection pool. */
   addClosable(name: string, close: () => Promise<void>, closeMsMax = CLOSE_MS_MAX): void {
     this.#services.push({ name, addresses: {}, close, closeMsMax });
+  }
+
+  /** Sets the function that stores the error with which the process exits, where `zkraft status` finds it. */
+  setFailureRecorder(recorder: (error: ZkraftError) => Promise<void>): void {
+    this.#recorder = recorder;
+  }
+
+  /** Starts to store that error. `close` waits briefly for the write, before it closes anything. */
+  recordFailure(error: ZkraftError): void {
+    const recorded = this.#recorder?.(error).catch((err) => this.#logger.debug({ err }, 'could not store the error'));
+    this.addClosable('failure record', async () => {
+      await Promise.race([recorded, sleep(RECORD_MS_MAX, undefined, { ref: false })]);
+    });
   }
 
   close(): Promise<void> {

@@ -91,7 +91,7 @@ export interface Store {
   /** Operations on the tasks of any owner. */
   readonly control: TaskControl;
   readonly successors: TaskSuccessors;
-  readonly scheduling: SchedulingStore;
+  readonly scheduling: SchedulingStore & Pick<PgSchedulingStore, 'releaseCluster'>;
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;

@@ -250,7 +250,7 @@ class RunningWorker implements Worker {
         isProving: () => this.#tasks.isProving,
         onChange: () => this.#link.announce(),
         onBroken: (error) => {
-          logger.error({ code: error.code }, `returning all tasks and stopping, because ${error.message}`);
+          logger.error({ code: error.code }, 'returning all tasks and stopping, because the backend cannot prove');
           this.#backendError = error;
           void this.close();
         },

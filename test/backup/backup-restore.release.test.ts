@@ -30,6 +30,7 @@ import { inspectDirectory } from '../../src/raft/index.ts';
 import { MISCOUNTED_TASKS } from '../store/task-counts.ts';
 import { start as startCli, startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
+import { until } from '../support/polling.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 
@@ -265,12 +266,13 @@ describe('backup and restore of a network', () => {
     assert.equal(row?.generation, 2);
   });
 
-  it('a new cluster can use an existing database after an operator writes the new cluster ID to the "cluster" table', async () => {
+  it('a new cluster can use an existing database after release-database', async () => {
     rmSync(raftDir, { recursive: true });
     await assert.rejects(start(), /foreign_cluster/);
     await stop('SIGKILL');
-    const { clusterId } = (await inspectDirectory(raftDir)).identity;
-    await query(databaseUrl, `UPDATE cluster SET cluster_id = '${clusterId}', generation = generation + 1, cursor = 0`);
+    // The command refuses until the previous leader's status is out of date.
+    const release = () => zkraft(['admin', 'raft', 'release-database', '--force-new-cluster'], env());
+    await until(async () => (await release()).code === 0);
     await start();
     await verifies(old);
     await verifies(await prove(2));

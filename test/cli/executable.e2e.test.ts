@@ -7,6 +7,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
+import { readLocalWorker } from '../../src/cli/local-worker.ts';
 import { MAIN, succeeded, zkraft } from '../support/cli.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -25,6 +26,40 @@ test('a service writes only JSON to a pipe, including its failure, unless the fo
   assert.ok(readable.stderr.endsWith(`zkraft: ${fatal.msg} [${fatal.code}]\n`), readable.stderr);
   assert.notEqual(piped.code, 0);
   assert.equal(piped.code, readable.code);
+});
+
+test('an error from before the log is open goes to standard error, also with --json', async () => {
+  for (const flags of [
+    ['--server-port', 'x'],
+    ['--logging-output', dir],
+  ]) {
+    const { code, stderr, json } = await zkraft(['gateway', '--json', ...flags]);
+    const entry = JSON.parse(stderr);
+    assert.deepEqual([code, entry.level, entry.code], [2, 'fatal', 'config_invalid']);
+    assert.equal((json().error as { message: string }).message, entry.msg);
+  }
+});
+
+test("an unhandled rejection is once in a worker's log file, and zkraft status gives its time but not its text", async () => {
+  const [data, file, preload] = ['crash', 'crash.log', 'crash.cjs'].map((name) => join(dir, name)) as [
+    string,
+    string,
+    string,
+  ];
+  const record = JSON.stringify(join(data, 'worker/run.json'));
+  writeFileSync(
+    preload,
+    `setInterval(() => require('fs').existsSync(${record}) && Promise.reject(new Error('a defect')), 5).unref();`,
+  );
+  const args = ['worker', '--data-dir', data, '--metrics-port', '0', '--logging-output', file];
+  const { code, stderr } = await zkraft(args, { NODE_OPTIONS: `--require ${preload}` });
+  const entries = readFileSync(file, 'utf8')
+    .split('\n')
+    .filter((line) => line.includes('a defect'));
+  assert.deepEqual([code, entries.map((line) => JSON.parse(line).level)], [1, ['fatal']], stderr);
+  assert.match(stderr, /a defect/);
+  const { reason } = await readLocalWorker(data, new AbortController().signal);
+  assert.match(reason ?? '', /exited at .*: an internal error/);
 });
 
 test('setup --circom finds included files in each directory of -l', async () => {

@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import os from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { RunRecord } from '../../src/cli/local-worker.ts';
+import { RunRecord, readLocalWorker } from '../../src/cli/local-worker.ts';
 import { findGateway, findWorker } from '../../src/cli/network.ts';
 import { saveLogin } from '../../src/cli/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
@@ -196,6 +196,7 @@ describe('with a saved login', () => {
     const dataDir = join(process.cwd(), '.zkraft');
     const record = await RunRecord.open(dataDir);
     await record.close();
+    assert.equal((await readLocalWorker(dataDir, t.signal)).state, 'stopped');
     const find = (flags: Parameters<typeof findWorker>[0]) => findWorker(flags, t.signal);
     assert.deepEqual(
       [await find({}), await find({ worker: true }), await find({ dir: '.' })],

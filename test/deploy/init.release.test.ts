@@ -123,9 +123,7 @@ it('one command starts a copied folder, and the first API key and the private CA
       await eventually(async () => assert.match(await status(), /No worker is available/));
       assert.equal(spawnSync('prlimit', ['--pid', String(coordinator.pid), '--fsize=0']).status, 0);
       await run(`admin workers invite --url https://127.0.0.1:${port}`, { ...key, ...trust });
-      await eventually(async () =>
-        assert.match((await status()).replace(/\s+/g, ' '), /last error of .* File too large/),
-      );
+      await eventually(async () => assert.match((await status()).replace(/\s+/g, ' '), /exited at .* File too large/));
     },
   );
 });

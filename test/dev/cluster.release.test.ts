@@ -1,16 +1,40 @@
 /** Tests `zkraft cluster up`, `status` and `down` on one shared cluster. The tests run in order. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createClient, type Task } from '../../src/client/index.ts';
-import { start, zkraft } from '../support/cli.ts';
+import { MAIN, start, succeeded, zkraft } from '../support/cli.ts';
 import { ClusterUnderTest } from '../support/network/cluster-up.ts';
 import { until } from '../support/polling.ts';
 
 const LEAVES = Array.from({ length: 16 }, (_, i) => BigInt(101 + i));
+
+/** Waits until the diagnosis names a damaged log, runs its command in a shell, and waits until no problem remains. */
+async function runRemedy({ gatewayUrl }: ClusterUnderTest): Promise<void> {
+  const problems = async () => (await createClient({ url: gatewayUrl }).health()).problems;
+  let command: string | undefined;
+  await until(async () => {
+    command = (await problems()).find(({ detail }) => detail?.includes('is damaged'))?.command;
+    return command !== undefined;
+  });
+  execFileSync('sh', ['-c', `zkraft() { "$0" "${MAIN}" "$@"; }; ${command}`, process.execPath]);
+  await until(async () => (await problems()).length === 0);
+}
+
+it('the command that status prints replaces the damaged log of the only coordinator', async (t) => {
+  const cluster = await ClusterUnderTest.start(4, '--coordinators', '1', '--workers', '1');
+  t.after(() => cluster.remove());
+  const early = await zkraft(['admin', 'raft', 'release-database', '--force-new-cluster', '--dir', cluster.dir]);
+  assert.match(early.stderr, /already_running/);
+  const { pid } = await cluster.leader();
+  rmSync(join(cluster.dir, 'coordinator-1/raft/end.mark'));
+  process.kill(pid, 'SIGKILL');
+  await runRemedy(cluster);
+});
 
 describe('zkraft cluster', () => {
   let cluster: ClusterUnderTest;
@@ -176,6 +200,22 @@ describe('zkraft cluster', () => {
   it('"cluster up" restarts a stopped cluster with its tasks intact', async () => {
     await cluster.up('--depths', '4');
     assert.equal((await waitForTask(firstTaskId)).status, 'completed');
+  });
+
+  it('"cluster up" runs without a damaged first coordinator, and the command that status prints replaces it', async () => {
+    assert.equal(await cluster.stop(), 0);
+    rmSync(join(cluster.dir, 'coordinator-1/raft/end.mark'));
+    await cluster.up('--depths', '4');
+    await runRemedy(cluster);
+    await cluster.healthy();
+  });
+
+  it('remove-peer replaces a coordinator that still runs with a Raft directory that was moved aside', async () => {
+    const { leader, processes } = await cluster.healthy();
+    const { name, pid } = processes.find((one) => one.kind === 'coordinator' && one.name !== leader) ?? assert.fail();
+    renameSync(join(cluster.dir, name, 'raft'), join(cluster.dir, name, 'raft.old'));
+    succeeded(await zkraft(['admin', 'raft', 'remove-peer', name, '--dir', cluster.dir]));
+    assert.notEqual((await cluster.healthy()).processes.find((one) => one.name === name)?.pid, pid);
   });
 
   it('"cluster up" replaces the processes that a killed supervisor left running', async () => {

@@ -218,7 +218,7 @@ describe('zkraft dev', () => {
     assert.equal(JSON.parse(second.stdout.split('\n')[0] ?? '').error.code, 'already_running');
     assert.match(
       second.stderr,
-      /^Warning: Ignoring the database URL from environment DATABASE_URL.*--database-url\.\n$/,
+      /^Warning: Ignoring the database URL from environment DATABASE_URL.*--database-url\.\n.*FATAL.*already_running\n$/,
     );
     assert.doesNotMatch(second.stderr, /hunter2/);
   });

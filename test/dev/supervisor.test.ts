@@ -4,9 +4,10 @@ import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } f
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
-import { silentLogger } from '../../src/common/logging/index.ts';
+import { createLogger, silentLogger } from '../../src/common/logging/index.ts';
 import { reopenLogFiles } from '../../src/common/logging/outputs.ts';
 import { rotateLog, SupervisedProcess, setNiceness } from '../../src/dev/cluster/supervisor.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const READY = `process.stdout.write(JSON.stringify({ event: 'ready' }) + '\\n'); setInterval(() => {}, 1_000);`;
@@ -55,6 +56,52 @@ it('the standard error of a supervised process goes to the new log file after a 
   reopenLogFiles();
   await supervised.stop();
   assert.match(readFileSync(logFile, 'utf8'), /last words/);
+});
+
+/** Supervises a script that can call `ready()` and `fail()`, which print what a service prints under --json. */
+function supervise(t: TestContext, script: string) {
+  const dir = temporaryDirectory('exits');
+  const [logFile, warningFile] = [join(dir, 'log'), join(dir, 'warnings')];
+  const failures: (string | undefined)[] = [];
+  const prelude = `
+    const ready = () => { ${READY} };
+    const fail = () => { console.log('{"success":false,"error":{"code":"config_invalid","message":"a bad setting"}}'); process.exit(2); };
+    const isFixed = require('fs').existsSync(${JSON.stringify(join(dir, 'fixed'))});`;
+  const supervised = new SupervisedProcess({
+    ...{ name: 'service', command: process.execPath, args: ['-e', prelude + script], env: process.env, logFile },
+    logger: createLogger({ level: 'warn', format: 'json', output: warningFile }),
+    ...{ onSpawn: () => {}, onFailure: (error) => void failures.push(error?.code), stopMsMax: 10_000 },
+  });
+  t.after(() => supervised.stop());
+  const fix = () => writeFileSync(join(dir, 'fixed'), '');
+  return {
+    supervised,
+    failures,
+    fix,
+    log: () => readFileSync(logFile, 'utf8'),
+    warnings: () => readFileSync(warningFile, 'utf8'),
+  };
+}
+
+it("the supervisor quotes a process's error, and restarts the process until the cause is corrected", async (t) => {
+  const { supervised, failures, fix, log, warnings } = supervise(t, 'isFixed ? ready() : fail();');
+  await assert.rejects(supervised.start(), { code: 'cluster_failed', message: /a bad setting/ });
+  fix();
+  supervised.keepRunning();
+  await supervised.ready;
+  assert.deepEqual(failures, ['config_invalid', undefined]);
+  assert.match(warnings(), /a bad setting/);
+  assert.equal(log(), '', 'a service logs its own error');
+});
+
+it("the supervisor adds a signal to the process's log, but not a stop that it requested", async (t) => {
+  const { supervised, failures, log, warnings } = supervise(t, 'ready();');
+  await supervised.start();
+  process.kill(supervised.pid as number, 'SIGKILL');
+  await until(() => failures.length === 3);
+  await supervised.stop();
+  assert.match(warnings(), /SIGKILL/);
+  assert.match(JSON.parse(log()).msg, /SIGKILL/);
 });
 
 it('rotateLog moves the contents of a log to FILE.1 only when the log exceeds the size limit', async () => {

@@ -1,7 +1,7 @@
 /** Tests the diagnosis as a pure function. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ZkraftError } from '../../src/common/index.ts';
+import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { diagnose, type GatewayFacts } from '../../src/gateway/diagnosis.ts';
 import type { HealthFacts, PublishedStatus, ServiceFacts, Symptoms, WorkerStatus } from '../../src/store/index.ts';
 import { sampleWorker } from '../support/store-samples.ts';
@@ -63,7 +63,12 @@ const expiring = (days: number, setting = 'tls.cert_file', isCa = false) => ({
 const silent = { ageMs: 3_600_000 };
 const fast = { skewMs: 90_000 };
 const full = { isDiskFull: true };
-const stopped = { fatalError: 'no space' };
+const exited = (code: ErrorCode, message: string, atMs = 0) => ({
+  ...silent,
+  exit: { at: new Date(atMs).toISOString(), code, message },
+});
+const stopped = exited('disk_full', 'no space');
+const corrupt = exited('log_corrupt', 'it is damaged');
 const showing = (symptoms: Symptoms) => ({ published: { symptoms } });
 const backend = (problem: 'test_failed' | 'gpu_stopped') => ({
   published: { backend_problems: [{ worker_id: 'w9', problem }] },
@@ -89,6 +94,8 @@ const HEALTHY: Readonly<Record<string, Changes>> = {
   },
   'a removed coordinator still runs': { voters: ['a', 'b'], reports: { c: { peers: NAMES, isDiskFull: true } } },
   'a gateway that is gone ran another release': { reports: { g: { ...silent, version: '0.9.0' } } },
+  'a second copy of a running gateway has exited': { reports: { g: { ...stopped, ageMs: 0 } } },
+  'a gateway exited an hour ago': { nowMs: 3_600_000, reports: { g: stopped } },
   'the database has just returned': { published: { steady_ms: 1_000 }, reports: { b: silent } },
   'the first leader has yet to promote a learner': { published: { steady_ms: 1_000, members: FORMING } },
   'a certificate has 31 days left': { reports: { a: expiring(31) } },
@@ -152,10 +159,34 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ['error disk_full', /of b and c has/, { reports: { b: full, c: full }, ...showing({ unassigned: DELAYED }) }],
   [
     'warning coordinator_unreachable',
-    /error of c was: no space\. No further/,
+    /c exited at 1970-01-01T00:00:00Z: no space\. No further.*systemctl/,
     { inactive: 'c', reports: { c: stopped } },
   ],
-  ['error no_majority', /error of a was: no space/, { hasLeader: false, reports: { a: stopped, b: silent } }],
+  ['error no_majority', /a exited at .*: no space/, { hasLeader: false, reports: { a: stopped, b: silent } }],
+  ['error no_majority', /yet\. coordinator a exited at/, { hasLeader: false, status: null, reports: { a: stopped } }],
+  [
+    'warning coordinator_unreachable',
+    /no space.*zkraft cluster status --dir \/d$/,
+    { inactive: 'c', reports: { c: stopped }, clusterDir: '/d' },
+  ],
+  [
+    'warning coordinator_unreachable',
+    /damaged.*remove-peer c --config SETTINGS$/,
+    { inactive: 'c', reports: { c: corrupt } },
+  ],
+  [
+    'warning coordinator_unreachable',
+    /mv \/d\/c\/raft \/d\/c\/raft.19700101T000000 && zkraft admin raft remove-peer c --dir \/d$/,
+    { inactive: 'c', reports: { c: corrupt }, clusterDir: '/d' },
+  ],
+  [
+    'error no_majority',
+    /mv \/d\/a\/raft .* release-database --force-new-cluster --dir \/d$/,
+    { hasLeader: false, voters: ['a'], reports: { a: corrupt }, clusterDir: '/d' },
+  ],
+  ['error no_majority', /loss of a majority.*recover.md. $/, { hasLeader: false, reports: { a: corrupt, b: corrupt } }],
+  ['error no_majority', /damaged.*Start b\./, { hasLeader: false, reports: { a: corrupt, b: silent } }],
+  ['warning gateway_unavailable', /gateway g exited at .*: no space/, { reports: { g: stopped } }],
   [
     'error database_unavailable',
     /synchronous standby/,

@@ -14,6 +14,7 @@ import {
   type Submission,
   type SubmissionsQuery,
 } from '../../src/client/index.ts';
+import { liveOf } from '../../src/gateway/diagnosis.ts';
 import { publishCircuit } from '../../src/prover/internal.ts';
 import { Database } from '../../src/store/database.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
@@ -460,4 +461,22 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await pg.query('ROLLBACK');
   assert.ok(most >= BATCH_SIZE, 'the counters work');
   t.diagnostic(`${statements.length} statements read at most ${most} task rows each`);
+});
+
+test('an exit leaves the age of a report unchanged, and the next report or start removes it', async () => {
+  const { monitoring } = store;
+  const exit = { at: new Date().toISOString(), code: 'port_in_use', message: 'the port is in use' } as const;
+  const read = async () => {
+    const { services } = await monitoring.healthFacts(false, true);
+    const isExiting = ({ name }: { name: string }) => name === 'exiting';
+    return { exit: services.find(isExiting)?.exit, isLive: liveOf(services).some(isExiting) };
+  };
+  await monitoring.recordExit('gateway', 'exiting', exit);
+  assert.deepEqual(await read(), { exit, isLive: false });
+  await monitoring.report({ role: 'gateway', name: 'exiting', certificates: [] });
+  assert.deepEqual(await read(), { exit: undefined, isLive: true });
+  await monitoring.recordExit('gateway', 'exiting', exit);
+  assert.deepEqual(await read(), { exit, isLive: true });
+  await monitoring.clearExit('gateway', 'exiting');
+  assert.deepEqual(await read(), { exit: undefined, isLive: true });
 });

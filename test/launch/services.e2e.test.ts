@@ -246,7 +246,7 @@ describe('/livez, /health and /ready', () => {
     worker = workers.get('second') ?? (await startWorker('second'));
   });
 
-  it("zkraft status in a worker's directory shows that worker, or that it has stopped", async () => {
+  it("zkraft status in a worker's directory shows that worker, or that it was killed", async () => {
     const running = await zkraft(['status'], {}, join(dir, 'second'));
     assert.equal(running.code, 0, running.stderr);
     assert.match(
@@ -254,7 +254,7 @@ describe('/livez, /health and /ready', () => {
       /^Worker +second\nState +active$.*^Threads +0 of 1 busy\nProofs +1 completed, 0 failed$/ms,
     );
     const killed = await zkraft(['worker', 'status', '--data-dir', join(dir, 'first'), '--json']);
-    assert.deepEqual([killed.code, killed.json().state], [4, 'stopped']);
+    assert.deepEqual([killed.code, killed.json().state], [4, 'dead']);
   });
 
   it('/livez, /health and /ready return 200 from every service in a healthy network', async () => {
@@ -274,7 +274,7 @@ describe('/livez, /health and /ready', () => {
     const reason = async () => (await readLocalWorker(dataDir, t.signal)).reason ?? '';
     const failed = await zkraft([...args, new URL(worker.ready.http as string).port]);
     assert.doesNotMatch(failed.stderr, /testing the backend/);
-    assert.match(await reason(), /stopped at .* is in use/);
+    assert.match(await reason(), /exited at .* is in use/);
 
     const joining = start([...args, `${port}`]);
     t.after(() => joining.stop());
@@ -291,7 +291,7 @@ describe('/livez, /health and /ready', () => {
     assert.match(joining.stderr, /^[^\n]*the worker is starting.*testing the backend.*joining the network/s);
 
     await joining.stop('SIGKILL');
-    assert.match(await reason(), /interrupted or killed while it was joining/);
+    assert.match(await reason(), /ended without shutting down at about .*, while it was joining/);
   });
 
   it('the health routes report the gateway and coordinator as live but not ready during a database outage', async () => {

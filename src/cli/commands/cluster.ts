@@ -8,6 +8,7 @@ import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { defineCommand, parentCommand } from '../command.ts';
+import { defineService } from '../exit-log.ts';
 import { parseDepths } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
@@ -159,7 +160,7 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
   ];
 }
 
-const up = defineCommand(
+const up = defineService(
   'up',
   'Run coordinators, a gateway, workers and PostgreSQL in the foreground',
   (yargs) =>
@@ -198,7 +199,7 @@ const up = defineCommand(
       .example('$0 cluster up', 'Start three coordinators and two workers')
       .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
       .epilogue(ROOT_DATABASE_NOTE),
-  async (argv, { terminal, signal }) => {
+  async (argv, { terminal, signal, log }) => {
     if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
       throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
         field: 'workers',
@@ -213,8 +214,7 @@ const up = defineCommand(
     }
     const { launchCluster } = await import('../../dev/cluster/index.ts');
     const progress = terminal.stages('Starting');
-    const { createLogger } = await import('../../common/logging/index.ts');
-    const logger = createLogger({ level: 'warn', format: 'console', output: 'stderr' });
+    const logger = log.open({ level: 'warn', format: 'console', output: 'stderr' });
     const depths = parseDepths(argv.depths, 'depths');
     const kernel = settingsOf({ 'zkp-kernel': argv['zkp-kernel'] }, {}).get('zkp.kernel');
     const cluster = await launchCluster({
@@ -245,11 +245,14 @@ const up = defineCommand(
     );
     try {
       await Promise.race([stopped(signal), cluster.done]);
+    } catch (thrown) {
+      return log.fail(thrown);
     } finally {
       terminal.note('Stopping...');
       await cluster.close();
     }
     terminal.event({ event: 'stopped' }, ['Stopped.']);
+    return 0;
   },
 );
 

@@ -1,4 +1,5 @@
 /** `zkraft coordinator`: runs a coordinator, which leases tasks to workers and verifies their proofs. */
+import { serviceExitOf } from '../../common/index.ts';
 import { serviceCommand } from '../service-command.ts';
 
 export const coordinator = serviceCommand({
@@ -28,11 +29,21 @@ export const coordinator = serviceCommand({
     const { checkKeyAtStartup } = await import('../../launch/encryption.ts');
     const { createLightProver } = await import('../../launch/light-prover.ts');
     const { launchCoordinator } = await import('../../launch/coordinator.ts');
+    const { raftNodeId } = await import('../../launch/raft.ts');
     const store = await openServiceStore(config, logger);
     services.addClosable('store', () => store.close());
+    const name = raftNodeId(config);
+    services.setFailureRecorder(async (error) => {
+      // The database of another cluster must stay unchanged.
+      if (error.code === 'foreign_cluster') return;
+      await store.monitoring.recordExit('coordinator', name, serviceExitOf(error, new Date()));
+    });
     await checkKeyAtStartup('coordinator', config, store, logger);
     const verifier = await createLightProver(config);
     services.addClosable('verifier', () => verifier.close());
-    return launchCoordinator(config, { store, verifier, logger });
+    const service = await launchCoordinator(config, { store, verifier, logger });
+    // A coordinator that waits to be added to a cluster writes no report, which would have removed its last exit.
+    store.monitoring.clearExit('coordinator', name).catch(() => {});
+    return service;
   },
 });

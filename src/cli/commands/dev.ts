@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import { shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
-import { defineCommand } from '../command.ts';
+import { defineService } from '../exit-log.ts';
 import { parseDepths, parseThreads } from '../inputs.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../options.ts';
@@ -37,7 +37,7 @@ const DATABASE_NAMES = {
   external: 'external (--database-url)',
 };
 
-export const dev = defineCommand(
+export const dev = defineService(
   'dev',
   'Run a gateway, coordinator, worker and PostgreSQL locally',
   (yargs) =>
@@ -71,7 +71,7 @@ export const dev = defineCommand(
       .example('$0 dev', 'Serve on 127.0.0.1:8080 with data in ./.zkraft')
       .example('$0 dev --port 0 --json', 'Use a free port, and print it in the gateway_url of the ready event')
       .epilogue(ROOT_DATABASE_NOTE),
-  async (argv, { terminal, signal }) => {
+  async (argv, { terminal, signal, log }) => {
     const config = settingsOf({
       ...argv,
       ...(argv.port !== undefined && { 'server-port': argv.port }),
@@ -88,8 +88,7 @@ export const dev = defineCommand(
     }
     const database = url === undefined ? (argv.database ?? 'auto') : { url };
     const { launchDev } = await import('../../dev/network.ts');
-    const { createLogger } = await import('../../common/logging/index.ts');
-    const logger = createLogger({
+    const logger = log.open({
       level: config.sourceOf('logging.level') === 'default' ? 'warn' : config.get('logging.level'),
       format: config.sourceOf('logging.format') === 'default' ? 'console' : config.get('logging.format'),
       output: config.get('logging.output'),
@@ -111,6 +110,8 @@ export const dev = defineCommand(
     );
     try {
       await Promise.race([stopped(signal), network.done]);
+    } catch (thrown) {
+      return log.fail(thrown);
     } finally {
       terminal.note('Stopping...');
       await network.close();

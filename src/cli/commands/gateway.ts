@@ -1,4 +1,5 @@
 /** `zkraft gateway`: runs the HTTP gateway against an existing PostgreSQL database. */
+import { serviceExitOf } from '../../common/index.ts';
 import { serviceCommand } from '../service-command.ts';
 
 export const gateway = serviceCommand({
@@ -31,10 +32,15 @@ export const gateway = serviceCommand({
     keepOldHeapLarge();
     const { openServiceStore } = await import('../../launch/database.ts');
     const { checkKeyAtStartup } = await import('../../launch/encryption.ts');
-    const { launchGateway } = await import('../../launch/gateway.ts');
+    const { gatewayName, launchGateway } = await import('../../launch/gateway.ts');
+    const { CLUSTER_DIR_VARIABLE } = await import('../../launch/lifecycle.ts');
     const store = await openServiceStore(config, logger);
     services.addClosable('store', () => store.close());
+    const name = gatewayName(config.get('server.host'), config.get('server.port'));
+    services.setFailureRecorder((error) =>
+      store.monitoring.recordExit('gateway', name, serviceExitOf(error, new Date())),
+    );
     await checkKeyAtStartup('gateway', config, store, logger);
-    return launchGateway(config, { store, logger });
+    return launchGateway(config, { store, logger, clusterDir: process.env[CLUSTER_DIR_VARIABLE] });
   },
 });

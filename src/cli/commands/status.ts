@@ -1,11 +1,18 @@
 /** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, or shows a worker on this host. */
 import { clearScreenDown, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AbortScope, OUT_OF_SERVICE, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import {
+  AbortScope,
+  describeExit,
+  LOCAL_RESTART,
+  OUT_OF_SERVICE,
+  parseDurationMs,
+  ZkraftError,
+} from '../../common/index.ts';
 import { defineCommand } from '../command.ts';
-import { connect, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
+import { clientOf, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
 import { readLocalWorker } from '../local-worker.ts';
-import { findWorker, type NetworkArgs } from '../network.ts';
+import { clusterControl, findGateway, findWorker, type NetworkArgs } from '../network.ts';
 import { stringOption } from '../options.ts';
 import { type NetworkStatus, statusLines } from '../status-view.ts';
 import type { Terminal } from '../terminal.ts';
@@ -101,12 +108,40 @@ function workerReader(dataDir: string): Reader {
 }
 
 async function networkReader(argv: Selection & NetworkArgs, context: Omit<GatewayContext, 'client'>): Promise<Reader> {
-  const client = await connect(argv);
+  const gateway = findGateway(argv);
+  const client = await clientOf(gateway);
   const withDays = (argv.from ?? argv.to) !== undefined;
   return async (signal) => {
-    const value = await readStatus(argv, { ...context, client, signal });
+    const read = await readStatus(argv, { ...context, client, signal });
+    const value = gateway.dir === undefined ? read : await withLocalExits(read, gateway.dir);
     return { value, lines: statusLines(value, { withDays }), canProve: value.can_prove === true };
   };
+}
+
+/**
+ * Adds the exits of a local cluster's gateway and workers, which only its supervisor knows. The gateway's diagnosis has
+ * those of the coordinators.
+ */
+async function withLocalExits(read: NetworkStatus, dir: string): Promise<NetworkStatus> {
+  const { readClusterRecord } = await clusterControl();
+  let problems = [...read.problems];
+  let canProve = read.can_prove;
+  for (const { name, kind, exit, logFile } of readClusterRecord(dir)?.processes ?? []) {
+    if (exit === undefined || kind === 'coordinator') continue;
+    const remedy = `Correct the cause that the error names. ${LOCAL_RESTART} Its log is ${logFile}.`;
+    const known = {
+      summary: `A ${kind} is not running`,
+      detail: describeExit(kind === 'gateway' ? 'It' : name, exit),
+      remedy,
+    };
+    if (kind === 'worker') problems.push({ code: 'no_worker', severity: 'warning', ...known });
+    else {
+      // If another program has taken the gateway's port, its response says nothing about this network.
+      problems = [{ code: 'gateway_unavailable', severity: 'error', ...known }];
+      canProve = null;
+    }
+  }
+  return { ...read, can_prove: canProve, problems };
 }
 
 function parseInterval(text: string): number {

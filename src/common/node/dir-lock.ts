@@ -124,6 +124,12 @@ export async function lockHolder(dir: string, file: string): Promise<LockHolder 
   return undefined;
 }
 
+/** Returns when the lock `file` in `dir` was last refreshed. A holder that was killed ended within 2 s of that time. */
+export function lockRefreshedAt(dir: string, file: string): Date | undefined {
+  const times = readableClaims(dir, file).flatMap(({ path }) => modifiedMs(path) ?? []);
+  return times.length === 0 ? undefined : new Date(Math.max(...times));
+}
+
 /** Returns whether the directory entry `name` is a claim, dead or alive, for the lock `file`. */
 export const isLockEntry = (name: string, file: string): boolean =>
   name.startsWith(`${file}.`) && CLAIM.test(name.slice(file.length + 1));

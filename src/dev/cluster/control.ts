@@ -2,16 +2,18 @@
  * Inspects and stops a local cluster from another process, using the `cluster.json` file that the cluster's supervisor
  * writes.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
+  describeExit,
   describeHolder,
   formatMs,
   isInThisNamespace,
   isProcessAlive,
   lockHolder,
   plural,
+  type ServiceExit,
   tryReadFile,
   ZkraftError,
 } from '../../common/index.ts';
@@ -31,6 +33,8 @@ export interface RecordedProcess {
   readonly settingsFile: string;
   /** Process ID, or undefined if the process was not running when the record was written. */
   readonly pid?: number;
+  /** The error with which the process last exited, unless it has started since. */
+  readonly exit?: ServiceExit | undefined;
 }
 
 const recordPath = (dir: string): string => join(dir, RECORD_FILES.cluster);
@@ -124,10 +128,16 @@ export async function raftStates(urls: readonly string[]): Promise<(string | und
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Returns undefined if there is no valid response. */
-const fetchHealth = (url: string): Promise<{ ok: boolean; body: Fields } | undefined> =>
-  fetch(`${url}/health`, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) })
+function fetchHealth(url: string): Promise<{ ok: boolean; body: Fields } | undefined> {
+  // Unlike `AbortSignal.timeout`, this timer keeps the process alive. If another program has the port and closes the
+  // connection at once, `fetch` can stay pending without any open handle.
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(), RESPONSE_TIMEOUT_MS);
+  return fetch(`${url}/health`, { signal: timeout.signal })
     .then(async (response) => ({ ok: response.ok, body: (await response.json()) as Fields }))
-    .catch(() => undefined);
+    .catch(() => undefined)
+    .finally(() => clearTimeout(timer));
+}
 
 /**
  * Queries /health of every process in the cluster. Rejects with `network_not_found` if the supervisor is not running.
@@ -146,11 +156,14 @@ export async function clusterStatus(dir: string): Promise<ClusterStatus> {
 
 async function fetchStatus(process: RecordedProcess): Promise<ProcessStatus> {
   const { ok, body } = (await fetchHealth(process.url)) ?? {};
+  const problems = ((body?.problems ?? []) as Fields[]).map((problem) =>
+    String(problem.message ?? problem.code ?? problem),
+  );
   return {
     ...process,
     health: body ? (ok ? 'ok' : 'unhealthy') : 'unavailable',
     activity: body ? describeActivity(process.kind, body) : '',
-    problems: ((body?.problems ?? []) as Fields[]).map((problem) => String(problem.message ?? problem.code ?? problem)),
+    problems: process.exit ? [describeExit('It', process.exit)] : problems,
     isLeader: (body?.raft as Fields | undefined)?.is_leader === true,
   };
 }
@@ -197,6 +210,17 @@ export async function stopCluster(dir: string): Promise<number> {
   }
   removeRecord(dir);
   return Math.max(count, orphans.length);
+}
+
+/**
+ * Kills a coordinator that has started and whose Raft directory has since been moved aside, so that its supervisor starts
+ * it with an empty one. It would otherwise keep using the old files, and could not join again.
+ */
+export function restartIfLogMoved(dir: string, name: string): void {
+  const record = readClusterRecord(dir);
+  if (record === undefined || existsSync(join(dir, name, 'raft'))) return;
+  const processes = record.processes.filter((one) => one.name === name && one.exit === undefined);
+  for (const pid of orphansOf({ ...record, processes })) terminate(pid, 'SIGKILL');
 }
 
 /** Kills the services that outlived their supervisor. They cannot stop gracefully, because their database is gone. */

@@ -8,7 +8,7 @@ import { copyFile, stat, truncate } from 'node:fs/promises';
 import { getPriority, setPriority } from 'node:os';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
+import { backoffMs, type ErrorJson, type Logger, ZkraftError } from '../../common/index.ts';
 import { LogFile } from '../../common/logging/outputs.ts';
 import type { ProcessKind } from './plan.ts';
 
@@ -22,6 +22,8 @@ export interface SupervisedProcessOptions {
   readonly logger: Logger;
   /** Callback invoked after every spawn, including the first. */
   readonly onSpawn: (pid: number) => void;
+  /** Receives the error of each unexpected exit, and undefined whenever the process has started. */
+  readonly onFailure?: (error: ZkraftError | undefined) => void;
   /** Time between SIGTERM and SIGKILL when stopping the process. */
   readonly stopMsMax: number;
   /** Time after which SIGTERM is sent again, which makes a service exit at once. Default: it is sent once. */
@@ -33,8 +35,17 @@ const LOG_ROTATION_INTERVAL_MS = 60_000;
 const RESTART_BACKOFF = { initialMs: 500, capMs: 10_000 };
 /** Uptime after which the restart backoff is reset. */
 const STABLE_UPTIME_MS = 30_000;
-/** Exit code for invalid arguments or settings, which a restart cannot fix. */
-const EXIT_INVALID_INPUT = 2;
+/** The usual causes of the signals that end a process before it can log anything. */
+const SIGNAL_CAUSES: Readonly<Record<string, string>> = {
+  SIGKILL: ', from a user or from a kernel that is out of memory',
+  SIGABRT: ', as happens when the JavaScript heap is full',
+};
+
+interface Exit {
+  /** The exit code, or null after a signal. */
+  readonly code: number | null;
+  readonly error: ZkraftError;
+}
 
 export class SupervisedProcess {
   #resolveReady: () => void = () => {};
@@ -48,7 +59,7 @@ export class SupervisedProcess {
   #log: LogFile | undefined;
   /** The last child terminated by `kill()`, whose exit is expected. */
   #killed: ChildProcess | undefined;
-  #exited: Promise<unknown> = Promise.resolve();
+  #exited: Promise<Exit> | undefined;
   #running: Promise<void> | undefined;
 
   constructor(options: SupervisedProcessOptions) {
@@ -61,7 +72,7 @@ export class SupervisedProcess {
 
   /**
    * Starts the process and waits until it prints its `started` or `ready` event. Rejects with `cluster_failed` if the
-   * process exits first, the wait times out or `stop()` is called.
+   * process exits first, the wait times out or `stop()` is called. It is then restarted only after `keepRunning()`.
    */
   async start(): Promise<void> {
     const { name, logFile } = this.#options;
@@ -72,19 +83,21 @@ export class SupervisedProcess {
     const stopped = new Promise<false>((resolve) => {
       this.#stop.signal.addEventListener('abort', () => resolve(false), { once: true });
     });
-    const isReady = await Promise.race([
-      started.then(() => true),
-      exited.then(() => false),
-      stopped,
-      timeout(READY_MS_MAX),
-    ]);
-    if (isReady !== true) {
-      if (!this.#stop.signal.aborted) this.#child?.kill('SIGKILL');
-      throw new ZkraftError('cluster_failed', `${name} did not become ready`, { remedy: `see ${logFile}` });
-    }
-    this.#running = this.#keepRunning(exited).catch((error: unknown) => {
+    const outcome = await Promise.race([started.then(() => true), exited, stopped, timeout(READY_MS_MAX)]);
+    if (outcome === true) return this.keepRunning();
+    if (!this.#stop.signal.aborted) this.#child?.kill('SIGKILL');
+    const problem = typeof outcome === 'object' ? `could not start: ${outcome.error.message}` : 'did not become ready';
+    throw new ZkraftError('cluster_failed', `${name} ${problem}`, { remedy: `see ${logFile}` });
+  }
+
+  /**
+   * Restarts the process whenever it exits, whatever its error. A cluster has no command that starts one process, so this
+   * is how the process returns once the operator has freed its port or replaced its Raft directory. Idempotent.
+   */
+  keepRunning(): void {
+    this.#running ??= this.#restartAfterExits().catch((error: unknown) => {
       this.#options.logger.error(
-        { process: name, err: error },
+        { process: this.#options.name, err: error },
         'failed to restart a cluster process; it stays down until the cluster is restarted',
       );
     });
@@ -111,36 +124,29 @@ export class SupervisedProcess {
     this.#child?.kill('SIGKILL');
   }
 
-  async #keepRunning(first: Promise<number | null>): Promise<void> {
-    const { name, logger } = this.#options;
-    let exited = first;
+  async #restartAfterExits(): Promise<void> {
+    const { name, logger, onFailure } = this.#options;
     let retry = 0;
     let startedMs = performance.now();
     for (;;) {
-      const code = await exited;
-      if (this.#stop.signal.aborted) return;
-      if (code === EXIT_INVALID_INPUT) {
-        logger.error(
-          { process: name },
-          'process exited and will not be restarted, because its exit code indicates invalid input or settings',
-        );
-        return;
-      }
+      const exit = await this.#exited;
+      if (exit === undefined || this.#stop.signal.aborted) return;
       retry = performance.now() - startedMs > STABLE_UPTIME_MS ? 0 : retry + 1;
       const delayMs = backoffMs(retry, RESTART_BACKOFF);
-      const fields = { process: name, exit_code: code, restart_in_ms: delayMs };
+      const fields = { process: name, exit_code: exit.code, code: exit.error.code, restart_in_ms: delayMs };
       if (this.#killed === this.#child)
         logger.info(fields, 'process was killed on request to simulate a crash, and will be restarted');
-      else logger.warn(fields, 'process exited unexpectedly and will be restarted');
+      else logger.warn(fields, `${name} exited and will be restarted: ${exit.error.message}`);
+      onFailure?.(exit.error);
       await sleep(delayMs, undefined, { signal: this.#stop.signal }).catch(() => {});
       if (this.#stop.signal.aborted) return;
       startedMs = performance.now();
-      exited = this.#spawn().exited;
+      this.#spawn();
     }
   }
 
-  #spawn(): { readonly started: Promise<void>; readonly exited: Promise<number | null> } {
-    const { command, args, env, logFile } = this.#options;
+  #spawn(): { readonly started: Promise<void>; readonly exited: Promise<Exit> } {
+    const { command, args, env, logFile, onFailure } = this.#options;
     // Standard error goes through this process, because a child cannot reopen it after the file has been renamed.
     this.#log ??= new LogFile(logFile, 0o600);
     const log = this.#log;
@@ -149,21 +155,55 @@ export class SupervisedProcess {
     this.#child = spawn(command, [...args], { env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     const child = this.#child;
     child.stderr?.on('data', (bytes: Buffer) => log.write(bytes));
-    const exited = new Promise<number | null>((resolve) => {
-      child.once('close', (code) => resolve(code));
-      child.once('error', () => resolve(null));
+    let printed: ZkraftError | undefined;
+    const exited = new Promise<Exit>((resolve) => {
+      let spawnError: Error | undefined;
+      child.on('error', (error) => {
+        spawnError = error;
+      });
+      // Unlike 'exit', this event follows the last line of output, and also fires if the process did not start.
+      child.once('close', (code, signal) =>
+        resolve({ code, error: printed ?? this.#logSilentExit(code, signal, spawnError) }),
+      );
     });
     const started = new Promise<void>((resolve) => {
-      if (child.stdout === null) return;
+      if (!child.stdout) return;
       createInterface({ input: child.stdout }).on('line', (line) => {
-        const event = /^\{.*"event":"(started|ready)"/.exec(line)?.[1];
-        if (event !== undefined) resolve();
+        const { event, error } = parseEvent(line);
+        if (error !== undefined) printed = ZkraftError.fromJSON(error);
         if (event === 'ready') this.#resolveReady();
+        if (event !== 'started' && event !== 'ready') return;
+        resolve();
+        onFailure?.(undefined);
       });
     });
     this.#exited = exited;
     if (child.pid !== undefined) this.#options.onSpawn(child.pid);
     return { started, exited };
+  }
+
+  /** Describes an exit for which the process printed no error, and adds it to the process's log unless it was clean. */
+  #logSilentExit(code: number | null, signal: string | null, spawnError: Error | undefined): ZkraftError {
+    const ending =
+      signal === null ? `ended with exit code ${code}` : `was ended by ${signal}${SIGNAL_CAUSES[signal] ?? ''}`;
+    const error = new ZkraftError(
+      'cluster_failed',
+      `the process ${spawnError ? `failed (${spawnError.message})` : ending}`,
+    );
+    const wasRequested = code === 0 || (this.#stop.signal.aborted && signal !== 'SIGKILL');
+    if (wasRequested) return error;
+    const entry = { level: 'fatal', time: new Date().toISOString(), code: error.code, msg: error.message };
+    this.#log?.write(`${JSON.stringify(entry)}\n`);
+    return error;
+  }
+}
+
+/** Parses a line that a service prints under `--json`. Any other line has no fields. */
+function parseEvent(line: string): { readonly event?: string; readonly error?: ErrorJson } {
+  try {
+    return JSON.parse(line) ?? {};
+  } catch {
+    return {};
   }
 }
 

@@ -9,9 +9,18 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
-import { formatMs, hideFromGit, isPortFree, type Logger, replaceFile, ZkraftError } from '../../common/index.ts';
+import {
+  formatMs,
+  hideFromGit,
+  isPortFree,
+  type Logger,
+  replaceFile,
+  type ServiceExit,
+  serviceExitOf,
+  ZkraftError,
+} from '../../common/index.ts';
 import { settingVariables } from '../../config/index.ts';
-import { ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
+import { CLUSTER_DIR_VARIABLE, ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
@@ -61,7 +70,7 @@ const PROCESSES_STOP_MS = PROCESS_STOP_MS + 5_000;
 const POLL_INTERVAL_MS = 100;
 
 /**
- * Starts the cluster and waits until all coordinators are voters and all workers are ready. Rejects with
+ * Starts the cluster and waits until the coordinators that start are voters and all workers are ready. Rejects with
  * `already_running`, `port_in_use`, `config_invalid`, `cluster_failed`, `postgres_missing` or `postgres_failed`.
  */
 export async function launchCluster(options: ClusterOptions): Promise<RunningCluster> {
@@ -93,8 +102,8 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     }
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
     const { postgres, store, failed } = await startDatabase(services, { ...options, dir, onProgress });
-    await store.close();
 
+    const exits = new Map<string, ServiceExit>();
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
     const saveRecord = (): void => {
       const record = {
@@ -104,7 +113,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         processes: plan.map(({ name, kind, url }, i) => {
           const pid = processes[i]?.pid;
           const files = { logFile: logFile(dir, name), settingsFile: settingsFile(dir, name) };
-          return { name, kind, url, ...files, ...(pid === undefined ? {} : { pid }) };
+          return { name, kind, url, ...files, ...(pid === undefined ? {} : { pid }), exit: exits.get(name) };
         }),
       };
       try {
@@ -129,6 +138,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
           ...environmentWithoutSettings(),
           ...(planned.kind !== 'worker' && memoryTuning(planned.kind)),
           ...(planned.usesDatabase && {
+            [CLUSTER_DIR_VARIABLE]: dir,
             DATABASE_URL: postgres.connectionString,
             ZKRAFT_ENCRYPTION_KEY_FILE: encryptionKeyFile(dir),
           }),
@@ -138,6 +148,15 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         onSpawn: (pid) => {
           void setNiceness(pid, planned.kind);
           saveRecord();
+        },
+        onFailure: (error) => {
+          const exit = error && serviceExitOf(error, new Date());
+          if (exit === undefined) exits.delete(planned.name);
+          else exits.set(planned.name, exit);
+          saveRecord();
+          // A coordinator cannot store every error itself: it may have been killed, or have rejected its settings.
+          if (exit !== undefined && planned.kind === 'coordinator')
+            store.monitoring.recordExit('coordinator', planned.name, exit).catch(() => {});
         },
         stopMsMax: PROCESS_STOP_MS,
         drainMsMax: planned.kind === 'worker' ? WORKER_DRAIN_MS : undefined,
@@ -149,16 +168,23 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     signal?.addEventListener('abort', stopAll, { once: true });
     step(0.8, 'starting the coordinators');
     const isCoordinator = (i: number): boolean => plan[i]?.kind === 'coordinator';
-    await Promise.all(processes.filter((_, i) => isCoordinator(i)).map((child) => child.start()));
+    const coordinators = processes.filter((_, i) => isCoordinator(i));
+    const others = processes.filter((_, i) => !isCoordinator(i));
+    const starts = await Promise.allSettled(coordinators.map((child) => child.start()));
+    const failures = starts.flatMap((start) => (start.status === 'rejected' ? [start.reason] : []));
+    // The cluster runs without a minority of its coordinators, because only a running cluster can replace them.
+    if (failures.length > coordinators.length / 2) throw failures[0];
+    for (const child of coordinators) child.keepRunning();
     step(0.9, 'starting the gateway and workers');
-    await Promise.all(processes.filter((_, i) => !isCoordinator(i)).map((child) => child.start()));
+    await Promise.all(others.map((child) => child.start()));
     step(0.95, 'waiting for all coordinators to become voters');
     await waitForVoters(
-      plan.filter(({ kind }) => kind === 'coordinator').map(({ url }) => url),
+      plan.filter((_, i) => starts[i]?.status === 'fulfilled').map(({ url }) => url),
       signal,
+      () => logger.warn('a coordinator has not become a voter; see zkraft status'),
     );
     step(0.98, 'loading the proving keys');
-    await waitForWorkers(Promise.all(processes.map((child) => child.ready)), logger, signal);
+    await waitForWorkers(Promise.all(others.map((child) => child.ready)), logger, signal);
     step(1, 'ready');
     signal?.removeEventListener('abort', stopAll);
     return {
@@ -182,14 +208,22 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
   }
 }
 
-/** Waits for a leader and for all coordinators to become voters, so that the cluster has its full fault tolerance. */
-export async function waitForVoters(urls: readonly string[], signal?: AbortSignal): Promise<void> {
+/**
+ * Waits for a leader and for all coordinators to become voters, so that the cluster has its full fault tolerance. If
+ * `onIncomplete` is given, a timeout calls it instead of rejecting, provided that there is a leader.
+ */
+export async function waitForVoters(
+  urls: readonly string[],
+  signal?: AbortSignal,
+  onIncomplete?: () => void,
+): Promise<void> {
   const deadlineMs = performance.now() + FORMATION_TIMEOUT_MS;
   for (;;) {
     signal?.throwIfAborted();
     const states = await raftStates(urls);
     if (states.includes('Leader') && states.every((state) => state === 'Leader' || state === 'Follower')) return;
     if (performance.now() > deadlineMs) {
+      if (onIncomplete !== undefined && states.includes('Leader')) return onIncomplete();
       const summary = states.map((state) => state ?? 'unavailable').join(', ');
       throw new ZkraftError(
         'cluster_failed',

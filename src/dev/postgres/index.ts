@@ -66,7 +66,7 @@ export interface PrivatePostgres {
    * Promise that resolves when the server has stopped or crashed and will not be restarted. Awaiting the promise does
    * not keep this process alive.
    */
-  readonly exited: Promise<void>;
+  readonly exited: Promise<string>;
   /**
    * Requests a PostgreSQL fast shutdown, followed if necessary by an immediate shutdown and then SIGKILL. Resolves when
    * all server processes have exited. Idempotent.

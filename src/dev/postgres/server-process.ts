@@ -59,8 +59,8 @@ const WATCHDOG = `read -r _; [ "$(head -n 1 "$1" 2>/dev/null)" = "$0" ] && kill 
 
 export interface ServerProcess {
   readonly pid: number;
-  /** Promise that resolves when the server exits for any reason. */
-  readonly exited: Promise<void>;
+  /** Promise that resolves when the server exits for any reason, with a description of that exit. */
+  readonly exited: Promise<string>;
   stop(): Promise<void>;
 }
 
@@ -150,14 +150,14 @@ export async function startServer(options: ServerOptions): Promise<ServerProcess
     closeSync(log);
   }
   let ended: string | undefined;
-  const exited = new Promise<void>((resolve) => {
+  const exited = new Promise<string>((resolve) => {
     child.once('error', (error) => {
       ended = error.message;
-      resolve();
+      resolve(ended);
     });
     child.once('exit', (code, signal) => {
       ended = `PostgreSQL exited with ${signal ?? `code ${code}`}`;
-      resolve();
+      resolve(ended);
     });
   });
   const pid = child.pid ?? 0;
@@ -188,13 +188,13 @@ export async function startSupervisedServer(options: ServerOptions, logger: Logg
   let server = await startServer(options);
   const stopping = new AbortController();
   const { signal } = stopping;
-  const supervise = async (): Promise<void> => {
+  const supervise = async (): Promise<string> => {
     for (let restarts = 0; ; restarts += 1) {
       const startedMs = performance.now();
-      await server.exited;
+      const reason = `${await server.exited}${lastFatalError(options.logFile)}`;
       if (performance.now() - startedMs > STABLE_UPTIME_MS) restarts = 0;
-      if (signal.aborted || restarts >= RESTARTS_MAX) return;
-      logger.warn({ log: options.logFile }, 'the private PostgreSQL server is not running; restarting it');
+      if (signal.aborted || restarts >= RESTARTS_MAX) return reason;
+      logger.warn({ log: options.logFile }, `the private PostgreSQL server will be restarted: ${reason}`);
       try {
         await server.stop();
         await sleep(backoffMs(restarts, RESTART_BACKOFF), undefined, { signal });
@@ -289,7 +289,7 @@ async function ensureDatabase(socketDir: string): Promise<void> {
 
 async function stopChild(
   child: ChildProcess,
-  exited: Promise<void>,
+  exited: Promise<unknown>,
   hasExited: () => boolean,
   data: string,
 ): Promise<void> {
@@ -312,6 +312,13 @@ function openLog(path: string): number {
   mkdirSync(dirname(path), { recursive: true });
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) > LOG_BYTES_MAX) renameSync(path, `${path}.1`);
   return openSync(path, 'a', 0o600);
+}
+
+/** Quotes the last fatal error among the final lines of the server's log, as the end of a sentence, if there is one. */
+function lastFatalError(logFile: string): string {
+  const lines = tryReadFile(logFile)?.slice(-LOG_TAIL_CHARS).split('\n') ?? [];
+  const line = lines.findLast((text) => /\b(FATAL|PANIC): /.test(text));
+  return line === undefined ? '' : ` (the last fatal error in its log is "${line}")`;
 }
 
 function failure(options: ServerOptions, reason: string): ZkraftError {

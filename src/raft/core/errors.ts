@@ -8,6 +8,9 @@ export class RaftInvariantError extends Error {
   override readonly name = 'RaftInvariantError';
 }
 
+/** The leader has committed an entry that this node acknowledged but no longer has, as after a restore from an older copy. */
+export class LostEntriesError extends RaftInvariantError {}
+
 /** Invalid core options, or an invalid configuration or configuration change. */
 export class RaftConfigError extends Error {
   override readonly name = 'RaftConfigError';

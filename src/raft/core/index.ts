@@ -5,7 +5,7 @@
 export * from './conf-change.ts';
 export { type Configuration, describeConfiguration, isJoint, isVoter, membersOf, votersOf } from './configuration.ts';
 export { entryBytes, prefixWithin } from './entry-size.ts';
-export { RaftConfigError, RaftInvariantError } from './errors.ts';
+export { LostEntriesError, RaftConfigError, RaftInvariantError } from './errors.ts';
 export type * from './message.ts';
 export type { CoreLogger, CoreOptions, Level, ReadOnlyMode } from './options.ts';
 export type { Progress, ProgressState } from './progress.ts';

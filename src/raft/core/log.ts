@@ -10,7 +10,7 @@
  */
 import type { Entry, LogIndex, Snapshot, Term } from '../types.ts';
 import { prefixWithin, sumOfEntryBytes } from './entry-size.ts';
-import { invariant } from './errors.ts';
+import { invariant, LostEntriesError } from './errors.ts';
 import type { AppendMessage, EntryId } from './message.ts';
 import type { CoreLogger } from './options.ts';
 import type { StorageView } from './storage-view.ts';
@@ -168,10 +168,11 @@ export class RaftLog {
 
   commitTo(index: LogIndex): void {
     if (index <= this.#committed) return;
-    invariant(
-      index <= this.lastIndex(),
-      () => `entry ${index} is committed but the log ends at ${this.lastIndex()}: acknowledged entries were lost`,
-    );
+    if (index > this.lastIndex()) {
+      throw new LostEntriesError(
+        `entry ${index} is committed but the log ends at ${this.lastIndex()}: acknowledged entries were lost`,
+      );
+    }
     this.#committed = index;
   }
 

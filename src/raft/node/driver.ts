@@ -10,11 +10,19 @@
  * with `outcome_unknown`.
  */
 import { ZkraftError } from '../../common/index.ts';
-import type { CoreStatus, Message, PeerMessage, RawNode, Ready, SoftState } from '../core/index.ts';
+import {
+  type CoreStatus,
+  LostEntriesError,
+  type Message,
+  type PeerMessage,
+  type RawNode,
+  type Ready,
+  type SoftState,
+} from '../core/index.ts';
 import { encodeMembers, type Member } from '../membership/members.ts';
 import type { Applied } from '../replicated-log.ts';
 import { type SnapshotPolicy, Snapshotter } from '../snapshot/snapshotter.ts';
-import type { SnapshotStore } from '../storage/index.ts';
+import { REPLACE_NODE, type SnapshotStore } from '../storage/index.ts';
 import { NO_NODE, type NodeId, type SnapshotMetadata } from '../types.ts';
 import { AppliedWaiters, ApplyQueue } from './apply.ts';
 import { CommitNotifier, ProposalBatcher } from './batching.ts';
@@ -310,8 +318,16 @@ export class Driver<Result> implements PeerEvents {
 
   fail(error: unknown): void {
     if (this.#stopReason !== undefined) return;
-    const failure = ZkraftError.from(error);
-    this.#options.logger.fatal({ err: error }, 'Raft node failed and is stopping');
+    const failure =
+      error instanceof LostEntriesError
+        ? new ZkraftError('log_corrupt', `the Raft directory is an older copy: ${error.message}`, {
+            field: 'raft_dir',
+            cause: error,
+            remedy: REPLACE_NODE,
+          })
+        : ZkraftError.from(error);
+    // The host logs the error itself, as the one with which it exits.
+    this.#options.logger.error({ code: failure.code }, 'Raft node failed and is stopping');
     this.#finish('failed', outcomeUnknown('this node failed', error));
     this.#options.failed(failure);
   }

@@ -26,3 +26,4 @@ export const hasLevelLog = (dir: string): Promise<boolean> => hasLog(new LevelDi
 
 export const createLevelLog = (dir: string, options: CreateLogOptions): Promise<LogStorage> =>
   createLog(new LevelDisk(dir), options);
+export { REPLACE_NODE } from './verify-log.ts';

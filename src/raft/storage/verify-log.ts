@@ -33,6 +33,11 @@ const ENVIRONMENT_ERROR =
 export const isEnvironmentError = (error: unknown): boolean =>
   !(error instanceof ZkraftError) && ENVIRONMENT_ERROR.test(String(error));
 
+/** The remedy for a node whose log is damaged, or lacks entries that it once acknowledged. */
+export const REPLACE_NODE =
+  'if other nodes have a majority, move its Raft directory aside, and run zkraft admin raft remove-peer NAME. ' +
+  'Otherwise, see docs/guides/recover.md';
+
 /** Converts a read failure into an operator-facing error that includes the location and the recovery steps. */
 export function toReadError(location: string, error: unknown): ZkraftError {
   const failure = ZkraftError.from(error);
@@ -50,11 +55,8 @@ export function toReadError(location: string, error: unknown): ZkraftError {
   }
   return new ZkraftError(
     'log_corrupt',
-    `the Raft log in ${location} is damaged: ${failure.message}. No entries were changed, and this node cannot run. ` +
-      'If a majority of the cluster is available, remove this node from the cluster, move its Raft directory aside ' +
-      'and add it as a new node. Otherwise, run zkraft admin raft recover --raft-dir DIR --force-new-cluster on the node with the most up-to-date ' +
-      'intact log',
-    { field: 'raft_dir', cause: error },
+    `the Raft log in ${location} is damaged: ${failure.message}. No entries were changed, and this node cannot run`,
+    { field: 'raft_dir', cause: error, remedy: REPLACE_NODE },
   );
 }
 

@@ -5,7 +5,7 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
-import { VERSION } from '../../common/index.ts';
+import { type ServiceExit, VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
@@ -152,8 +152,6 @@ export interface ServiceReport {
   readonly isDiskFull?: boolean | undefined;
   /** The error that keeps a leader from using the database, or with which a gateway's recent submissions failed. */
   readonly error?: string | undefined;
-  /** The error that stopped a coordinator. Present only in the report that it writes while it shuts down. */
-  readonly fatalError?: string | undefined;
   /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
   readonly preparations?: Record<string, { workerId: string; downloadedBytes: number; totalBytes: number }> | undefined;
   /** What a gateway offers for validating circuits. */
@@ -172,6 +170,8 @@ export interface ServiceFacts extends ServiceReport {
   readonly ageMs: number;
   /** Time by which the service's clock was ahead of the database's. */
   readonly skewMs: number;
+  /** The error with which the service last exited, unless it has run since. */
+  readonly exit?: ServiceExit;
 }
 
 /** A file of a circuit version whose stored copy does not match its digest, or is missing. */
@@ -396,6 +396,14 @@ WITH expired AS (
 INSERT INTO service_reports (role, name, report) SELECT $2, $3, $4 WHERE $1::text IS NULL OR ${IS_OWN_DATABASE}
 ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = now()`;
 
+/**
+ * Adds an exit to a service's last report. The report keeps its age, because the process that failed may be a duplicate
+ * of one that runs. A service that has never reported gets a report that is already out of date.
+ */
+const RECORD_EXIT = `
+INSERT INTO service_reports AS stored (role, name, report, updated_at) VALUES ($1, $2, $3, now() - interval '2 minutes')
+ON CONFLICT (role, name) DO UPDATE SET report = stored.report || jsonb_build_object('exit', excluded.report -> 'exit')`;
+
 const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
 const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
 
@@ -529,6 +537,17 @@ export class MonitoringStore {
     const json = JSON.stringify({ ...report, version: VERSION, clockMs: Date.now() });
     const values = [clusterId ?? null, report.role, report.name, json];
     await this.#database.query("storing a service's report", REPORT, values);
+  }
+
+  /** Stores the error with which a service exited. Its next report, or `clearExit`, removes it. */
+  async recordExit(role: ServiceReport['role'], name: string, exit: ServiceExit): Promise<void> {
+    const json = JSON.stringify({ role, name, certificates: [], version: VERSION, exit });
+    await this.#database.query("storing a service's exit", RECORD_EXIT, [role, name, json]);
+  }
+
+  async clearExit(role: ServiceReport['role'], name: string): Promise<void> {
+    const text = `UPDATE service_reports SET report = report - 'exit' WHERE role = $1 AND name = $2 AND report ? 'exit'`;
+    await this.#database.query("removing a service's exit", text, [role, name]);
   }
 
   /** Returns the services' reports, and the most memory that a worker offers to the owner's registered circuits. */

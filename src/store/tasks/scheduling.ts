@@ -20,7 +20,7 @@ import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
 import { TaskInputs } from './inputs.ts';
 import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
-import { HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
+import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A position in a priority level: the ready tasks of one owner and priority, ordered by `created_at` and then `id`. */
 export type ReadyKey = Pick<ReadyTask, 'owner' | 'priority' | 'createdAt' | 'id'>;
@@ -198,6 +198,10 @@ SELECT requests.* FROM asking CROSS JOIN LATERAL (
 
 /** The cluster ID of a restored database that the next leader of any cluster takes over. */
 export const NO_CLUSTER = 'none';
+
+const RELEASE = `
+WITH released AS (UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE NOT ${HAS_LEADER})
+SELECT ${HAS_LEADER} AS has_leader`;
 
 /**
  * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
@@ -586,6 +590,15 @@ export class PgSchedulingStore {
     }));
   }
 
+  /** Lets the next cluster that connects claim the database. Rejects with `already_running` while a leader uses it. */
+  async releaseCluster(): Promise<void> {
+    const [row] = await this.#database.query('releasing the database', RELEASE, [NO_CLUSTER]);
+    if (!row?.has_leader) return;
+    throw new ZkraftError('already_running', 'a leader is using the database, so its cluster is not lost', {
+      remedy: 'stop all coordinators, wait 10 s and try again',
+    });
+  }
+
   /**
    * Inserts the cluster row. Call this only if the row does not exist, because the insert would otherwise wait for any
    * uncommitted update of the row.
@@ -608,8 +621,8 @@ export class PgSchedulingStore {
   }
 }
 
-/** The public members of `PgSchedulingStore`, so that tests can substitute a store that injects faults. */
-export type SchedulingStore = Pick<PgSchedulingStore, keyof PgSchedulingStore>;
+/** The members of `PgSchedulingStore` that a coordinator uses, so that tests can substitute a store that injects faults. */
+export type SchedulingStore = Omit<PgSchedulingStore, 'releaseCluster'>;
 
 function checkLimit(limit: number): void {
   if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;
@@ -625,7 +638,7 @@ function foreignCluster(found: ClusterRow | undefined, clusterId: string, genera
   const logOwner = generation === undefined ? `cluster ${clusterId}` : `cluster ${clusterId}, generation ${generation}`;
   return new ZkraftError(
     'foreign_cluster',
-    `the database belongs to ${databaseOwner}, but the Raft log belongs to ${logOwner}; nothing was written. Configure the matching database or Raft directory, or start with an empty database and an empty Raft directory`,
+    `the database belongs to ${databaseOwner}, but the Raft log belongs to ${logOwner}; nothing was written. Configure the matching database or Raft directory, or if the database's cluster is permanently lost, run zkraft admin raft release-database --force-new-cluster`,
   );
 }
 

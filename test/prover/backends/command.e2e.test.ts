@@ -249,7 +249,7 @@ it('a worker does not join if its program cannot prove, and its log and status s
   assert.match(run.stderr, /output ended with:\\n +\| .*secret secret/);
   assert.ok(run.stderr.length < 4_096);
   const { reason } = await readLocalWorker(join(dir, 'worker'), new AbortController().signal);
-  assert.match(reason ?? '', /stopped at .*test proof failed.*secret/s);
+  assert.match(reason ?? '', /exited at .*test proof failed.*secret/s);
 });
 
 it('a missing program or placeholder is an error at start-up', async () => {

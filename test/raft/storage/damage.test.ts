@@ -114,10 +114,7 @@ describe('log corruption detection', () => {
       damage(disk);
       for (let again = 0; again < 2; again += 1) {
         await assert.rejects(openLog(disk), hasCode('log_corrupt', pattern));
-        await assert.rejects(
-          openLog(disk),
-          hasCode('log_corrupt', /add it as a new node.*recover --raft-dir DIR --force-new-cluster/),
-        );
+        await assert.rejects(openLog(disk), hasCode('log_corrupt', /remove-peer.*recover\.md/));
       }
     });
   }

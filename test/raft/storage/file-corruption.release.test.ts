@@ -31,11 +31,7 @@ async function outcomeOf(directory: RaftDirectory, dir: string, description: str
   } catch (error) {
     if (!(error instanceof ZkraftError)) throw error;
     assert.equal(error.code, 'log_corrupt', `${description}: ${error.message}`);
-    assert.match(
-      error.message,
-      /is damaged: .+remove this node from the cluster.+recover --raft-dir DIR --force-new-cluster/s,
-      description,
-    );
+    assert.match(error.message, /is damaged: .+remove-peer.+recover\.md/s, description);
     // Opening the directory again must fail too, which shows that the first attempt did not silently repair the files.
     await assert.rejects(
       boot(dir),

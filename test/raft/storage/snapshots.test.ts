@@ -230,7 +230,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
         // Without that record, even an uncompacted log cannot be replayed.
         await assert.rejects(
           choice,
-          hasCode('log_corrupt', /is missing; .* is missing.*remove this node/s),
+          hasCode('log_corrupt', /is missing; .* is missing.*remove-peer/s),
           `compacted to ${compactTo}`,
         );
         await again.close();
@@ -261,7 +261,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       await damage(file, flip(100));
       await assert.rejects(
         chooseSnapshot(log, store, () => {}),
-        hasCode('log_corrupt', /add it as a new node/),
+        hasCode('log_corrupt', /remove-peer/),
       );
       await log.close();
     });

@@ -38,7 +38,7 @@ export interface Component {
 
 const START_RETRY_MS = 500;
 /** CLI exit code for an unavailable dependency. */
-const EXIT_UNREACHABLE = 4;
+export const EXIT_UNREACHABLE = 4;
 
 /** A `zkraft coordinator`, `zkraft gateway` or `zkraft worker` process. */
 export class ServiceComponent implements Component {

@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client as PgClient } from 'pg';
 import { stringify } from 'yaml';
+import { ERROR_TABLE, isErrorCode } from '../../../src/common/index.ts';
 import { DEFAULT_SETTINGS } from '../../../src/config/index.ts';
 import { ensureCertificates } from '../../../src/dev/cluster/certificates.ts';
 import { type ClusterPorts, type PlannedProcess, planCluster } from '../../../src/dev/cluster/plan.ts';
@@ -25,6 +26,7 @@ import {
   COORDINATORS,
   type Component,
   type ComponentName,
+  EXIT_UNREACHABLE,
   PostgresComponent,
   ServiceComponent,
   WORKERS,
@@ -324,7 +326,10 @@ export class Network {
       await this.components.get(name)?.stop();
   }
 
-  /** Returns the service log lines that have level `fatal` or error code `internal`. */
+  /**
+   * Returns the service log lines that have level `fatal` or error code `internal`. It omits the failed starts that a
+   * component repeats. The component itself reports an exit after its start.
+   */
   loggedErrors(): string[] {
     return readdirSync(this.dir)
       .filter((name) => name.endsWith('.log'))
@@ -332,6 +337,7 @@ export class Network {
         readFileSync(join(this.dir, name), 'utf8')
           .split('\n')
           .filter((line) => line.startsWith('{') && /"level":"fatal"|"code":"internal"/.test(line))
+          .filter((line) => !isRetriedStart(line))
           .map((line) => `${name}: ${line}`),
       );
   }
@@ -498,4 +504,9 @@ export async function withNetwork<T>(
     else report(`logs and data are kept in ${network.dir}`);
     await closeSnarkjs();
   }
+}
+
+function isRetriedStart(line: string): boolean {
+  const code = /"code":"(\w+)"/.exec(line)?.[1] ?? '';
+  return isErrorCode(code) && ERROR_TABLE[code].exit === EXIT_UNREACHABLE;
 }

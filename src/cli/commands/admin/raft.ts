@@ -1,13 +1,14 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 
 import type { Argv } from 'yargs';
-import { formatMs, plural } from '../../../common/index.ts';
+import { formatMs, plural, ZkraftError } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { defineCommand, parentCommand } from '../../command.ts';
-import { directSettings, dirFlag, type NetworkArgs } from '../../network.ts';
+import { clusterControl, directSettings, dirFlag, findLocalNetwork, type NetworkArgs } from '../../network.ts';
 import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../options.ts';
 import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
 import { table } from '../../terminal.ts';
+import { databaseFlags, withStore } from './database.ts';
 
 interface Args extends NetworkArgs {
   readonly json: boolean;
@@ -23,7 +24,7 @@ const targetFlags = <T>(yargs: Argv<T>) =>
     .option(
       'address',
       stringOption(
-        "Raft address (host:port) of any node; with --dir, that network's certificates are used. Changes are redirected to the leader [default: the node on this machine, or the first peer in an operator's --config]",
+        "Raft address (host:port) of any node; with --dir, that network's certificates are used. Changes are redirected to the leader [default: the node on this machine; for changes, --dir or an operator's --config, the first peer that knows a leader]",
       ),
     )
     .option('cert-file', stringOption('PEM client certificate [env: COORDINATOR_RAFT_CERT_FILE]'))
@@ -42,20 +43,31 @@ const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
     conflicts: ['address', 'dir'],
   });
 
-/** Finds the node and calls it. Any flag but `--dir` turns off the search for a local network. */
+/** Any flag but `--dir` turns off the search for a local network. */
+const usesOwnSettings = (argv: Args): boolean =>
+  argv.dir === undefined &&
+  (argv.address ?? argv.config ?? argv['cert-file'] ?? argv['key-file'] ?? argv['ca-file']) !== undefined;
+
+/** Finds the node and calls it. */
 async function call<Method extends RaftMethod>(argv: Args, method: Method, request: RaftRequest<Method>) {
-  const { callRaft } = await import('../../raft-calls.ts');
+  const { callRaft, chooseNode, isQuery } = await import('../../raft-calls.ts');
   const { raftNodeId, raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
     argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],
   );
-  const isExplicit = flags.length > 0 || (argv.address ?? argv.config) !== undefined;
   const own = { config: argv.config, ...Object.fromEntries(flags) };
-  const config = isExplicit && argv.dir === undefined ? settingsOf(own) : directSettings(argv);
+  const { config, addresses } = usesOwnSettings(argv)
+    ? { config: settingsOf(own), addresses: undefined }
+    : directSettings(argv);
   const peers = config.get('coordinator.raft.peers');
-  const remote = peers.some(({ id }) => id === raftNodeId(config)) ? undefined : peers[0]?.address;
-  const address = argv.address ?? remote ?? `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
-  return await callRaft({ address, security: raftSecurity(config) }, method, request);
+  const others = peers.filter(({ id }) => id !== raftNodeId(config)).map(({ address }) => address);
+  const isOperator = peers.length > 0 && others.length === peers.length;
+  const here = `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
+  // On a coordinator's host, a query is about that coordinator, but any node can pass on a change.
+  const defaults = addresses ?? (isOperator ? others : isQuery(method) ? [here] : [here, ...others]);
+  const security = raftSecurity(config);
+  const address = argv.address ?? (await chooseNode(defaults, security));
+  return await callRaft({ address, security }, method, request);
 }
 
 const status = defineCommand(
@@ -204,9 +216,12 @@ const remove = defineCommand(
     ),
   async (argv, { terminal }) => {
     await call(argv, 'removePeer', { name: argv.name, force: argv.force });
-    terminal.result({ success: true, node: argv.name }, [
-      `${argv.name} was removed; stop its process if it is still running`,
-    ]);
+    const local = usesOwnSettings(argv) ? undefined : findLocalNetwork(argv);
+    if (local !== undefined) (await clusterControl()).restartIfLogMoved(local.dir, argv.name);
+    const next = local
+      ? 'if you have moved its Raft directory aside, it joins again by itself'
+      : 'stop its process if it is still running';
+    terminal.result({ success: true, node: argv.name }, [`${argv.name} was removed; ${next}`]);
   },
 );
 
@@ -277,10 +292,39 @@ const recover = defineCommand(
   },
 );
 
+const release = defineCommand(
+  'release-database',
+  'Let a new cluster take over the database after all Raft directories were lost',
+  (yargs) =>
+    databaseFlags(yargs)
+      .option('force-new-cluster', {
+        type: 'boolean',
+        default: false,
+        describe: 'Confirm that the old cluster is permanently lost, and that invited workers must join again',
+      })
+      .example(
+        '$0 admin raft release-database --force-new-cluster',
+        'Then start the coordinators with empty Raft directories',
+      ),
+  async (argv, { terminal }) => {
+    if (!argv['force-new-cluster']) {
+      const remedy = 'if all Raft directories are permanently lost, add --force-new-cluster';
+      throw new ZkraftError('usage', 'this command gives the database to any cluster', {
+        field: 'force-new-cluster',
+        remedy,
+      });
+    }
+    await withStore(argv, terminal, (store) => store.scheduling.releaseCluster());
+    terminal.result({ success: true }, [
+      'the first cluster that connects takes over the database; start the coordinators with empty Raft directories',
+    ]);
+  },
+);
+
 export const raft = parentCommand(
   'raft',
   'Inspect and manage the Raft cluster',
-  [status, list, snapshots, add, promote, remove, transfer, down, recover],
+  [status, list, snapshots, add, promote, remove, transfer, down, recover, release],
   ['$0 admin raft list-peers', 'List the members known to the local node'],
 );
 

@@ -69,7 +69,7 @@ export const restore = defineCommand(
         s3: s3OptionsOf(config),
         skipS3Check: argv['skip-s3-check'],
         raftDir,
-        assignTo: keepsRaft ? coordinatorSettings(local).get('coordinator.raft.raft_dir') : undefined,
+        assignTo: keepsRaft ? await intactRaftDir(local) : undefined,
         replaceDatabase: argv['replace-database'],
         replaceRaftDir: argv['replace-raft-dir'],
         forceNewCluster: argv['force-new-cluster'],
@@ -119,6 +119,14 @@ export const restore = defineCommand(
     );
   },
 );
+
+/** Returns the first Raft directory of the network that can be read. Without one, the restore reports on the first. */
+async function intactRaftDir(local: LocalNetwork): Promise<string | undefined> {
+  const { inspectDirectory } = await import('../../../launch/raft.ts');
+  const dirs = coordinatorSettings(local).map((settings) => settings.get('coordinator.raft.raft_dir'));
+  for (const dir of dirs) if (await inspectDirectory(dir).catch(() => undefined)) return dir;
+  return dirs[0];
+}
 
 function checkStopped(local: LocalNetwork | undefined): void {
   if (local?.running === undefined) return;

@@ -1,0 +1,89 @@
+/** Puts the error with which a long-running command exits into that command's log, once, whatever its cause. */
+import type { Argv, CommandModule } from 'yargs';
+import { type Logger, messageOf, ZkraftError } from '../common/index.ts';
+import type { LoggingOptions } from '../common/logging/index.ts';
+import { type CommandBody, defineCommand } from './command.ts';
+import { type CommandContext, report } from './run.ts';
+import type { Terminal } from './terminal.ts';
+
+export interface ExitLog {
+  /** Opens the command's log. Until then, standard error is the log. Throws `config_invalid`. */
+  open(options: LoggingOptions): Logger;
+  /**
+   * Logs and prints the error that ends the command, and returns the exit code. The command calls this before it closes
+   * its resources, because closing can hang. Later errors are effects of the first one, and are ignored.
+   */
+  fail(thrown: unknown): number;
+  /** Sets a function that receives that error. After an uncaught exception, only its synchronous part runs. */
+  onFailure(listener: (error: ZkraftError) => void): void;
+}
+
+/** Defines a long-running command. An uncaught exception or an unhandled rejection ends its process at once. */
+export function defineService<Args extends { readonly json: boolean }>(
+  command: string,
+  describe: string,
+  builder: (yargs: Argv<object>) => Argv<Args>,
+  body: CommandBody<NoInfer<Args>, CommandContext & { readonly log: ExitLog }>,
+): CommandModule {
+  return defineCommand(command, describe, builder, (argv, context) =>
+    withExitLog(context.terminal, async (log) => (await body(argv, { ...context, log })) ?? 0),
+  );
+}
+
+async function withExitLog(terminal: Terminal, body: (log: ExitLog) => Promise<number>): Promise<number> {
+  const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
+  let options: LoggingOptions = { level: 'fatal', format: terminal.json ? 'json' : 'console', output: 'stderr' };
+  let logger: Logger | undefined;
+  let failure: ZkraftError | undefined;
+  let listener: ((error: ZkraftError) => void) | undefined;
+
+  const open = (wanted: LoggingOptions): Logger => {
+    try {
+      logger = createLogger(wanted);
+    } catch (cause) {
+      throw new ZkraftError('config_invalid', `logging.output cannot be opened: ${messageOf(cause)}`, {
+        field: 'logging.output',
+        remedy: 'name a file that this user can write, or stderr',
+      });
+    }
+    options = wanted;
+    return logger;
+  };
+  const fail = (thrown: unknown): number => {
+    if (failure !== undefined) return failure.row.exit;
+    failure = ZkraftError.from(thrown);
+    const { code, cause, message } = failure;
+    logger ??= createLogger(options);
+    // Without --json, a command prints its error to standard error as text. That is the entry of a text log there. Beside
+    // a JSON log it would be a duplicate that log collectors cannot parse, because they merge both streams.
+    const isJsonLog = logFormatOf(options) === 'json' && logger.isLevelEnabled('fatal');
+    const isTextTheEntry = !terminal.json && !isJsonLog && options.output === 'stderr';
+    const isEntryEnough = !terminal.json && isJsonLog && ['stdout', 'stderr'].includes(options.output);
+    terminal.stopProgress();
+    if (!isTextTheEntry) logger.fatal({ code, ...(code === 'internal' && { err: cause }) }, message);
+    if (!isEntryEnough) report(terminal, failure, { withStack: isTextTheEntry });
+    listener?.(failure);
+    return failure.row.exit;
+  };
+  const crash = (thrown: unknown): void => {
+    if (failure !== undefined) logger?.error({ err: thrown }, 'an uncaught exception interrupted the shutdown');
+    process.exit(fail(thrown));
+  };
+  // A second signal, or a shutdown that takes too long, ends the process without an error.
+  const cutShort = (exitCode: number): void => {
+    if (failure === undefined) logger?.warn({ exit_code: exitCode }, 'exiting before the shutdown has finished');
+  };
+  process.on('uncaughtException', crash);
+  process.on('exit', cutShort);
+  try {
+    const onFailure: ExitLog['onFailure'] = (added) => {
+      listener = added;
+    };
+    return await body({ open, fail, onFailure });
+  } catch (thrown) {
+    return fail(thrown);
+  } finally {
+    process.off('uncaughtException', crash);
+    process.off('exit', cutShort);
+  }
+}
