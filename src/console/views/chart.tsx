@@ -13,7 +13,7 @@ import {
 } from 'chart.js';
 import { useEffect, useRef } from 'react';
 import { Card, type Tone } from '../components.tsx';
-import { formatTime } from '../format.ts';
+import { formatCount, formatDecimal, formatMs, formatTime, timeUnitOf } from '../format.ts';
 import { useTheme } from '../theme.tsx';
 
 Chart.register(
@@ -28,6 +28,22 @@ Chart.register(
   Tooltip,
 );
 
+const FORMATS = { count: formatCount, rate: formatDecimal, milliseconds: formatMs };
+/** The possible distances between two labels of the time axis. Each divides a day. */
+const TICK_MINUTES = [5, 15, 60, 360];
+const TIME_TICKS_MAX = 6;
+
+/** Returns a label for each of `times` that is a round time of the local day, and null for the others. */
+function timeLabels(times: readonly string[]): (string | null)[] {
+  const spanMinutes = (Date.parse(times.at(-1) ?? '') - Date.parse(times[0] ?? '')) / 60_000;
+  const tickMinutes = TICK_MINUTES.find((minutes) => spanMinutes < minutes * TIME_TICKS_MAX) ?? 24 * 60;
+  return times.map((at) => {
+    const date = new Date(at);
+    const isRound = date.getSeconds() === 0 && (date.getHours() * 60 + date.getMinutes()) % tickMinutes === 0;
+    return isRound ? date.toLocaleTimeString('en-GB', { timeStyle: 'short' }) : null;
+  });
+}
+
 interface TimeChartProps {
   title: string;
   note: string;
@@ -36,12 +52,13 @@ interface TimeChartProps {
   times: readonly string[];
   /** One value for each time, or null where there is no measurement. */
   series: readonly { readonly label: string; readonly tone: Tone; readonly values: (number | null)[] }[];
-  format(value: number): string;
-  /** Whether the values are counts, so that the axis shows only integers. */
-  isCount?: boolean;
+  /** What the values measure. Only the axis of a rate has fractions. */
+  quantity: keyof typeof FORMATS;
 }
 
-export function TimeChart({ title, note, type, times, series, format, isCount }: TimeChartProps) {
+export function TimeChart({ title, note, type, times, series, quantity }: TimeChartProps) {
+  const format = FORMATS[quantity];
+  const peaks = series.map(({ values }) => Math.max(0, ...values.map(Number)));
   const canvas = useRef<HTMLCanvasElement>(null);
   const chart = useRef<Chart>(undefined);
   // Render again when the theme changes, because a canvas does not follow the style sheet.
@@ -56,11 +73,14 @@ export function TimeChart({ title, note, type, times, series, format, isCount }:
     const colour = (name: string): string => style.getPropertyValue(`--${name}`);
     const ticks = { color: colour('muted'), font: { family: style.fontFamily, size: 11 } };
     const stacked = type === 'bar';
+    const labels = timeLabels(times);
+    // Chart.js chooses ticks that are round in the unit of its data, so give it the data in the unit of the axis.
+    const [unit, unitSize] = quantity === 'milliseconds' ? timeUnitOf(Math.max(...peaks)) : ['', 1];
     chart.current.data = {
       labels: times.map(formatTime),
       datasets: series.map(({ label, tone, values }) => ({
         label,
-        data: values,
+        data: values.map((value) => value && value / unitSize),
         borderColor: colour(`${tone}-mark`),
         backgroundColor: `${colour(`${tone}-mark`)}${stacked ? '' : '1f'}`,
         pointBackgroundColor: colour(`${tone}-mark`),
@@ -77,7 +97,9 @@ export function TimeChart({ title, note, type, times, series, format, isCount }:
       interaction: { mode: 'index', intersect: false },
       plugins: {
         tooltip: {
-          callbacks: { label: ({ dataset, raw }) => `${dataset.label}: ${raw === null ? '–' : format(raw as number)}` },
+          callbacks: {
+            label: ({ dataset, raw }) => `${dataset.label}: ${raw === null ? '–' : format(Number(raw) * unitSize)}`,
+          },
         },
       },
       scales: {
@@ -85,13 +107,7 @@ export function TimeChart({ title, note, type, times, series, format, isCount }:
           stacked,
           grid: { display: false },
           border: { color: colour('line') },
-          ticks: {
-            ...ticks,
-            maxTicksLimit: 5,
-            maxRotation: 0,
-            autoSkipPadding: 24,
-            callback: (i) => new Date(times[Number(i)] ?? 0).toLocaleTimeString('en-GB', { timeStyle: 'short' }),
-          },
+          ticks: { ...ticks, autoSkip: false, maxRotation: 0, callback: (i) => labels[Number(i)] },
         },
         y: {
           stacked,
@@ -102,15 +118,15 @@ export function TimeChart({ title, note, type, times, series, format, isCount }:
             ...ticks,
             maxTicksLimit: 5,
             padding: 8,
-            ...(isCount && { precision: 0 }),
-            callback: (value) => format(Number(value)),
+            ...(quantity !== 'rate' && { precision: 0 }),
+            callback: (value) => `${formatDecimal(Number(value))} ${unit}`.trim(),
           },
         },
       },
     };
     chart.current.update();
   });
-  const peaks = series.map(({ label, values }) => `${label} peaks at ${format(Math.max(0, ...values.map(Number)))}.`);
+  const summary = series.map(({ label }, i) => `${label} peaks at ${format(peaks[i] ?? 0)}.`).join(' ');
   const legend = series.map(({ label, tone }) => (
     <span key={label} className="legend">
       <span className={`dot ${tone}`} />
@@ -119,7 +135,7 @@ export function TimeChart({ title, note, type, times, series, format, isCount }:
   ));
   return (
     <Card title={title} note={note} actions={legend}>
-      <div className="chart" role="img" aria-label={`${title} chart. ${peaks.join(' ')}`}>
+      <div className="chart" role="img" aria-label={`${title} chart. ${summary}`}>
         <canvas ref={canvas} />
       </div>
     </Card>

@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { Statistics, StatisticsOptions } from '../../client/index.ts';
 import { POLL_MS, useAccess, useIsLive, useReading } from '../api.ts';
 import { Figures, Loaded, Page } from '../components.tsx';
-import { formatCount, formatDecimal, formatMs } from '../format.ts';
+import { formatCount, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
 import { TimeChart } from './chart.tsx';
 import { Cluster } from './cluster.tsx';
@@ -84,7 +84,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
           note="tasks per second"
           type="bar"
           times={times}
-          format={formatDecimal}
+          quantity="rate"
           series={[
             { label: 'Completed', tone: 'busy', values: points.map((point) => point.completed / stepSeconds) },
             { label: 'Failed', tone: 'bad', values: points.map((point) => point.failed / stepSeconds) },
@@ -95,8 +95,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
           note="submission to proof"
           type="line"
           times={times}
-          format={formatMs}
-          isCount
+          quantity="milliseconds"
           series={PERCENTILES.map(([label, tone]) => ({
             label,
             tone,
@@ -108,8 +107,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
           note="tasks"
           type="line"
           times={times}
-          format={formatCount}
-          isCount
+          quantity="count"
           series={[
             { label: 'Assigned', tone: 'busy', values: points.map((point) => point.running) },
             { label: 'Pending', tone: 'warning', values: points.map((point) => point.pending) },
