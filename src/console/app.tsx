@@ -15,12 +15,14 @@ import { TasksView } from './views/tasks.tsx';
 import { TreeView } from './views/tree.tsx';
 import { TreesView } from './views/trees.tsx';
 import { WorkerView } from './views/worker.tsx';
+import { WorkersView } from './views/workers.tsx';
 
 const SECTIONS = [
   { path: '/', label: 'Overview', icon: 'overview' },
   { path: '/tasks', label: 'Tasks', icon: 'tasks' },
   { path: '/trees', label: 'Trees', icon: 'trees' },
   { path: '/circuits', label: 'Circuits', icon: 'circuits' },
+  { path: '/workers', label: 'Workers', icon: 'workers' },
 ] as const;
 
 export function App() {
@@ -36,6 +38,7 @@ export function App() {
     scrollTo(0, 0);
   }, [path]);
   const section = `/${path.split('/')[1] ?? ''}`;
+  const sections = SECTIONS.filter(({ path }) => identity.is_admin || path !== '/workers');
 
   return (
     <Router hook={usePath} searchHook={useQueryString} hrefs={(href) => `#${href}`}>
@@ -45,7 +48,7 @@ export function App() {
         </button>
         <Brand />
         <nav aria-label="Sections">
-          {SECTIONS.map(({ path, label, icon }) => (
+          {sections.map(({ path, label, icon }) => (
             <Link key={path} href={path} className="side-item" aria-current={path === section ? 'page' : undefined}>
               <Icon name={icon} />
               {label}
@@ -84,6 +87,7 @@ export function App() {
             <Route path="/trees/:id">{({ id }) => <TreeView treeId={id} />}</Route>
             <Route path="/circuits" component={CircuitsView} />
             <Route path="/circuits/:id">{({ id }) => <CircuitView circuitId={id} />}</Route>
+            <Route path="/workers" component={WorkersView} />
             <Route path="/workers/:id">{({ id }) => <WorkerView workerId={id} />}</Route>
             <Route>
               <Page title="Page not found">

@@ -94,7 +94,10 @@ export const Figures = ({ figures }: { figures: Readonly<Record<string, string>>
 export interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => ReactNode;
-  /** `number` aligns the column to the right, `minor` hides it on a narrow screen, and `wide` gives it a whole line there. */
+  /**
+   * `number` aligns the column to the right, and `wide` gives it half of the table. On a narrow screen, `minor` hides
+   * it, and `wide` and `sentence` give it a whole line without a label.
+   */
   readonly className?: string;
 }
 

@@ -1,4 +1,4 @@
-/** The Overview page: throughput, latency and queue length, and for administrators the cluster. */
+/** The Overview page: throughput, latency and queue length, and for administrators the coordinators. */
 import { useState } from 'react';
 import type { Statistics, StatisticsOptions } from '../../client/index.ts';
 import { POLL_MS, useAccess, useIsLive, useReading } from '../api.ts';
@@ -6,7 +6,7 @@ import { Figures, Loaded, Page } from '../components.tsx';
 import { formatCount, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
 import { TimeChart } from './chart.tsx';
-import { Cluster } from './cluster.tsx';
+import { Cluster, Members } from './cluster.tsx';
 import { FirstRun } from './first-run.tsx';
 
 const WINDOWS = { '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours' };
@@ -55,7 +55,7 @@ export function OverviewView() {
       <Loaded reading={statistics}>
         {(data) => <Loaded reading={isFirstRun}>{(isFirst) => (isFirst ? <FirstRun /> : <Charts {...data} />)}</Loaded>}
       </Loaded>
-      {identity.is_admin && <Cluster />}
+      {identity.is_admin && <Cluster>{(status) => <Members {...status} />}</Cluster>}
     </Page>
   );
 }

@@ -4,7 +4,7 @@ import { describeBackend, describeFigures, describeNotes } from '../../common/wo
 import { POLL_MS, useIsLive, useReading } from '../api.ts';
 import { Card, Commands, Facts, Figures, Loaded, Notice, Page, Status, Table, Time } from '../components.tsx';
 import { formatCount, formatDecimal, formatMs, plural } from '../format.ts';
-import { WorkerAction } from './cluster.tsx';
+import { describeEnd, WorkerAction } from './workers.tsx';
 
 const TASKS_SHOWN = 25;
 
@@ -15,13 +15,14 @@ export function WorkerView({ workerId }: { workerId: string }) {
   return (
     <Page
       title={workerId}
-      parent={{ label: 'Overview', path: '/' }}
+      parent={{ label: 'Workers', path: '/workers' }}
       badge={worker && <Status status={isLive ? worker.state : 'unknown'} />}
       actions={worker && <WorkerAction {...worker} />}
     >
       <Loaded reading={reading}>
         {(worker) => (
           <>
+            <End {...worker} />
             {isLive && <Advice {...worker} />}
             {isLive && <Notes {...worker} />}
             <Details {...worker} usage={isLive ? worker.usage : null} />
@@ -31,6 +32,11 @@ export function WorkerView({ workerId }: { workerId: string }) {
       </Loaded>
     </Page>
   );
+}
+
+function End(worker: WorkerDetails) {
+  const end = describeEnd(worker);
+  return end && <Notice tone="neutral" title={end} />;
 }
 
 const Advice = ({ reason, remedy, command }: WorkerDetails) =>
@@ -52,18 +58,21 @@ const Notes = ({ notes }: WorkerDetails) =>
 
 function Details(worker: WorkerDetails) {
   const { usage, speed, certificate_expires_at: expiresAt } = worker;
+  const hasEnded = worker.ended_at !== null;
   const texts = usage && describeFigures(usage, worker.memory_bytes);
   return (
     <>
-      <Figures
-        figures={{
-          'Busy threads': usage ? `${usage.busy_threads} / ${usage.threads}` : 'Unknown',
-          Completed: usage ? formatCount(usage.proofs_completed) : 'Unknown',
-          Failed: usage ? formatCount(usage.proofs_failed) : 'Unknown',
-          'Proofs/min': usage ? formatDecimal(usage.proofs_per_minute) : 'Unknown',
-        }}
-      />
-      <Card title="Details" note="the totals count from the worker's start">
+      {!hasEnded && (
+        <Figures
+          figures={{
+            'Busy threads': usage ? `${usage.busy_threads} / ${usage.threads}` : 'Unknown',
+            Completed: usage ? formatCount(usage.proofs_completed) : 'Unknown',
+            Failed: usage ? formatCount(usage.proofs_failed) : 'Unknown',
+            'Proofs/min': usage ? formatDecimal(usage.proofs_per_minute) : 'Unknown',
+          }}
+        />
+      )}
+      <Card title="Details" note={hasEnded ? 'as last known' : "the totals count from the worker's start"}>
         <Facts
           facts={{
             Uptime: texts?.Uptime,
