@@ -181,18 +181,17 @@ export const Badge = ({ tone, children }: { tone: Tone; children: ReactNode }) =
   <span className={`badge ${tone}`}>{children}</span>
 );
 
+/** Amber and red are for a status that may need action. A wait, and what a user asked for, have other colours. */
 const STATUS_TONES: Readonly<Record<string, Tone>> = {
-  pending: 'warning',
+  pending: 'queued',
   unfinished: 'busy',
-  assigned: 'queued',
+  assigned: 'busy',
   in_progress: 'busy',
   completed: 'good',
   ready: 'good',
   active: 'good',
   suspended: 'warning',
   suspect: 'warning',
-  drained: 'warning',
-  stopping: 'warning',
   paused: 'warning',
   incompatible: 'bad',
   ejected: 'bad',

@@ -39,7 +39,7 @@ export function useHealth(client: Client): GatewayHealth | undefined {
 export function toneOf(health: GatewayHealth | undefined): Tone {
   if (health === undefined) return 'neutral';
   if (!health.can_prove) return 'bad';
-  return health.problems.length > 0 ? 'warning' : 'good';
+  return health.problems.some(({ severity }) => severity === 'warning') ? 'warning' : 'good';
 }
 
 function verdictOf(health: GatewayHealth | undefined): string {

@@ -110,7 +110,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
           quantity="count"
           series={[
             { label: 'Assigned', tone: 'busy', values: points.map((point) => point.running) },
-            { label: 'Pending', tone: 'warning', values: points.map((point) => point.pending) },
+            { label: 'Pending', tone: 'queued', values: points.map((point) => point.pending) },
           ]}
         />
       </div>

@@ -148,7 +148,7 @@ function TaskNotice(task: TaskOrBatch) {
   if (cancelRequestedAt) return <Notice tone="busy" title="Cancellation requested" />;
   return (
     waitingReason && (
-      <Notice tone="warning" title="Waiting">
+      <Notice tone="neutral" title="Waiting">
         {waitingReason}
       </Notice>
     )
@@ -197,10 +197,10 @@ function TaskFacts(task: TaskOrBatch) {
 }
 
 const ATTEMPT_EVENTS: Partial<Record<TaskHistoryEvent['kind'], readonly [label: string, tone: Tone]>> = {
-  assigned: ['assigned', 'queued'],
+  assigned: ['assigned', 'busy'],
   started: ['started', 'busy'],
-  retry_scheduled: ['ended, retry scheduled', 'warning'],
-  preempted: ['preempted', 'warning'],
+  retry_scheduled: ['ended, retry scheduled', 'neutral'],
+  preempted: ['preempted', 'neutral'],
   completed: ['completed', 'good'],
   failed: ['failed', 'bad'],
 };
@@ -225,7 +225,7 @@ function Timeline(task: TaskOrBatch) {
                   <div>
                     <b>{label && attempt > 0 ? `Attempt ${attempt} ${label}` : labelOf(kind)}</b>{' '}
                     {workerId && <span className="muted">on {workerId}</span>}
-                    {error && <p className={kind === 'cancelled' ? 'muted' : 'error-text'}>{error}</p>}
+                    {error && <p className={kind === 'failed' ? 'error-text' : 'muted'}>{error}</p>}
                   </div>
                   <time className="muted" dateTime={at} title={at}>
                     {kind === 'submitted' ? '' : `+${formatElapsed(createdAt, at)}`}

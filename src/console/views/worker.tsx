@@ -39,10 +39,10 @@ function End(worker: WorkerDetails) {
   return end && <Notice tone="neutral" title={end} />;
 }
 
-const Advice = ({ reason, remedy, command }: WorkerDetails) =>
+const Advice = ({ state, reason, remedy, command }: WorkerDetails) =>
   reason && (
     <>
-      <Notice tone={remedy === null ? 'neutral' : 'warning'} title={reason}>
+      <Notice tone={remedy === null || state === 'drained' ? 'neutral' : 'warning'} title={reason}>
         {remedy}
       </Notice>
       {command && <Commands lines={[command]} />}
