@@ -77,6 +77,7 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
     await client.createTree({ name: 'members', depth: DEPTH });
     const paths = [
       '/',
+      '/workers',
       '/tasks',
       `/tasks/${taskId}`,
       '/trees',
@@ -94,7 +95,7 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
         return tab;
       }
       const pages = await Promise.all([...paths.map((path) => open(path, admin)), open('/', reader)]);
-      const [overview, readersOverview] = [pages[0], pages.at(-1)] as [Tab, Tab];
+      const [overview, workers, readersOverview] = [pages[0], pages[1], pages.at(-1)] as [Tab, Tab, Tab];
       const signIn = await Tab.open(browser, url);
       const tabs = [...pages, signIn];
       async function untilRecovered(): Promise<void> {
@@ -121,9 +122,9 @@ it('every page and zkraft status name an outage', { skip: skipWithoutBrowser }, 
 
           for (const tab of [overview, readersOverview])
             assert.deepEqual(await queueFigures(tab), ['Unknown', 'Unknown']);
-          assert.doesNotMatch(await overview.card('Workers').innerText(), /Active|0 \/ 1|0 proofs/);
+          assert.doesNotMatch(await workers.card('Current workers').innerText(), /Active|0 \/ 1|0 proofs/);
           for (const tab of pages) assert.equal(await tab.page.locator('.side-status .dot.bad').count(), 1);
-          for (const tab of summary === NO_MAJORITY ? [overview] : pages) {
+          for (const tab of summary === NO_MAJORITY ? [overview, workers] : pages) {
             assert.notEqual(await tab.page.locator('.stale').count(), 0, tab.page.url());
           }
           const circuit = pages[paths.length - 1] as Tab;

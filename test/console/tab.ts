@@ -42,6 +42,7 @@ const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
   'present-key': [['phone', 'light']],
   'member-by-row': [['phone', 'light']],
   selection: [['phone', 'dark']],
+  'ended-workers': [['phone', 'dark']],
   overview: [['phone', 'light']],
 };
 export const HANG_TIMEOUT_MS = scaled(120_000, 600_000);

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
-import { type Client, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
+import { type Client, type ClusterWorker, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
 import { openStore } from '../../src/store/index.ts';
 import { until, untilLeader } from '../scenarios/probes.ts';
 import { createApiKey } from '../store/support.ts';
@@ -46,13 +46,18 @@ interface Context extends Tour {
 
 type Step = (tab: Tab, context: Context) => Promise<void>;
 
-const workerRow = (tab: Tab, id: string) => tab.card('Workers').getByRole('row').filter({ hasText: id });
+const workerRow = (tab: Tab, id: string, card = 'Current workers') =>
+  tab.card(card).getByRole('row').filter({ hasText: id });
 const seeStatus = (tab: Tab, status: string) => tab.see(status, tab.page.locator('.page-title'));
 
+/** Returns the texts of the view that are amber or red. */
+const alarms = (tab: Tab) => tab.page.locator('main :is(.badge, .notice):is(.warning, .bad)').allInnerTexts();
+
 async function changeWorkers(tab: Tab, verb: string, status: string): Promise<void> {
-  await tab.follow('Overview');
+  await tab.follow('Workers');
   for (const id of WORKERS) await tab.click(`${verb} ${id}`);
   for (const id of WORKERS) await tab.see(status, workerRow(tab, id));
+  assert.deepEqual(await alarms(tab), []);
 }
 
 /** Returns each sibling in the drawing of a path, from the bottom, with 1 if it is on the left and 0 otherwise. */
@@ -76,6 +81,11 @@ const showFirstRun: Step = async (tab) => {
   assert.equal(await tab.card('Throughput').count(), 0);
   await tab.inspect('first-run');
   await changeWorkers(tab, 'Drain', 'Drained');
+  await tab.inspect('workers');
+  await tab.follow('worker-1');
+  await tab.see('zkraft admin workers release worker-1');
+  assert.deepEqual(await alarms(tab), []);
+  await tab.follow('Overview');
   await tab.see('Missing', worker);
   await tab.inspect('first-run-without-workers');
 };
@@ -145,6 +155,7 @@ const cancelAndResubmit: Step = async (tab) => {
   await tab.page.goBack();
   await tab.follow('Open the successor');
   await seeStatus(tab, 'Pending');
+  assert.deepEqual(await alarms(tab), []);
 };
 
 const proveBatch: Step = async (tab, { client, leaves, items }) => {
@@ -240,6 +251,7 @@ const killLeader: Step = async (tab, { network, items }) => {
   await tab.see(/^0 \/ [1-9]/, tab.page.locator('.figures > div').filter({ hasText: 'Busy threads' }));
   await tab.inspect('worker');
   await changeWorkers(tab, 'Release', 'Active');
+  await tab.follow('Overview');
   await tab.see(String(items + 1), tab.page.locator('.figures > div').filter({ hasText: 'Completed' }));
   await tab.see(/^[\d.]+ (ms|s|min)$/, tab.page.locator('.figures > div').filter({ hasText: 'p95' }));
   const members = tab.card('Coordinators').getByRole('row');
@@ -266,6 +278,91 @@ const killLeader: Step = async (tab, { network, items }) => {
   await tab.assertTextFits();
   await tab.page.unrouteAll({ behavior: 'wait' });
   assert.equal(tab.loads, 1);
+};
+
+const labelAxes: Step = async (tab) => {
+  await tab.rewriteResponses((body) => body.replaceAll(/("latency_p\d+_ms"):[^,]+/g, '$1:208430'));
+  // Record the texts of the latest drawing of each canvas.
+  await tab.page.evaluate(`{
+    const { prototype } = CanvasRenderingContext2D;
+    const { clearRect, fillText } = prototype;
+    prototype.clearRect = function (...rest) { this.canvas.texts = []; clearRect.apply(this, rest); };
+    prototype.fillText = function (...rest) { this.canvas.texts?.push(rest[0]); fillText.apply(this, rest); };
+  } undefined`);
+  await tab.follow('Overview');
+  const chart = tab.page.getByRole('img', { name: 'p95 peaks at 3.47 min' }).locator('canvas');
+  const texts = await until('the chart is drawn', async () => {
+    const drawn = await chart.evaluate((canvas) => (canvas as unknown as { texts?: string[] }).texts);
+    return drawn?.some((text) => text.endsWith('min')) === true && drawn;
+  });
+  assert.match(texts.join(), /^(\d\d:\d[05],){2,3}0 min,1 min,2 min,3 min,4 min$/);
+  await tab.page.unrouteAll({ behavior: 'wait' });
+};
+
+const endWorkers: Step = async (tab, { client, network }) => {
+  const { host, software_version: version } = await client.getWorker('worker-1');
+  await tab.follow('Workers');
+  await network.component('worker-1').kill();
+  await network.component('worker-2').stop();
+  await tab.see('No workers');
+  const ends = [
+    ['worker-1', 'Dead', /^Lost at .*\d\d:\d\d:\d\d, 0 tasks retried$/],
+    ['worker-2', 'Stopped', /^Stopped at .*\d\d:\d\d:\d\d$/],
+  ] as const;
+  for (const [id, status, end] of ends) {
+    for (const text of [status, end, host, version, 'wasm']) await tab.see(text, workerRow(tab, id, 'Ended workers'));
+    await tab.follow(id);
+    await seeStatus(tab, status);
+    await tab.see(end);
+    for (const text of [host, version, 'wasm']) await tab.see(text, tab.card('Details'));
+    assert.doesNotMatch(await tab.page.locator('main').innerText(), /Unknown|Drain/);
+    await tab.inspect(`${status.toLowerCase()}-worker`);
+    await tab.follow('Workers');
+  }
+  for (const [id] of ends) await network.component(id).start();
+  for (const id of WORKERS) await tab.see('Active', workerRow(tab, id));
+  assert.equal(await tab.card('Ended workers').count(), 0);
+  await tab.see(/^The network can prove/, tab.card('Health'));
+};
+
+const listManyEnds: Step = async (tab, { client }) => {
+  const { page } = tab;
+  const [status, health] = [await client.clusterStatus(), await client.health()];
+  const records = Array.from({ length: 1_000 }, (_, i) => ({
+    ...(status.workers[0] as ClusterWorker),
+    worker_id: `spot-${String(i).padStart(3, '0')}`,
+    host: 'ip-10-0-113-201.eu-central-1.compute.internal',
+    state: i % 2 ? 'dead' : 'stopped',
+    liveness: i % 2 ? 'dead' : 'stopped',
+    ended_at: new Date(i * 60_000).toISOString(),
+    tasks_retried: i % 2 ? 16 : 0,
+  }));
+  const workers = [...status.workers, ...records.slice(-20)];
+  const json = { ...status, workers, worker_count: status.worker_count + 1_000, ended_count: 1_000 };
+  await page.route(/\/cluster$/, (route) => route.fulfill({ json }));
+  await page.route(/\/cluster\/workers\?.*ended=true/, (route) => {
+    const query = new URL(route.request().url()).searchParams;
+    const rest = records.filter(({ worker_id: id }) => id > (query.get('cursor') ?? ''));
+    const listed = rest.slice(0, Number(query.get('limit')));
+    return route.fulfill({ json: { success: true, workers: listed, next_cursor: listed.at(-1)?.worker_id } });
+  });
+  const note = { code: 'worker_died', severity: 'note', summary: 'A worker died', remedy: 'Read its log.' };
+  await page.route(/\/health$/, (route) => route.fulfill({ json: { ...health, problems: [note] } }));
+  const ids = (card: string) => tab.card(card).getByRole('link').allInnerTexts();
+
+  await tab.follow('Workers');
+  await tab.see('20 of 1,000');
+  assert.deepEqual(await ids('Current workers'), WORKERS);
+  assert.deepEqual((await ids('Ended workers')).slice(0, 2), ['spot-999', 'spot-998']);
+  await tab.see(/^Lost at .* 1970, .*, 16 tasks retried$/, workerRow(tab, 'spot-999', 'Ended workers'));
+  await tab.card('Health').getByText(note.summary).click();
+  await tab.see(note.remedy, tab.card('Health').and(page.locator('.good')));
+  await tab.inspect('ended-workers');
+  await tab.click('Show all');
+  await tab.click('Next');
+  await tab.see('spot-025');
+  assert.equal((await ids('Ended workers')).length, 25);
+  await page.unrouteAll({ behavior: 'wait' });
 };
 
 const useCircuit: Step = async (tab, { client, circuit }) => {
@@ -739,7 +836,8 @@ const showMarkup: Step = async (tab, { client, circuit }) => {
   await client.suspendCircuit(circuit, { reason: MARKUP });
   const cancelled = (await client.submissions({ status: 'cancelled' })).submissions.at(-1);
   const places = [
-    ['/', tab.card('Workers'), tab.card('Coordinators')],
+    ['/', tab.card('Coordinators')],
+    ['/workers', tab.card('Current workers')],
     ['/trees', tab.page.getByRole('link')],
     [`/circuits/${circuit}`, tab.page.getByRole('alert')],
     ['/tasks', tab.page.getByRole('cell')],
@@ -777,8 +875,8 @@ const signIn: Step = async (tab, { network }) => {
   await tab.inspect('sign-in');
 
   await enter(operator);
-  await tab.follow('Overview');
-  await tab.card('Workers').waitFor();
+  await tab.follow('Workers');
+  await tab.card('Current workers').waitFor();
   // The browser has logged the requests that failed during the outage and for lack of a key.
   tab.errors.splice(
     0,
@@ -792,8 +890,11 @@ const signIn: Step = async (tab, { network }) => {
 
   // Without a reload, so that the previous identity and data would still be in memory.
   await enter(reader);
+  await tab.see('The workers are hidden');
+  assert.equal(await tab.page.getByRole('link', { name: 'Workers' }).count(), 0);
+  await tab.follow('Overview');
   await tab.card('Get started').waitFor();
-  assert.equal(await tab.card('Workers').count(), 0);
+  assert.equal(await tab.card('Coordinators').count(), 0);
   await tab.follow('Tasks');
   await tab.see('This page covers only the tasks of the owner reader');
   await tab.follow('Trees');
@@ -816,6 +917,9 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
   'snarkjs accepts the downloaded proof': verifyWithSnarkjs,
   'the task list counts by status, shows a batch as one row, and finds an ID prefix and metadata': filterTasks,
   'the overview shows the new leader after the old one is killed, without a reload': killLeader,
+  'the axes of a chart have round ticks in one unit': labelAxes,
+  'a killed and a stopped worker keep their end and their details until they return': endWorkers,
+  'of 1,000 ended workers, the latest are listed first and the others by page, and a note is no warning': listManyEnds,
   'the first-run commands work as printed, and a circuit has a form of its signals with errors at the field':
     useCircuit,
   'selected tasks and the items of a batch are cancelled and resubmitted, each with an outcome': changeInBulk,
@@ -834,6 +938,7 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
 export const SLOW_STEPS = [
   verifyWithSnarkjs,
   killLeader,
+  endWorkers,
   changeInBulk,
   proveKeys,
   proveByValue,
