@@ -22,8 +22,7 @@ export function WorkerView({ workerId }: { workerId: string }) {
       <Loaded reading={reading}>
         {(worker) => (
           <>
-            <End {...worker} />
-            {isLive && <Advice {...worker} />}
+            {(isLive || worker.ended_at !== null) && <Advice {...worker} />}
             {isLive && <Notes {...worker} />}
             <Details {...worker} usage={isLive ? worker.usage : null} />
             {isLive && worker.leases.length > 0 && <Tasks {...worker} />}
@@ -34,20 +33,20 @@ export function WorkerView({ workerId }: { workerId: string }) {
   );
 }
 
-function End(worker: WorkerDetails) {
-  const end = describeEnd(worker);
-  return end && <Notice tone="neutral" title={end} />;
-}
-
-const Advice = ({ state, reason, remedy, command }: WorkerDetails) =>
-  reason && (
-    <>
-      <Notice tone={remedy === null || state === 'drained' ? 'neutral' : 'warning'} title={reason}>
-        {remedy}
-      </Notice>
-      {command && <Commands lines={[command]} />}
-    </>
+function Advice(worker: WorkerDetails) {
+  const { state, reason, remedy, command } = worker;
+  const [title, ...sentences] = [describeEnd(worker), reason, remedy].filter(Boolean);
+  return (
+    title && (
+      <>
+        <Notice tone={remedy === null || state === 'drained' ? 'neutral' : 'warning'} title={title}>
+          {sentences.join(' ')}
+        </Notice>
+        {command && <Commands lines={[command]} />}
+      </>
+    )
   );
+}
 
 const Notes = ({ notes }: WorkerDetails) =>
   describeNotes(notes).map(({ reason, remedy }) => (
