@@ -93,12 +93,17 @@ export class Tab {
     await this.page.evaluate(`location.hash = '${path}'`);
   }
 
-  /** Passes the body of each API response through `rewrite`, until `page.unrouteAll` is called. */
+  /** Passes the body of each API response through `rewrite`, until `stopRewriting` is called. */
   async rewriteResponses(rewrite: (body: string) => string): Promise<void> {
     await this.page.route('**/api/v1/**', async (route) => {
       const response = await route.fetch();
       await route.fulfill({ response, body: rewrite(await response.text()) });
     });
+  }
+
+  /** Removes all routes. Playwright then lets pending requests continue, so their handlers can no longer answer them. */
+  stopRewriting(): Promise<void> {
+    return this.page.unrouteAll({ behavior: 'ignoreErrors' });
   }
 
   /** Waits until `text` is visible. */

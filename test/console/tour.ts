@@ -276,7 +276,7 @@ const killLeader: Step = async (tab, { network, items }) => {
   await tab.see('12,345,678', tab.page.locator('.figures'));
   await tab.see('Unknown', tab.page.locator('.figures'));
   await tab.assertTextFits();
-  await tab.page.unrouteAll({ behavior: 'wait' });
+  await tab.stopRewriting();
   assert.equal(tab.loads, 1);
 };
 
@@ -296,7 +296,7 @@ const labelAxes: Step = async (tab) => {
     return drawn?.some((text) => text.endsWith('min')) === true && drawn;
   });
   assert.match(texts.join(), /^(\d\d:\d[05],){2,3}0 min,1 min,2 min,3 min,4 min$/);
-  await tab.page.unrouteAll({ behavior: 'wait' });
+  await tab.stopRewriting();
 };
 
 const endWorkers: Step = async (tab, { client, network }) => {
@@ -362,7 +362,7 @@ const listManyEnds: Step = async (tab, { client }) => {
   await tab.click('Next');
   await tab.see('spot-025');
   assert.equal((await ids('Ended workers')).length, 25);
-  await page.unrouteAll({ behavior: 'wait' });
+  await tab.stopRewriting();
 };
 
 const useCircuit: Step = async (tab, { client, circuit }) => {
@@ -801,7 +801,7 @@ const verifyChain: Step = async (tab, { client }) => {
   await tab.rewriteResponses((body) => body.replace('"16"', '"17"'));
   await tab.click('Verify all in browser');
   await tab.see('Proof of item 1 rejected');
-  await tab.page.unrouteAll({ behavior: 'wait' });
+  await tab.stopRewriting();
 
   await tab.follow('Item 1');
   await tab.see('Append 2 leaves at index 4');
@@ -851,7 +851,7 @@ const showMarkup: Step = async (tab, { client, circuit }) => {
   const { circuit_version: version } = await client.getCircuit(circuit);
   assert.match(await tab.card('Details').innerText(), new RegExp(`Circuit version\\s+${version.slice(0, 8)}`));
   await tab.inspect('failed-task');
-  await tab.page.unrouteAll({ behavior: 'wait' });
+  await tab.stopRewriting();
 };
 
 const signIn: Step = async (tab, { network }) => {
