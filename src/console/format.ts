@@ -1,26 +1,14 @@
 /** Formats numbers, sizes, durations and identifiers for display. */
 import type { Tree } from '../client/index.ts';
-import { formatBytes, plural } from '../common/core/index.ts';
+import { formatBytes, formatMs, plural, timeUnitOf } from '../common/core/index.ts';
 
-export { formatBytes, plural };
+export { formatBytes, formatMs, plural, timeUnitOf };
 
 const INTEGER = new Intl.NumberFormat('en');
 const SIGNIFICANT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 
 export const formatCount = (count: number): string => INTEGER.format(count);
 export const formatDecimal = (value: number): string => SIGNIFICANT.format(value);
-
-/** Returns the unit in which a duration is displayed, and the length of that unit. */
-export function timeUnitOf(ms: number): readonly [name: string, ms: number] {
-  if (ms < 1_000) return ['ms', 1];
-  if (ms < 120_000) return ['s', 1_000];
-  return ms < 7_200_000 ? ['min', 60_000] : ['h', 3_600_000];
-}
-
-export function formatMs(ms: number): string {
-  const [unit, unitMs] = timeUnitOf(ms);
-  return `${formatDecimal(ms / unitMs)} ${unit}`;
-}
 
 /** Formats the time between two timestamps, or returns undefined if one is missing. */
 export const formatElapsed = (from: string | undefined, to: string | undefined): string | undefined =>

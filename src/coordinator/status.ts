@@ -325,7 +325,8 @@ export class StatusPublisher {
     if (worker !== undefined && isConnected)
       return { state: 'active', ...(problem ? BACKEND_ADVICE[problem] : this.#explainIdle(worker)) };
     // After an election, the worker must find the new leader, register and then open its task stream.
-    const registeredForMs = now() - (this.#freedMs.get(workerId) ?? now());
+    const nowMs = this.#options.now();
+    const registeredForMs = nowMs - (this.#freedMs.get(workerId) ?? nowMs);
     if (liveness === 'active' && registeredForMs < CONNECTING_MS)
       return { state: 'active', ...workerAdvice('The worker has yet to connect to the leader.') };
     return { state: liveness, ...workerAdvice('The worker is not connected to the leader.', ...ASK_ITS_HOST) };

@@ -711,7 +711,7 @@ function circuitProblems({ hasCircuit, circuits, treeShapes }: HealthFacts, gate
   if (work !== undefined) {
     problems.push({
       ...base,
-      severity: 'warning',
+      severity: 'note',
       summary: 'A circuit has no keys yet',
       detail: `The network is ${work}.`,
       remedy: 'Wait. Requests for the circuit continue when it has keys.',

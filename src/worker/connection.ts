@@ -16,7 +16,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { fromHex, withRoomForBuffers } from '../common/index.ts';
+import { formatMs, fromHex, withRoomForBuffers } from '../common/index.ts';
 import {
   type CircuitRef,
   CoordinatorServiceClient,
@@ -291,7 +291,7 @@ class ReportStream {
       const onTimeout = (): void => {
         const error = new RemoteError(
           'request_timeout',
-          `the coordinator did not respond to a report within ${deadlineMs} ms`,
+          `the coordinator did not respond to a report within ${formatMs(deadlineMs)}`,
         );
         this.#settle(number)?.reject(error);
       };

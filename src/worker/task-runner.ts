@@ -11,7 +11,7 @@
  * lease, but no slot. If a test fails first, the task is returned instead of blamed. While the test fails, no assignment
  * starts to prove.
  */
-import { QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
+import { formatMs, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
 import type { Lease } from '../common/rpc/index.ts';
 import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
 import { failureRuleOf, kindOf } from '../tasks/index.ts';
@@ -384,7 +384,7 @@ export class TaskRunner {
     let cancelTimeout = abortAfter(
       first.preparationMs,
       'preparation_timeout',
-      `the circuit was not downloaded and loaded within ${first.preparationMs} ms`,
+      `the circuit was not downloaded and loaded within ${formatMs(first.preparationMs)}`,
       'check the artifact storage or raise coordinator.stale_task_timeout',
     );
     let cancelNotice = (): void => undefined;
@@ -401,7 +401,7 @@ export class TaskRunner {
       cancelTimeout = abortAfter(
         first.timeoutMs,
         'prover_timeout',
-        `the proof was not completed within ${first.timeoutMs} ms, the lower of worker.task_timeout and the assignment's deadline`,
+        `the proof was not completed within ${formatMs(first.timeoutMs)}, the lower of worker.task_timeout and the assignment's deadline`,
       );
       const fetchMs = clock.nowMs() - startMs;
       onStageMs('fetch', fetchMs);

@@ -189,7 +189,7 @@ describe('a task retried after its worker was killed', () => {
         ['completed', 2, 'second', null],
       ],
     );
-    assert.match(transitions[1]?.message ?? '', /no heartbeat for 8000 ms/);
+    assert.match(transitions[1]?.message ?? '', /no heartbeat for 8 s/);
     const times = events.map(({ at }) => Date.parse(at));
     assert.deepEqual(
       times,

@@ -11,10 +11,15 @@ export function formatBytes(bytes: number): string {
   return `${value} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }
 
+/** Returns the unit in which a duration is displayed, and the length of that unit. */
+export function timeUnitOf(ms: number): readonly [name: string, ms: number] {
+  if (ms < 1_000) return ['ms', 1];
+  if (ms < 120_000) return ['s', 1_000];
+  return ms < 7_200_000 ? ['min', 60_000] : ['h', 3_600_000];
+}
+
 /** Formats a duration for a person, with three significant digits, as in `81 ms`, `15.9 s` and `3.47 min`. */
 export function formatMs(ms: number): string {
-  const format = (unitMs: number): string => (ms / unitMs).toLocaleString('en', { maximumSignificantDigits: 3 });
-  if (ms < 1_000) return `${format(1)} ms`;
-  if (ms < 120_000) return `${format(1_000)} s`;
-  return ms < 7_200_000 ? `${format(60_000)} min` : `${format(3_600_000)} h`;
+  const [unit, unitMs] = timeUnitOf(ms);
+  return `${(ms / unitMs).toLocaleString('en', { maximumSignificantDigits: 3 })} ${unit}`;
 }

@@ -1,5 +1,5 @@
 /** Failure detection on the leader: tracks worker heartbeats, resends assignments, and expires leases and workers. */
-import { type Logger, ZkraftError } from '../../common/index.ts';
+import { formatMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { Replica } from '../replica.ts';
 import {
   type CommandBody,
@@ -181,9 +181,9 @@ export class LivenessMonitor {
     for (const worker of replica.state.workers.values()) {
       if (this.#removing.has(worker.id)) continue;
       const silentMs = heartbeats.silentMs(worker.id, nowMs);
-      if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${heartbeatTimeoutMs} ms`);
+      if (silentMs >= heartbeatTimeoutMs) this.#remove(worker, `no heartbeat for ${formatMs(heartbeatTimeoutMs)}`);
       else if (silentMs >= reassignTimeoutMs && this.#takeIdleWorker(worker.id, idleWorkers, taken, nowMs)) {
-        this.#remove(worker, `no heartbeat for ${reassignTimeoutMs} ms while another worker was idle`, true);
+        this.#remove(worker, `no heartbeat for ${formatMs(reassignTimeoutMs)} while another worker was idle`, true);
       }
     }
   }

@@ -7,7 +7,7 @@
  */
 import type { Registry } from 'prom-client';
 import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
-import { explainCode, type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
+import { explainCode, formatMs, type Logger, VERSION, withTimeout, ZkraftError } from '../../common/index.ts';
 import type { LogStatus } from '../../raft/index.ts';
 import type { StoreHealth } from '../../store/index.ts';
 import { isEncryptionKeyError } from '../scheduler/index.ts';
@@ -136,7 +136,10 @@ function createPing(store: StoreHealth): () => Promise<Problem | undefined> {
         store.ping().then(() => store.checkEncryptionKey()),
         PING_MS,
         () =>
-          new ZkraftError('database_unavailable', `PostgreSQL did not respond to a health check within ${PING_MS} ms`),
+          new ZkraftError(
+            'database_unavailable',
+            `PostgreSQL did not respond to a health check within ${formatMs(PING_MS)}`,
+          ),
       );
       return undefined;
     } catch (thrown) {
