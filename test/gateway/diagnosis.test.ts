@@ -220,7 +220,7 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
   ['warning network_saturated', /faster than the leader verifies/, showing({ saturated: 'verification' })],
   ['warning tasks_unschedulable', /the 3 MiB/, showing({ unschedulable: [{ circuit: AGE, needed_bytes: 3e6 }] })],
   [
-    'note no_circuit_key',
+    'warning no_circuit_key',
     /key of the owner acme.*set-key age/,
     { allowsSingleParty: false, circuits: [{ ...MERKLE, ...AGE }] },
   ],
