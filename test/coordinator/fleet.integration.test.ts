@@ -473,6 +473,28 @@ describe('workers that share a failing external prover, beside one with a built-
           );
         }
 
+  scenario("one worker's claim does not replace the crashes of built-in provers", async (network) => {
+    await network.join({ invitation: 'hostile', ...always('unsatisfied_constraint') });
+    await network.join(...times(2, always('prover_crashed')));
+    await network.clock.sleep(SECOND);
+    const [task] = network.submit('alice', network.circuit(SECOND, 'alice'), 1);
+    await network.until(() => task?.written?.status === 'failed', 5 * MINUTE);
+    const faults = task?.written?.failures?.recent.map(({ fault }) => fault);
+    assert.deepEqual([task?.written?.errorCode, faults], ['attempts_exhausted', ['input', 'worker', 'worker']]);
+  });
+
+  scenario(
+    'a worker cannot attract retries with a built-in prover, and then confirm an unknown fault',
+    async (network) => {
+      await network.join({ invitation: 'eve', ...external('witness_or_prover_failed') });
+      await network.join(...times(10, { backend: 'command' }));
+      await network.join({ invitation: 'mallory', ...always('witness_or_prover_failed') });
+      await network.clock.sleep(SECOND);
+      await network.finish(network.submit('alice', network.circuit(SECOND, 'alice'), 1), MINUTE);
+      assert.ok(network.workers.at(-1)?.assignments.length);
+    },
+  );
+
   for (const hasOwnInvitations of [false, true])
     scenario(
       `a retry waits for the busy built-in prover among 50 ${hasOwnInvitations ? 'un' : ''}related workers`,

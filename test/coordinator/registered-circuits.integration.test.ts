@@ -165,7 +165,7 @@ describe('fault attribution', () => {
     'only consecutive circuit faults suspend a version, whose tasks run after it is resumed [mutant:input-fault-suspends]',
     async (fixture) => {
       const circuit = await addCircuit(fixture);
-      const worker = await addWorker(fixture, 'a');
+      const worker = await addWorker(fixture, 'a', { backends: [{ name: 'command', device: '' }] });
       const [input, broken] = ['invalid_input', 'witness_timeout'];
       const unknown = 'witness_or_prover_failed';
       for (const code of [

@@ -20,6 +20,7 @@ import type { ProgressMonitor } from '../progress.ts';
 import type { Decision, Replica } from '../replica.ts';
 import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
+  hasExternalProver,
   isLastAttempt,
   type LeaseRef,
   type LiveTask,
@@ -218,8 +219,11 @@ export class Reports {
       logger.info(this.#fields(lease, task), 'a stopping worker returned a task');
       return true;
     }
-    const fault = kindOf(task.spec.payload).faultOf(code);
-    const { identity = '', invitation = '' } = replica.state.workers.get(lease.workerId) ?? {};
+    const { identity = '', invitation = '', backends = [] } = replica.state.workers.get(lease.workerId) ?? {};
+    const isExternal = hasExternalProver({ backends });
+    const claimed = kindOf(task.spec.payload).faultOf(code);
+    // A built-in prover always knows the cause. It is preferred after an unknown fault, so it must not confirm one.
+    const fault = claimed === 'unknown' && !isExternal ? 'worker' : claimed;
     const failure = { workerId: lease.workerId, identity, invitation, fault, code };
     const verdict = claimsUnprovable(failure) ? await this.#evaluate(task, failure) : 'retry';
     const isDisputed = task.failures?.recent.some((earlier) => earlier.fault === 'input') === true;
@@ -233,7 +237,7 @@ export class Reports {
     const level = fault === 'input' ? 'info' : 'warn';
     logger[level]({ ...this.#fields(lease, task), code, fault }, 'worker reported a task failure');
     const endsTask = verdict !== 'retry' || (fault === 'worker' && isLastAttempt(task));
-    const definite = endsTask && !isDefiniteClaim(failure) ? earlierDefiniteError(task) : undefined;
+    const definite = endsTask && isExternal && !isDefiniteClaim(failure) ? earlierDefiniteError(task) : undefined;
     const decision = await replica.propose({
       kind: 'task_failed',
       lease,
@@ -375,8 +379,8 @@ export class Reports {
 const keyOf = ({ taskId, workerId, attempt, epoch }: LeaseRef): string => `${taskId}/${workerId}/${attempt}/${epoch}`;
 
 /**
- * Returns the error of a worker that has named the task's input or circuit as the cause. If the other workers' provers
- * only failed, that error tells the task's owner more than theirs.
+ * Returns the error of an earlier attempt that named the task's input or circuit as the cause. It tells the task's owner
+ * more than the failure of an external prover, which gives no cause.
  */
 function earlierDefiniteError({
   failures,
