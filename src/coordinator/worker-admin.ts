@@ -129,9 +129,10 @@ export class WorkerAdmin {
         .filter((id) => hasEnded === undefined || hasEnded === this.#options.replica.state.ends.has(id))
         .slice(0, limit)
         .map((id) => this.#options.status.describeWorker(id)),
-    show: async ({ workerId }) => this.#details(this.#requireKnown(workerId)),
-    drain: async ({ workerId }) => await this.#change(this.#requireDrainable(workerId), 'drained'),
-    release: async ({ workerId }) => await this.#change(this.#requireKnown(workerId), 'released'),
+    show: async ({ workerId }) => this.#details(this.#requireKnownOrEnded(workerId)),
+    // A worker that is known only by its end may never return, and its drain would then be stored forever.
+    drain: async ({ workerId }) => await this.#change(this.#requireKnown(workerId), 'drained'),
+    release: async ({ workerId }) => await this.#change(this.#requireKnownOrEnded(workerId), 'released'),
     // An ID can be quarantined before any worker registers with it.
     quarantine: async ({ workerId }) => await this.#change(this.#requireRoom(workerId), 'quarantined'),
     revoke: ({ workerId }) => this.#revoke(workerId),
@@ -155,22 +156,15 @@ export class WorkerAdmin {
   }
 
   #requireKnown(workerId: string): string {
-    const { workers, ends, identities, standings, joined } = this.#options.replica.state;
-    if ([workers, ends, identities, standings, joined].some((known) => known.has(workerId))) return workerId;
+    const { workers, identities, standings, joined } = this.#options.replica.state;
+    if ([workers, identities, standings, joined].some((known) => known.has(workerId))) return workerId;
     const message = `worker ${workerId} is not registered`;
     const remedy = 'list the workers with zkraft admin workers ls';
     throw new ZkraftError('worker_not_found', message, { field: 'id', remedy });
   }
 
-  /** Nothing would ever remove the drain of an ephemeral worker that is already forgotten. */
-  #requireDrainable(workerId: string): string {
-    const { ends, joined } = this.#options.replica.state;
-    const isForgotten = ends.get(workerId)?.wasEphemeral && !joined.has(workerId);
-    if (!isForgotten) return this.#requireRoom(this.#requireKnown(workerId));
-    throw new ZkraftError('worker_not_found', `worker ${workerId} has left the network, and has no task to drain`, {
-      field: 'id',
-      remedy: `to see when it ended, run zkraft admin workers show ${workerId}`,
-    });
+  #requireKnownOrEnded(workerId: string): string {
+    return this.#options.replica.state.ends.has(workerId) ? workerId : this.#requireKnown(workerId);
   }
 
   /** Throws unless the replicated state has room for a record about the worker. */

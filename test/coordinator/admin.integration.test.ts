@@ -98,6 +98,15 @@ describe('worker administration', () => {
     assert.match(reason ?? '', /failed its test proof/);
   });
 
+  test('a worker that is known only by its end cannot be drained', async () => {
+    fixture = await CoordinatorFixture.start(proofs);
+    const worker = fixture.client('w1');
+    await worker.register();
+    await worker.heartbeat([], true);
+    await until(async () => (await send('show', 'w1')).state === 'stopped');
+    await assert.rejects(send('drain', 'w1'), { code: 'worker_not_found' });
+  });
+
   test('a worker whose test proof fails gets no task until it reports that the test passes', async () => {
     fixture = await CoordinatorFixture.start(proofs);
     const worker = await fixture.worker('w1', 2);

@@ -218,11 +218,7 @@ function removeWorker(state: CoordinatorState, command: CommandOf<'worker_remove
   const events = endSession(state, workerId, reason, index);
   const removal = { kind: 'worker_removed', workerId, sessionId, reason } as const;
   if (!hasEnded) return [removal, ...events];
-  const end: WorkerEnd = {
-    ...countRetries(described, events),
-    ...(command.hasFailedTest && { hasFailedTest: true }),
-    ...(isForgettable(state, workerId) && { wasEphemeral: true }),
-  };
+  const end: WorkerEnd = { ...countRetries(described, events), ...(command.hasFailedTest && { hasFailedTest: true }) };
   recordEnd(state, end);
   return [{ ...removal, end }, ...events];
 }

@@ -137,8 +137,6 @@ export interface WorkerEnd extends Pick<Worker, 'id' | 'host' | 'softwareVersion
   readonly wasStopping?: true;
   /** Whether the worker's last heartbeat reported a failed test proof. */
   readonly hasFailedTest?: true;
-  /** Whether the worker's invitation was ephemeral. */
-  readonly wasEphemeral?: true;
 }
 
 /**
