@@ -456,6 +456,7 @@ class CoordinatorNode implements Coordinator {
         clock: this.#clock,
         replica: () => this.#replica,
         isServing: () => this.#leaderContext !== undefined && !this.#isClosed,
+        isPaused: (workerId) => this.#leader?.status.backendProblems.of(workerId) === 'test_failed',
         logger: this.#logger,
       });
     this.#joining = joining;

@@ -597,6 +597,16 @@ describe('ephemeral invitations', () => {
     await replacing;
   });
 
+  it('the record of a worker that leaves says that its backend failed a test', async () => {
+    const identity = await open((await invite({ isEphemeral: true })).token);
+    const worker = await registerAs(identity.workerId, identity.access().credentials);
+    worker.stopHeartbeats();
+    await worker.heartbeat([], true, 0, 'test_failed');
+    await identity.close();
+    const { state, unschedulable_reason: reason } = await admin('show', { workerId: identity.workerId });
+    assert.deepEqual([state, reason], ['stopped', 'its backend failed a test proof']);
+  });
+
   it("the autoscaling metric has a series for an empty pool, from the pool's newest invitation", async () => {
     const pool = { name: 'gpu', slots: 8, memoryBytes: 2 ** 34, workersMax: 5 };
     for (const owner of ['earlier', 'pooled']) await invite({ isEphemeral: true, pool, limits: { owners: [owner] } });

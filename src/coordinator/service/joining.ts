@@ -58,6 +58,8 @@ export interface JoiningOptions {
   readonly replica: () => Replica | undefined;
   /** Returns whether this node serves as leader, and has therefore applied all entries of earlier leaders. */
   readonly isServing: () => boolean;
+  /** Returns whether the worker's last heartbeat reported a failed test proof. */
+  readonly isPaused: (workerId: string) => boolean;
   readonly limits: CallLimits;
   readonly clock: Pick<DatabaseClock, 'wallNow' | 'requireAgreement'>;
   readonly logger: Logger;
@@ -204,7 +206,8 @@ export class Joining {
     if (!isForgettable(replica.state, workerId)) return {};
     this.#options.limits.spend('Raft entries', workerId);
     const { sessionId = 0 } = replica.state.workers.get(workerId) ?? {};
-    await replica.propose({ kind: 'worker_removed', workerId, sessionId, reason: 'it left', hasLeft: true });
+    const end = { reason: 'it left', hasLeft: true, hasFailedTest: this.#options.isPaused(workerId) };
+    await replica.propose({ kind: 'worker_removed', workerId, sessionId, ...end });
     return {};
   }
 
