@@ -85,7 +85,6 @@ export const FAILURES = {
   circuit_not_found: { fault: 'infrastructure' },
   circuit_unavailable: { fault: 'infrastructure' },
   database_unavailable: { fault: 'infrastructure' },
-  data_corrupt: { fault: 'infrastructure' },
   preparation_timeout: { fault: 'infrastructure' },
   overloaded: { fault: 'infrastructure' },
   task_skipped: { fault: 'infrastructure', runsAlone: true, isUntried: true },
