@@ -53,7 +53,10 @@ export class Reporter {
     return this.outbox.has(key) || this.#finished.has(key);
   }
 
-  /** Forgets the finished leases, and will not remember the `held` ones when they end. */
+  /**
+   * Forgets the finished leases, so that a restored cluster can grant identical ones without their being ignored as
+   * duplicates. The `held` leases also date from before the restore, so they are not remembered when they end.
+   */
   forgetFinished(held: readonly Lease[]): void {
     this.#finished.clear();
     this.#obsolete = new Set(held.map(leaseKey));

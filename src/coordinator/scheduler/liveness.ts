@@ -156,7 +156,8 @@ export class LivenessMonitor {
     this.#forgetUnregistered(nowMs, mayExpire);
     this.#removeStopped();
     if (mayExpire) this.#removeSilent(nowMs);
-    // A dead worker's leases are due at the same time as the worker. Its removal ends them, and counts them in its record.
+    // A silent worker and its leases time out together. Let its removal end the leases, so that the record of its end
+    // counts their tasks.
     for (const action of leases.sweep(nowMs, mayExpire)) {
       if (!this.#removing.has(action.lease.workerId)) this.#execute(action);
     }

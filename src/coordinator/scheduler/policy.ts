@@ -227,7 +227,7 @@ function retryTier(worker: WorkerView, task: TaskView): number {
   return tier;
 }
 
-/** Returns whether an external prover has failed on the task for an unknown cause, which another one could not tell either. */
+/** Returns whether an external prover has failed on the task for an unknown cause. Only a built-in prover can find it. */
 export const needsBuiltInProver = ({ failures }: TaskView): boolean =>
   failures.some(({ fault }) => fault === 'unknown');
 

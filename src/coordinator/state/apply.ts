@@ -96,7 +96,8 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return addWorker(state, command, index);
     case 'worker_removed': {
       const { workerId, sessionId } = command;
-      // The leader may have ended the session of a stopped worker just before that worker said that it has left.
+      // An ephemeral worker disconnects before it calls `Leave`, so a sweep can remove the session that this command
+      // names first. The worker must still lose its place.
       const currentSessionId = state.workers.get(workerId)?.sessionId ?? (command.hasLeft ? sessionId : 0);
       const losesPlace = sessionId === currentSessionId && !command.keepsPlace && isForgettable(state, workerId);
       const removed = removeWorker(state, command, index);

@@ -9,8 +9,9 @@ export const RECENT_DEATH_MS = 3_600_000;
 /**
  * Describes the end of a session. Call this before ending the worker's leases, and `countRetries` afterwards.
  *
- * A worker has stopped if it announced its shutdown and then finished or returned the tasks that it had started, or if
- * it said that it has left. Any other worker is dead. A task that it has not started may never have reached it.
+ * A worker has stopped if it announced its shutdown and has no running proof, or if it is ephemeral and has told the
+ * leader that it left (`hasLeft`). Any other worker is dead. Tasks that are only assigned do not count as running,
+ * because the worker may have exited before it received them.
  */
 export function describeEnd(state: CoordinatorState, worker: Worker, hasLeft = false): WorkerEnd {
   const { id, host, softwareVersion, backends, kernel, slots, draining, tasksReturned = 0 } = worker;
@@ -30,20 +31,23 @@ export function describeEnd(state: CoordinatorState, worker: Worker, hasLeft = f
   };
 }
 
-/** Adds the retries among `events`, with which the worker's remaining leases ended. */
+/** Adds the retried tasks to a record. `events` are the result of ending the worker's remaining leases. */
 export const countRetries = (end: WorkerEnd, events: readonly StateEvent[]): WorkerEnd => ({
   ...end,
   tasksRetried: end.tasksRetried + events.filter(({ kind }) => kind === 'retry_scheduled').length,
 });
 
-/** Stores the end of a worker that was registered until now, and therefore has no record. */
+/** Stores a record as the newest one. The worker's registration has already deleted its previous record. */
 export function recordEnd({ ends }: CoordinatorState, end: WorkerEnd): void {
   ends.set(end.id, end);
   const [oldestId = ''] = ends.keys();
   if (ends.size > ENDS_MAX) ends.delete(oldestId);
 }
 
-/** Returns the recent deaths of workers that have not returned, newest first. A death may predate a step of the clock. */
+/**
+ * Returns the recent deaths of workers that have not returned, newest first. A record's time can be in the future if the
+ * clock was set back, so the comparison uses the absolute difference.
+ */
 export const recentDeaths = ({ ends }: CoordinatorState, nowMs: number): WorkerEnd[] =>
   [...ends.values()]
     .filter(({ state, atMs }) => state === 'dead' && Math.abs(nowMs - atMs) < RECENT_DEATH_MS)
