@@ -15,6 +15,7 @@ import {
   type Output,
   POSEIDON_INPUTS_MAX,
   parseElement,
+  SOCKET_STAT,
   SPARSE_DEPTH_MAX,
   sha256Hex,
   THREADS_MAX,
@@ -190,9 +191,9 @@ export function parseIndex(text: string, flag: string): number {
 
 /** Returns whether `output` is, under any name, standard input or one of the files `inputs`. */
 export async function isInput(output: string, inputs: readonly (string | undefined)[]): Promise<boolean> {
-  const { ino, dev } = await stat(output);
-  const found = await Promise.all(inputs.map((path) => stat(path ?? '').catch(() => undefined)));
-  return [...found, fstatSync(0)].some((input) => input?.ino === ino && input.dev === dev);
+  const { ino, dev } = await stat(output, SOCKET_STAT);
+  const found = await Promise.all(inputs.map((path) => stat(path ?? '', SOCKET_STAT).catch(() => undefined)));
+  return [...found, fstatSync(0, SOCKET_STAT)].some((input) => input?.ino === ino && input.dev === dev);
 }
 
 /**

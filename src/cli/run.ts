@@ -4,7 +4,7 @@
  */
 import { closeSync, fstatSync, openSync } from 'node:fs';
 import { isatty } from 'node:tty';
-import { ZkraftError } from '../common/index.ts';
+import { SOCKET_STAT, ZkraftError } from '../common/index.ts';
 import { boundStandardStreams, reopenLogFiles } from '../common/logging/outputs.ts';
 import type { Terminal } from './terminal.ts';
 
@@ -55,7 +55,7 @@ export function runAsService(): void {
 /** Returns whether output goes to an open terminal, directly or through a program such as `tee`. */
 function writesToTerminal(): boolean {
   if (isatty(1) || isatty(2)) return true;
-  const stderr = fstatSync(2);
+  const stderr = fstatSync(2, SOCKET_STAT);
   if (!stderr.isFIFO() && !stderr.isSocket()) return false;
   try {
     // Only a process with a controlling terminal can open this file.

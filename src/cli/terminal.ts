@@ -7,7 +7,7 @@
  */
 import { fstatSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { fill, wrapText } from '../common/index.ts';
+import { fill, SOCKET_STAT, wrapText } from '../common/index.ts';
 
 export interface Progress {
   /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */
@@ -201,7 +201,7 @@ export class Terminal {
 }
 
 function isPipe({ fd }: { readonly fd?: number }): boolean {
-  const file = fd === undefined ? undefined : fstatSync(fd);
+  const file = fd === undefined ? undefined : fstatSync(fd, SOCKET_STAT);
   // Some shells, and Node.js, connect processes with sockets.
   return file !== undefined && (file.isFIFO() || file.isSocket());
 }

@@ -148,7 +148,7 @@ describe('a task retried after its worker was killed', () => {
     assert.match(listed.stdout, /^second .*\nfirst +dead .* wasm \(fma2\) .* lost at \S+Z, 1 task retried/m);
     const client = createClient({ url: gateway.ready.http as string });
     const idsOf = async (ended: boolean) => (await client.workers({ ended })).workers.map(({ worker_id: id }) => id);
-    assert.deepEqual([await idsOf(true), await idsOf(false)], [['first'], ['second']]);
+    assert.deepEqual([await idsOf(true), await idsOf(false)], [['first', 'healthy'], ['second']]);
   });
 
   it('zkraft admin tasks show prints the submitter and each attempt with its worker, time and failure reason', async () => {

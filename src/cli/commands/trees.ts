@@ -19,6 +19,7 @@ import {
   parseDurationMs,
   parseElement,
   plural,
+  SOCKET_STAT,
   shellWord,
   startsLike,
   systemCodeOf,
@@ -737,7 +738,7 @@ const exportTree = gatewayCommand(
     const one = tree.kind === 'sparse' ? 'entry' : 'leaf';
     const many = tree.kind === 'sparse' ? 'entries' : 'leaves';
     // A pipe can end on the terminal, where the lines would mix with the progress.
-    const isStream = argv.out === undefined ? !fstatSync(1).isFile() : isOutStream;
+    const isStream = argv.out === undefined ? !fstatSync(1, SOCKET_STAT).isFile() : isOutStream;
     const progress = isStream ? undefined : terminal.progress('Exporting');
     let done = 0;
     async function* lines(start: number): AsyncGenerator<string> {

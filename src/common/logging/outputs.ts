@@ -5,10 +5,11 @@
  * Writes are synchronous as long as the destination takes them, so that no line is left in a buffer if the process
  * crashes. Pino's own destination would instead block the process after a `fatal` record until the write succeeds.
  */
-import { closeSync, constants, fstatSync, mkdirSync, openSync, type Stats, statSync, writeSync } from 'node:fs';
+import { type BigIntStats, closeSync, constants, fstatSync, mkdirSync, openSync, statSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { dirname } from 'node:path';
 import { messageOf, plural, systemCodeOf } from '../core/index.ts';
+import { SOCKET_STAT } from '../node/processes.ts';
 
 /** Size of the output that may wait for a terminal or a pipe. */
 const BACKLOG_BYTES_MAX = 256 * 1024;
@@ -112,7 +113,8 @@ function countLines(bytes: Buffer): number {
   return count;
 }
 
-const fileIdOf = ({ dev, ino }: Stats): string => `${dev}:${ino}`;
+const fileIdOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
+const statOf = (fd: number): BigIntStats => fstatSync(fd, SOCKET_STAT);
 
 /** The path can also name a terminal or a pipe, such as /dev/stdout. */
 const APPEND = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NONBLOCK | constants.O_NOCTTY;
@@ -131,7 +133,7 @@ export class LogFile {
     mkdirSync(dirname(path), { recursive: true });
     this.#path = path;
     this.#fd = openSync(path, APPEND, mode);
-    this.#fileId = fileIdOf(fstatSync(this.#fd));
+    this.#fileId = fileIdOf(statOf(this.#fd));
     this.#writer = new LineWriter(path, (bytes) => writeSync(this.#fd, bytes));
     logFiles.add(this);
   }
@@ -139,7 +141,7 @@ export class LogFile {
   write(text: string | Uint8Array): void {
     try {
       // Do not create a missing file here, because logrotate may be about to create it.
-      const current = statSync(this.#path, { throwIfNoEntry: false });
+      const current = statSync(this.#path, { ...SOCKET_STAT, throwIfNoEntry: false });
       if (current !== undefined && fileIdOf(current) !== this.#fileId) this.#open();
     } catch {
       // The new file may not have its final owner yet. The next write tries again.
@@ -162,8 +164,8 @@ export class LogFile {
 
   #open(): void {
     const previous = this.#fd;
-    this.#fd = openSync(this.#path, APPEND, fstatSync(previous).mode & 0o777);
-    this.#fileId = fileIdOf(fstatSync(this.#fd));
+    this.#fd = openSync(this.#path, APPEND, Number(statOf(previous).mode) & 0o777);
+    this.#fileId = fileIdOf(statOf(this.#fd));
     closeSync(previous);
   }
 }
@@ -181,7 +183,7 @@ export function standardWriter(name: 'stdout' | 'stderr'): LineWriter {
   // When Node.js creates the stream of a pipe, it puts the pipe into non-blocking mode.
   const stream = process[name];
   const fd = name === 'stdout' ? 1 : 2;
-  const id = process.platform === 'win32' ? name : fileIdOf(fstatSync(fd));
+  const id = process.platform === 'win32' ? name : fileIdOf(statOf(fd));
   const known = standardWriters.get(id);
   if (known !== undefined) return known;
   const writer = stream.isTTY
