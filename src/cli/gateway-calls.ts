@@ -34,10 +34,7 @@ function showPreparing(): (progress: string) => void {
   };
 }
 
-export async function clientOf(
-  { urls, apiKey, ca }: Omit<GatewayAddress, 'isLocal'>,
-  timeoutMs?: number,
-): Promise<Client> {
+export async function clientOf({ urls, apiKey, ca }: GatewayAddress, timeoutMs?: number): Promise<Client> {
   const { createClient } = await import('../client/node.ts');
   const { proxiedFetch, proxyForUrl } = await import('../common/proxy.ts');
   const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
@@ -60,7 +57,7 @@ export async function clientOf(
 export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | undefined> {
   if (hasDatabaseSettings(argv)) return undefined;
   const gateway = findGateway(argv);
-  if (!gateway.isLocal || process.env.ZKRAFT_API_KEY) return await clientOf(gateway);
+  if (gateway.dir === undefined || process.env.ZKRAFT_API_KEY) return await clientOf(gateway);
   // Ignore a saved key: logging in as an ordinary owner must not lock the operator out of their own network.
   const client = await clientOf({ ...gateway, apiKey: undefined });
   try {

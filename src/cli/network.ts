@@ -41,9 +41,7 @@ export interface GatewayAddress {
   readonly apiKey: string | undefined;
   /** PEM certificates of the CAs to trust instead of the usual ones. */
   readonly ca?: string | undefined;
-  /** Whether the gateway was found through the directory of a local network. */
-  readonly isLocal: boolean;
-  /** That directory. */
+  /** The directory of the local network through which the gateway was found, if any. */
   readonly dir?: string | undefined;
 }
 
@@ -71,15 +69,15 @@ export function findGateway(argv: NetworkArgs): GatewayAddress {
   const ownKey = process.env.ZKRAFT_API_KEY || undefined;
   const login = ownKey && !urls.some((url) => /^https:/i.test(url)) ? undefined : readLogin();
   const others = urls.filter((url) => !login?.urls.some((saved) => isSameUrl(saved, url)));
-  const origin = { isLocal, ...(isLocal && { dir: found.dir }) };
-  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, ...origin };
+  const dir = isLocal ? found.dir : undefined;
+  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, dir };
   // Such a list would work only until the first failover.
   if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
     const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL`;
     const remedy = 'remove it, or run zkraft login with the whole list';
     throw usageError(message, 'url', remedy);
   }
-  return { urls, apiKey: ownKey, ...origin };
+  return { urls, apiKey: ownKey, dir };
 }
 
 /** Returns the URLs of the gateways, or the local network to which the gateway belongs. */

@@ -81,7 +81,7 @@ function checkTrust(error: ZkraftError, url: string): void {
 
 /** Checks one gateway of a list now, so that a wrong URL does not first show during an outage. The gateway may be down. */
 async function checkGateway(
-  address: Omit<GatewayAddress, 'isLocal'>,
+  address: GatewayAddress,
   expected: Identity,
   { terminal, signal }: CommandContext,
 ): Promise<void> {

@@ -404,7 +404,7 @@ export const insertBatchWith = (run: Run, batch: NewBatch, taskKey: DataKey): Pr
   prepareInsert(batchId(), batch, taskKey)(run);
 
 /** Encrypts a batch. The returned function inserts it unless it is a duplicate, and returns `id` or the existing ID. */
-export function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) => Promise<string> {
+function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) => Promise<string> {
   const values = valuesOf(id, batch, key);
   return async (run) => {
     for (let tries = 0; tries < TRIES_MAX; tries++) {
@@ -454,7 +454,7 @@ function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
 }
 
 /** Generates a batch ID: a UUID with 106 random bits. The last 16 bits of the UUID are reserved for item numbers. */
-export const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
+const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
 
 const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
 

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../common/index.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { batchId, prepareInsert } from './batches.ts';
+import { insertBatchWith } from './batches.ts';
 import { claimKey } from './idempotency-keys.ts';
 import type { NewBatch } from './submission-types.ts';
 
@@ -74,12 +74,12 @@ export async function trySubmission(
     .catch(() => {});
   try {
     await database.transaction('storing a trial submission', async (run) => {
-      const id = batchId();
       await run(READ);
       const dataKey = await keyring.tasksWithin(run);
       const { owner, contentHash: requestHash } = BATCH;
-      await claimKey({ owner, key: randomUUID(), requestHash, id, column: 'batch_id' }, run);
-      await prepareInsert(id, BATCH, dataKey)(run);
+      // The key can name any batch, because only a commit would check the reference.
+      await claimKey({ owner, key: randomUUID(), requestHash, id: randomUUID(), column: 'batch_id' }, run);
+      await insertBatchWith(run, BATCH, dataKey);
       throw ROLLED_BACK;
     });
   } catch (error) {
