@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import pino from 'pino';
 import { ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { RemoteError } from '../../src/common/rpc/index.ts';
@@ -257,7 +258,10 @@ describe('database faults', () => {
   test('coordinator start-up fails with foreign_cluster and writes nothing if the database belongs to another cluster', async () => {
     const fixture = new CoordinatorFixture(proofs, {});
     fixture.store.cluster = { clusterId: 'other-cluster', generation: 1, cursor: 5 };
-    await assert.rejects(fixture.startCoordinator(), isCodedError('foreign_cluster'));
+    const fatal: string[] = [];
+    const logger = pino({ level: 'fatal' }, { write: (line) => void fatal.push(line) });
+    await assert.rejects(fixture.startCoordinator({ logger }), isCodedError('foreign_cluster'));
+    assert.deepEqual(fatal, [], 'only the command logs the error with which it exits');
     assert.deepEqual(fixture.store.cluster, { clusterId: 'other-cluster', generation: 1, cursor: 5 });
     fixture.store.cluster = undefined;
     await fixture.startCoordinator();

@@ -126,7 +126,7 @@ export class DatabaseOwnership {
   #block(error: ZkraftError): void {
     const { logger, onBlocked } = this.#options;
     if (this.#blockedBy?.code !== error.code)
-      logger.fatal(
+      logger.error(
         { err: error },
         'this coordinator cannot serve as leader with this database; it rejects worker requests until an operator fixes the error in the err field',
       );

@@ -327,8 +327,9 @@ export class Network {
   }
 
   /**
-   * Returns the service log lines that have level `fatal` or error code `internal`. It omits the failed starts that a
-   * component repeats. The component itself reports an exit after its start.
+   * Returns the service log lines that have level `fatal` or error code `internal`, or in which a leader rejects its
+   * database. It omits the failed starts that a component repeats.
+   * The component itself reports an exit after its start.
    */
   loggedErrors(): string[] {
     return readdirSync(this.dir)
@@ -336,7 +337,9 @@ export class Network {
       .flatMap((name) =>
         readFileSync(join(this.dir, name), 'utf8')
           .split('\n')
-          .filter((line) => line.startsWith('{') && /"level":"fatal"|"code":"internal"/.test(line))
+          .filter(
+            (line) => line.startsWith('{') && /"level":"fatal"|"code":"internal"|cannot serve as leader/.test(line),
+          )
           .filter((line) => !isRetriedStart(line))
           .map((line) => `${name}: ${line}`),
       );
