@@ -9,6 +9,7 @@ import {
   describeExit,
   ERROR_TABLE,
   formatMs,
+  formatSecond,
   isErrorCode,
   isInvitationName,
   LOCAL_RESTART,
@@ -73,7 +74,7 @@ const RESTART = {
   command: 'systemctl restart zkraft-coordinator',
 };
 
-const REMOVE_FIRST = 'If it has lost its Raft directory, also run zkraft admin raft remove-peer NAME.';
+const IF_LOG_LOST = 'If it has lost its Raft directory, also run zkraft admin raft remove-peer NAME.';
 
 /** While commits wait for a standby, coordinators cannot store their reports, and would otherwise seem to have stopped. */
 const STANDBY_PROBLEM: Problem = {
@@ -98,7 +99,7 @@ export function databaseProblem(
     code: 'database_unavailable',
     severity: 'error',
     summary: `The database is ${code === 'database_unavailable' ? 'unavailable' : 'unusable'}`,
-    detail: `${sentence(message)}${outage ? ` The gateway has been unable to accept tasks since ${timeText(outage.sinceMs)}.` : ''}`,
+    detail: `${sentence(message)}${outage ? ` ${outageSummary(outage)}.` : ''}`,
     remedy:
       code === 'database_unavailable'
         ? "Correct what the error names. If it names no cause, check that PostgreSQL runs as a primary, and its load, its disk and the gateway's connection to it. The services reconnect by themselves."
@@ -107,9 +108,9 @@ export function databaseProblem(
 }
 
 /** Describes why a gateway cannot store submissions. */
-export function outageProblem({ sinceMs, error, blockers }: SubmissionOutage): Problem {
-  const summary = `The gateway has been unable to accept tasks since ${timeText(sinceMs)}`;
-  const base = { code: 'submissions_failing', severity: 'error', summary } as const;
+export function outageProblem(outage: SubmissionOutage): Problem {
+  const { error, blockers } = outage;
+  const base = { code: 'submissions_failing', severity: 'error', summary: outageSummary(outage) } as const;
   if (blockers.length === 0) {
     const remedy =
       "Correct what the error names. If it names no cause, read PostgreSQL's log, and check its load and its disk. The gateway resumes by itself.";
@@ -137,7 +138,8 @@ export function outageProblem({ sinceMs, error, blockers }: SubmissionOutage): P
   };
 }
 
-const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+const outageSummary = ({ sinceMs }: SubmissionOutage): string =>
+  `The gateway has been unable to accept tasks since ${formatSecond(new Date(sinceMs).toISOString())}`;
 
 function withoutDetails({ code, severity, summary }: Problem): Problem {
   const remedy = 'Tell the operator. With an admin key, zkraft status shows the cause and the remedy.';
@@ -248,7 +250,7 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
       ...(areRunning && exited.length === 0
         ? { remedy: `Check the Raft port and the log of ${names}, which reported to the database a moment ago.` }
         : (replacementOf(exited, gateway) ??
-          startAdvice(exited, `Start ${names}, or if it runs, read its log. ${REMOVE_FIRST}`, gateway))),
+          startAdvice(exited, `Start ${names}, or if it runs, read its log. ${IF_LOG_LOST}`, gateway))),
     });
   }
   const listed = new Set(members.flatMap(({ name }) => reportOf(name, liveOf(services))?.peers ?? []));
