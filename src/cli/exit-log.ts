@@ -54,14 +54,15 @@ async function withExitLog(terminal: Terminal, body: (log: ExitLog) => Promise<n
     failure = ZkraftError.from(thrown);
     const { code, cause, message } = failure;
     logger ??= createLogger(options);
-    // Without --json, a command prints its error to standard error as text. That is the entry of a text log there. Beside
-    // a JSON log it would be a duplicate that log collectors cannot parse, because they merge both streams.
+    // The error is normally both logged and printed. Without --json, it is printed to standard error as text, so:
+    // - If standard error is a text log, the error is only printed, or it would appear there twice.
+    // - If a standard stream is a JSON log, the error is only logged. Log collectors merge both streams, and cannot parse text.
     const isJsonLog = logFormatOf(options) === 'json' && logger.isLevelEnabled('fatal');
-    const isTextTheEntry = !terminal.json && !isJsonLog && options.output === 'stderr';
-    const isEntryEnough = !terminal.json && isJsonLog && ['stdout', 'stderr'].includes(options.output);
+    const isOnlyPrinted = !terminal.json && !isJsonLog && options.output === 'stderr';
+    const isOnlyLogged = !terminal.json && isJsonLog && ['stdout', 'stderr'].includes(options.output);
     terminal.stopProgress();
-    if (!isTextTheEntry) logger.fatal({ code, ...(code === 'internal' && { err: cause }) }, message);
-    if (!isEntryEnough) report(terminal, failure, { withStack: isTextTheEntry });
+    if (!isOnlyPrinted) logger.fatal({ code, ...(code === 'internal' && { err: cause }) }, message);
+    if (!isOnlyLogged) report(terminal, failure, { withStack: isOnlyPrinted });
     listener?.(failure);
     return failure.row.exit;
   };
