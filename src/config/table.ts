@@ -223,7 +223,7 @@ export const SETTINGS = {
   'database.max_open_conns': setting(
     count(2, 1000),
     25,
-    "Maximum size of the database connection pool. Outside the pool, a service opens one connection to listen for PostgreSQL notifications, and the leader opens one to read ready tasks and one to write task updates. A gateway opens up to ten more to change trees. One owner may use half of a gateway's pool.",
+    "Maximum size of the database connection pool. Outside the pool, a service opens one connection to listen for PostgreSQL notifications, and the leader opens one to read ready tasks and one to write task updates. A gateway opens up to ten more to change trees, and one to find the sessions that block it. One owner may use half of a gateway's pool.",
   ),
   'database.max_idle_conns': setting(
     count(0, 1000),
