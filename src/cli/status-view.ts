@@ -149,7 +149,7 @@ function clusterLines(cluster: ClusterStatus): string[] {
         name,
         is_leader ? 'leader' : role.replace(/^voter$/, 'follower'),
         is_disk_full ? 'disk full' : is_active ? 'active' : 'unreachable',
-        String(lag_entries),
+        is_active ? String(lag_entries) : '-',
         software_version ?? '',
       ]),
     ),

@@ -4,6 +4,8 @@ import type { ErrorCode, ZkraftError } from './core/index.ts';
 export interface ServiceExit {
   /** The time of the exit, in ISO 8601. */
   readonly at: string;
+  /** If restarts keep failing with this code, the time of the first such exit. */
+  readonly firstAt?: string;
   readonly code: ErrorCode;
   readonly message: string;
 }
@@ -19,8 +21,11 @@ export const serviceExitOf = ({ code, message }: ZkraftError, at: Date): Service
 export const formatSecond = (at: string): string => at.replace(/\.\d+Z$/, 'Z');
 
 /** Returns a sentence that says when and why `subject` exited. */
-export const describeExit = (subject: string, { at, message }: ServiceExit): string =>
-  `${subject} exited at ${formatSecond(at)}: ${message}.`;
+export function describeExit(subject: string, { at, firstAt = at, message }: ServiceExit): string {
+  const [first, last] = [formatSecond(firstAt), formatSecond(at)];
+  const when = first === last ? first : `${first} and at each start since, most recently at ${last}`;
+  return `${subject} exited at ${when}: ${message}.`;
+}
 
 /** The remedy for a process of `zkraft cluster up` that has exited. */
 export const LOCAL_RESTART = 'zkraft cluster up starts it again every few seconds.';

@@ -472,7 +472,8 @@ export class Leader {
       case 'retry_scheduled': {
         metrics.add('coordinator_retries_total', { code: isErrorCode(event.code) ? event.code : 'internal' });
         const delayMs = event.notBeforeMs - replica.state.nowMs;
-        logger[this.#faults.isInputFault(event) ? 'info' : 'warn'](
+        // The cause, such as a worker's death, has its own warning.
+        logger.info(
           { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
           'task retry scheduled',
         );

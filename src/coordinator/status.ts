@@ -109,8 +109,9 @@ export class StatusPublisher {
   /** The latest publication that was requested, and the same promise for as long as it has not started. */
   #latest = Promise.resolve();
   #queued: Promise<void> | undefined;
-  /** Time since which every publication has succeeded. */
+  /** Time since which every publication has succeeded, and has listed the members in `#membership`. */
   #steadySinceMs: number | undefined;
+  #membership = '';
   /** The error with which the database rejected the last publication, if it did. */
   databaseError: ZkraftError | undefined;
 
@@ -236,8 +237,11 @@ export class StatusPublisher {
 
   async #status(): Promise<PublishedStatus> {
     const { replica, now } = this.#options;
-    this.#steadySinceMs ??= now();
     const peers = await replica.log.peers();
+    const membership = peers.map(({ name, role }) => `${name} ${role}`).join();
+    if (membership !== this.#membership) this.#steadySinceMs = undefined;
+    this.#membership = membership;
+    this.#steadySinceMs ??= now();
     const { nodeId, term } = replica.status();
     const { ends } = replica.state;
     const wallNowMs = this.#options.clock.wallNow();

@@ -62,8 +62,8 @@ const SKEW_MS_MAX = 60_000;
 const SILENT_MS = { coordinator: 5_000, gateway: 60_000 };
 /** Time without a report after which a coordinator that still follows the leader is said to lack the database. */
 const UNREPORTED_MS = 20_000;
-/** Time in which the first leader of a cluster promotes the learners that respond to it. */
-const FORMATION_MS = 20_000;
+/** Time in which the leader promotes a new learner that responds to it. */
+const PROMOTION_MS = 20_000;
 const NAMES_MAX = 5;
 /** Time for which a gateway's exit is shown. The gateway that replaces it can have another name. */
 const GATEWAY_EXIT_MS = 600_000;
@@ -93,8 +93,10 @@ export function databaseProblem(
   { code, message }: ZkraftError,
   outage?: SubmissionOutage | undefined,
   isAdmin = false,
+  clusterDir?: string,
 ): Problem {
-  if (outage?.blockers.length) return isAdmin ? outageProblem(outage) : withoutDetails(outageProblem(outage));
+  if (outage?.blockers.length)
+    return isAdmin ? outageProblem(outage, clusterDir) : withoutDetails(outageProblem(outage));
   return {
     code: 'database_unavailable',
     severity: 'error',
@@ -108,7 +110,7 @@ export function databaseProblem(
 }
 
 /** Describes why a gateway cannot store submissions. */
-export function outageProblem(outage: SubmissionOutage): Problem {
+export function outageProblem(outage: SubmissionOutage, clusterDir?: string): Problem {
   const { error, blockers } = outage;
   const base = { code: 'submissions_failing', severity: 'error', summary: outageSummary(outage) } as const;
   if (blockers.length === 0) {
@@ -120,7 +122,7 @@ export function outageProblem(outage: SubmissionOutage): Problem {
     const facts = [
       application && `application ${application}`,
       role && `role ${role}`,
-      ageMs !== null && `in a transaction for ${Math.round(ageMs / 1_000)} s`,
+      ageMs !== null && `in a transaction for ${formatMs(1_000 * Math.round(ageMs / 1_000))}`,
     ].filter(Boolean);
     const session = pid === 0 ? 'A prepared transaction' : `The PostgreSQL session with PID ${pid}`;
     return `${session}${facts.length > 0 ? ` (${facts.join(', ')})` : ''} blocks the table ${table} with a lock.`;
@@ -129,13 +131,15 @@ export function outageProblem(outage: SubmissionOutage): Problem {
   const calls = blockers.flatMap(({ pid }) => (pid === 0 ? [] : `pg_terminate_backend(${pid})`));
   if (calls.length === 0)
     return { ...base, detail, remedy: 'Commit or roll back that transaction, which pg_prepared_xacts lists.' };
-  return {
-    ...base,
-    detail,
-    remedy:
-      'Wait until that transaction ends, or roll it back with this command. Set DATABASE_URL to connect as its role or as a superuser; zkraft dev and zkraft cluster up print such a URL.',
-    command: `psql "$DATABASE_URL" -c 'SELECT ${calls.join(', ')}'`,
-  };
+  const remedy = 'Wait until that transaction ends, or roll it back with this command.';
+  const sql = `-c 'SELECT ${calls.join(', ')}'`;
+  if (clusterDir === undefined) {
+    const connect = "First set DATABASE_URL to a URL that connects as that session's role or as a superuser.";
+    return { ...base, detail, remedy: `${remedy} ${connect}`, command: `psql "$DATABASE_URL" ${sql}` };
+  }
+  // The URL contains a password, so the command reads it from the cluster's directory.
+  const readUrl = `node -p 'require(process.argv[1]).databaseUrl' ${shellWord(`${clusterDir}/cluster.json`)}`;
+  return { ...base, detail, remedy, command: `psql "$(${readUrl})" ${sql}` };
 }
 
 const outageSummary = ({ sinceMs }: SubmissionOutage): string =>
@@ -161,7 +165,9 @@ export function diagnose(facts: HealthFacts, gateway: GatewayFacts, isAdmin: boo
   const isFull = disk?.severity === 'error';
   const causes = [
     // A missing master key has its own problem.
-    gateway.outage && !gateway.outage.error.code.startsWith('encryption_key') && outageProblem(gateway.outage),
+    gateway.outage &&
+      !gateway.outage.error.code.startsWith('encryption_key') &&
+      outageProblem(gateway.outage, gateway.clusterDir),
     disk,
     !facts.hasLeader && (facts.awaitsStandby ? STANDBY_PROBLEM : leaderProblem(facts, live, isFull, gateway)),
     facts.hasLeader && !isFull && workerProblem(facts, live),
@@ -255,8 +261,8 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
   }
   const listed = new Set(members.flatMap(({ name }) => reportOf(name, liveOf(services))?.peers ?? []));
   for (const { name, role, is_active: isActive } of members) {
-    const isJoiningNewCluster = isActive && status.steady_ms < FORMATION_MS;
-    if (role === 'voter' || isJoiningNewCluster) listed.delete(name);
+    const isJoining = isActive && status.steady_ms < PROMOTION_MS;
+    if (role === 'voter' || isJoining) listed.delete(name);
   }
   if (listed.size > 0) {
     problems.push({

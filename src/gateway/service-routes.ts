@@ -222,7 +222,7 @@ export class HealthChecks {
     this.#outage = error && !isOnlyBusy ? { sinceMs: previous?.sinceMs ?? startMs, error, blockers } : undefined;
     const hasNewBlocker = blockers.some(({ pid }) => !previous?.blockers.some((known) => known.pid === pid));
     if (this.#outage && (previous === undefined || hasNewBlocker)) {
-      const { detail, remedy, command } = outageProblem(this.#outage);
+      const { detail, remedy, command } = outageProblem(this.#outage, this.#policy.clusterDir);
       this.#logger.error({ reason: detail, remedy, command }, 'tasks cannot be accepted');
     } else if (previous && !this.#outage) {
       // This is a warning so that every log with the start of the outage also has its end.
@@ -250,7 +250,7 @@ export class HealthChecks {
     const keyError = key?.code.startsWith('encryption_key') ? key : undefined;
     const problems =
       facts instanceof ZkraftError
-        ? [databaseProblem(facts, outage, isAdmin)]
+        ? [databaseProblem(facts, outage, isAdmin, this.#policy.clusterDir)]
         : diagnose(facts, { ...this.#policy, keyError, outage, nowMs: Date.now() }, isAdmin);
     const canProve = problems.every(({ severity }) => severity !== 'error');
     const keys = this.#policy.keyProvider?.hasAllDepths && { generates_keys: true as const };

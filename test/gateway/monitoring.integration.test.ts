@@ -473,6 +473,12 @@ test('an exit leaves the age of a report unchanged, and the next report or start
   };
   await monitoring.recordExit('gateway', 'exiting', exit);
   assert.deepEqual(await read(), { exit, isLive: false });
+  for (const at of ['2100-01-01T00:00:00.000Z', '2100-01-02T00:00:00.000Z']) {
+    await monitoring.recordExit('gateway', 'exiting', { ...exit, at });
+    assert.deepEqual((await read()).exit, { ...exit, at, firstAt: exit.at });
+  }
+  await monitoring.recordExit('gateway', 'exiting', { ...exit, code: 'config_invalid' });
+  assert.equal((await read()).exit?.firstAt, undefined);
   await monitoring.report({ role: 'gateway', name: 'exiting', certificates: [] });
   assert.deepEqual(await read(), { exit: undefined, isLive: true });
   await monitoring.recordExit('gateway', 'exiting', exit);

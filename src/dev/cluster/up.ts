@@ -151,7 +151,10 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         },
         onFailure: (error) => {
           const exit = error && serviceExitOf(error, new Date());
+          const previous = exits.get(planned.name);
           if (exit === undefined) exits.delete(planned.name);
+          else if (previous?.code === exit.code)
+            exits.set(planned.name, { ...exit, firstAt: previous.firstAt ?? previous.at });
           else exits.set(planned.name, exit);
           saveRecord();
           // A coordinator cannot store every error itself: it may have been killed, or have rejected its settings.

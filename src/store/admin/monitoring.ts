@@ -112,7 +112,7 @@ export type LeaderStage = 'thread' | 'verification' | 'log' | 'database';
 export interface PublishedStatus {
   readonly leader: string;
   readonly term: number;
-  /** Time for which the leader has published without a failure. */
+  /** Time for which the leader has published without a failure, and without a change of the members. */
   readonly steady_ms: number;
   readonly symptoms: Symptoms;
   readonly members: MemberStatus[];
@@ -398,11 +398,15 @@ ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = no
 
 /**
  * Adds an exit to a service's last report. The report keeps its age, because the process that failed may be a duplicate
- * of one that runs. A service that has never reported gets a report that is already out of date.
+ * of one that runs. A service that has never reported gets a report that is already out of date. If the stored exit has
+ * the same code, the new one keeps the time of the first.
  */
 const RECORD_EXIT = `
 INSERT INTO service_reports AS stored (role, name, report, updated_at) VALUES ($1, $2, $3, now() - interval '2 minutes')
-ON CONFLICT (role, name) DO UPDATE SET report = stored.report || jsonb_build_object('exit', excluded.report -> 'exit')`;
+ON CONFLICT (role, name) DO UPDATE SET report = stored.report || jsonb_build_object('exit', (excluded.report -> 'exit') ||
+  CASE WHEN stored.report #> '{exit,code}' = excluded.report #> '{exit,code}'
+    THEN jsonb_build_object('firstAt', coalesce(stored.report #> '{exit,firstAt}', stored.report #> '{exit,at}'))
+    ELSE '{}' END)`;
 
 const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
 const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
