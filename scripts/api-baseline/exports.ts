@@ -23,6 +23,7 @@ const SEALED =
 const STORED = {
   'cli/saved-login': ['Login'],
   'common/join-token': ['JoinToken'],
+  'common/service-exit': ['ServiceExit'],
   'prover/artifacts/types': ['CircuitCost', 'CircuitManifest'],
   'prover/circuits/transition/link': ['TransitionLink'],
   'store/admin/monitoring': ['PublishedStatus', 'ServiceReport'],
