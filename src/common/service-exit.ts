@@ -22,7 +22,8 @@ export const formatSecond = (at: string): string => at.replace(/\.\d+Z$/, 'Z');
 
 /** Returns a sentence that says when and why `subject` exited. */
 export function describeExit(subject: string, { at, firstAt = at, message }: ServiceExit): string {
-  const [first, last] = [formatSecond(firstAt), formatSecond(at)];
+  const first = formatSecond(firstAt);
+  const last = formatSecond(at);
   const when = first === last ? first : `${first} and at each start since, most recently at ${last}`;
   return `${subject} exited at ${when}: ${message}.`;
 }
