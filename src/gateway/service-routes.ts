@@ -225,7 +225,7 @@ export class HealthChecks {
       const { detail, remedy, command } = outageProblem(this.#outage, this.#policy.clusterDir);
       this.#logger.error({ reason: detail, remedy, command }, 'tasks cannot be accepted');
     } else if (previous && !this.#outage) {
-      // This is a warning so that every log with the start of the outage also has its end.
+      // With logging.level set to warn, an info line would be omitted, and the log would never show that the outage ended.
       this.#logger.warn({ since: new Date(previous.sinceMs).toISOString() }, 'tasks can be accepted again');
     }
     return this.#outage;

@@ -14,7 +14,7 @@ export const CLAIMED_FAULTS: readonly Fault[] = ['input', 'circuit', 'unknown'];
 
 export const claimsUnprovable = ({ fault }: Pick<Failure, 'fault'>): boolean => CLAIMED_FAULTS.includes(fault);
 
-/** Returns whether a failure is a claim that names its cause, which is the input or the circuit. */
+/** Returns whether a worker has blamed the input or the circuit, as opposed to reporting an `unknown` fault. */
 export const isDefiniteClaim = (failure: Pick<Failure, 'fault'>): boolean =>
   claimsUnprovable(failure) && failure.fault !== 'unknown';
 
@@ -22,7 +22,7 @@ export interface FailureRule {
   readonly fault: Fault;
   /** A broken backend can cause the error, so the worker tests its backend. */
   readonly testsBackend?: true;
-  /** The attempt missed this deadline. The leader lengthens the deadlines of later attempts. */
+  /** The time limit that the attempt exceeded. The leader allows later attempts more time. */
   readonly deadline?: 'witness' | 'proof';
   /** One slow task may have caused its whole chunk to fail, so the task is retried alone. */
   readonly runsAlone?: true;
@@ -52,7 +52,7 @@ export const FAILURES = {
   public_inputs_changed: { fault: 'circuit' },
   key_refused: { fault: 'circuit' },
   zkey_invalid: { fault: 'circuit', testsBackend: true },
-  // The owner's calculator can produce a witness that does not satisfy the key's constraints.
+  // The new proof does not verify. That happens if an uploaded witness calculator does not match the proving key.
   self_check_failed: { fault: 'circuit', testsBackend: true },
 
   witness_or_prover_failed: { fault: 'unknown', testsBackend: true },

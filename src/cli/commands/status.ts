@@ -153,7 +153,8 @@ function parseInterval(text: string): number {
 async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {
   const { healthy, can_prove, problems } = await context.client.health({ signal: context.signal });
   const diagnosis = { can_prove, problems, window: selection.window };
-  // What blocks submissions often blocks the figures too, and the diagnosis must not wait for them.
+  // A lock that blocks submissions often also blocks the queries for the statistics. Skip those queries, so that the
+  // diagnosis is printed at once.
   if (problems.some(({ code, severity }) => code === 'submissions_failing' && severity === 'error')) return diagnosis;
   try {
     return { ...diagnosis, ...(healthy && (await readFigures(selection, context))) };

@@ -33,7 +33,7 @@ const FORMATS = { count: formatCount, rate: formatDecimal, milliseconds: formatM
 const TICK_MINUTES = [5, 15, 60, 360];
 const TIME_TICKS_MAX = 6;
 
-/** Returns a label for each of `times` that is a round time of the local day, and null for the others. */
+/** Labels the time axis. Only a round local time, such as 12:15, gets a label. Any other entry of `times` gets null. */
 function timeLabels(times: readonly string[]): (string | null)[] {
   const spanMinutes = (Date.parse(times.at(-1) ?? '') - Date.parse(times[0] ?? '')) / 60_000;
   const tickMinutes = TICK_MINUTES.find((minutes) => spanMinutes < minutes * TIME_TICKS_MAX) ?? 24 * 60;

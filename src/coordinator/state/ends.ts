@@ -37,7 +37,10 @@ export const countRetries = (end: WorkerEnd, events: readonly StateEvent[]): Wor
   tasksRetried: end.tasksRetried + events.filter(({ kind }) => kind === 'retry_scheduled').length,
 });
 
-/** Stores a record as the newest one. The worker's registration has already deleted its previous record. */
+/**
+ * Stores how a worker ended, and drops the oldest record if there are more than `ENDS_MAX`. A worker's earlier record
+ * is deleted when it registers, so the new record is always the last in the map.
+ */
 export function recordEnd({ ends }: CoordinatorState, end: WorkerEnd): void {
   ends.set(end.id, end);
   const [oldestId = ''] = ends.keys();
