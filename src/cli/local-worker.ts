@@ -1,6 +1,5 @@
 /** Lets `zkraft status` reach a worker on this host, through a record that `zkraft worker` keeps in its data directory. */
-import { existsSync, writeFileSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   AbortScope,
@@ -13,7 +12,7 @@ import {
   lockHolder,
   lockRefreshedAt,
   makePrivateDirectory,
-  replaceFile,
+  replaceFileSync,
   type ServiceExit,
   serviceExitOf,
   shellWord,
@@ -41,12 +40,16 @@ type Run =
 export const isWorkerDirectory = (dataDir: string): boolean =>
   [RECORD_FILE, 'identity.json'].some((file) => existsSync(join(dataDir, 'worker', file)));
 
-/** Writes the record of this process. The record stays after the process has ended, and still identifies the directory. */
+/**
+ * Writes the record of this process. The record stays after the process has ended, and still identifies the directory.
+ *
+ * An uncaught exception can end the process at any moment. An asynchronous write of the failure would then be lost, and a
+ * pending write of an earlier phase could replace the failure. Every write is therefore synchronous.
+ */
 export class RunRecord {
   readonly #path: string;
   readonly #lock: DirLock;
   #phase: Run['phase'] = 'starting';
-  #written = Promise.resolve();
 
   /** Rejects with `already_running` if another worker keeps the record, or with `config_invalid` if it is not writable. */
   static async open(dataDir: string, signal?: AbortSignal): Promise<RunRecord> {
@@ -57,15 +60,15 @@ export class RunRecord {
       });
     }
     const lock = await lockDir(dir, { file: LOCK_FILE, field: 'data.dir', code: 'config_invalid', signal }).catch(
-      async (thrown) => {
+      (thrown) => {
         // On a full disk, the record of an earlier run can still be removed.
         const isUnwritable = ZkraftError.from(thrown).code === 'config_invalid';
-        if (isUnwritable) await rm(join(dir, RECORD_FILE)).catch(() => {});
+        if (isUnwritable) tryRemove(join(dir, RECORD_FILE));
         throw thrown;
       },
     );
     const record = new RunRecord(join(dir, RECORD_FILE), lock);
-    await record.setStep('loading its code');
+    record.setStep('loading its code');
     return record;
   }
 
@@ -75,40 +78,41 @@ export class RunRecord {
   }
 
   /** Has no effect once the worker serves HTTP, because `zkraft status` then asks the worker. */
-  async setStep(step: string): Promise<void> {
-    if (this.#phase === 'starting') await this.#write({ phase: 'starting', step });
+  setStep(step: string): void {
+    if (this.#phase === 'starting') this.#write({ phase: 'starting', step });
   }
 
-  setRunning(workerId: string, httpUrl: string): Promise<void> {
+  setRunning(workerId: string, httpUrl: string): void {
     const url = httpUrl.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
-    return this.#write({ phase: 'running', worker_id: workerId, url });
+    this.#write({ phase: 'running', worker_id: workerId, url });
   }
 
-  setFailed(error: ZkraftError): Promise<void> {
-    const run: Run = { phase: 'failed', ...serviceExitOf(error, new Date()) };
-    try {
-      // After an uncaught exception, the process exits before an asynchronous write could finish.
-      writeFileSync(this.#path, `${JSON.stringify(run)}\n`);
-    } catch {
-      // The write below tries again.
-    }
-    return this.#write(run);
+  setFailed(error: ZkraftError): void {
+    this.#write({ phase: 'failed', ...serviceExitOf(error, new Date()) });
   }
 
   /** Records a clean stop, unless the worker has failed. A record that stays in an earlier phase means a kill. */
-  async close(): Promise<void> {
-    if (this.#phase !== 'failed') void this.#write({ phase: 'stopped', at: new Date().toISOString() });
-    await this.#written;
+  close(): void {
+    if (this.#phase !== 'failed') this.#write({ phase: 'stopped', at: new Date().toISOString() });
     this.#lock.release();
   }
 
-  /** Never rejects. If the disk is full, removes the record, which would otherwise describe an earlier phase. */
-  #write(run: Run): Promise<void> {
+  /** Never throws. If the disk is full, removes the record, which would otherwise describe an earlier phase. */
+  #write(run: Run): void {
     this.#phase = run.phase;
-    this.#written = this.#written
-      .then(() => replaceFile(this.#path, `${JSON.stringify(run)}\n`))
-      .catch(() => rm(this.#path).catch(() => {}));
-    return this.#written;
+    try {
+      replaceFileSync(this.#path, `${JSON.stringify(run)}\n`);
+    } catch {
+      tryRemove(this.#path);
+    }
+  }
+}
+
+function tryRemove(path: string): void {
+  try {
+    rmSync(path);
+  } catch {
+    // The file is missing, or the directory is read-only. Neither must stop the worker.
   }
 }
 

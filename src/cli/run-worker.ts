@@ -43,8 +43,8 @@ export async function runWorker(
   const opened = await RunRecord.open(dataDir, signal).catch((thrown) => ZkraftError.from(thrown));
   const record = opened instanceof RunRecord ? opened : undefined;
   if (record !== undefined) {
-    services.addClosable('record', () => record.close());
-    services.setFailureRecorder((error) => record.setFailed(error));
+    services.addClosable('record', async () => record.close());
+    services.setFailureRecorder(async (error) => record.setFailed(error));
   }
   const launch = await import('../launch/worker.ts');
   if (opened instanceof ZkraftError) {
@@ -58,7 +58,7 @@ export async function runWorker(
       stepLogger.info(text);
       show(eventLines(`starting: ${text}`, new Date()));
     },
-    onChange: (step) => void record?.setStep(step),
+    onChange: (step) => record?.setStep(step),
   });
   let isIdentityShown = false;
   const onHealth = (health: WorkerHealth, isNews: boolean, newNotes: readonly string[]): void => {
@@ -91,7 +91,7 @@ export async function runWorker(
       line?.stop();
       show(closingLines(service.health()));
     });
-    await record?.setRunning(service.health().worker_id, service.addresses.http ?? '');
+    record?.setRunning(service.health().worker_id, service.addresses.http ?? '');
     return { ...service, done: service.done.catch(endSteps) };
   } catch (thrown) {
     return endSteps(thrown);

@@ -46,10 +46,14 @@ test("an unhandled rejection is once in a worker's log file, and zkraft status g
     string,
     string,
   ];
-  const record = JSON.stringify(join(data, 'worker/run.json'));
+  // The rejection comes at the hardest moment, which is when the worker first writes its record.
+  const recordDir = join(data, 'worker');
+  mkdirSync(recordDir, { recursive: true, mode: 0o700 });
   writeFileSync(
     preload,
-    `setInterval(() => require('fs').existsSync(${record}) && Promise.reject(new Error('a defect')), 5).unref();`,
+    `require('fs').watch(${JSON.stringify(recordDir)}, (_, name) => {
+      if (name.startsWith('run.json')) Promise.reject(new Error('a defect'));
+    });`,
   );
   const args = ['worker', '--data-dir', data, '--metrics-port', '0', '--logging-output', file];
   const { code, stderr } = await zkraft(args, { NODE_OPTIONS: `--require ${preload}` });

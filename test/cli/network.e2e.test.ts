@@ -195,7 +195,7 @@ describe('with a saved login', () => {
     process.chdir(join(cwd, 'a'));
     const dataDir = join(process.cwd(), '.zkraft');
     const record = await RunRecord.open(dataDir);
-    await record.close();
+    record.close();
     assert.equal((await readLocalWorker(dataDir, t.signal)).state, 'stopped');
     const find = (flags: Parameters<typeof findWorker>[0]) => findWorker(flags, t.signal);
     assert.deepEqual(

@@ -1,7 +1,7 @@
 /** File system helpers: directory creation and fsync, atomic replacement, reads and error conversion. */
 
 import { randomBytes, randomUUID } from 'node:crypto';
-import { closeSync, existsSync, openSync, readFileSync, rmSync, type Stats } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync, renameSync, rmSync, type Stats, writeFileSync } from 'node:fs';
 import { type FileHandle, mkdir, open, rename, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { ErrorCode } from '../core/error-table.ts';
@@ -48,8 +48,10 @@ export async function syncDirectory(path: string): Promise<void> {
 
 export type FileContent = string | Uint8Array | Iterable<string> | AsyncIterable<string | Uint8Array>;
 
-/** The ending that `writeBeside` adds to a name. A process that is killed can leave such a file behind. */
+/** The ending of a temporary file's name. A process that is killed can leave such a file behind. */
 export const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/;
+
+const temporaryPathOf = (path: string): string => `${path}.${randomBytes(6).toString('hex')}.tmp`;
 
 /**
  * Writes a new file beside `path` and returns its path. The name is random, so that it is not that of a user's file, of a
@@ -61,7 +63,7 @@ export async function writeBeside(
   content: FileContent,
   { mode, flush = true, like }: { mode: number; flush?: boolean; like?: Stats | undefined },
 ): Promise<string> {
-  const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
+  const temporary = temporaryPathOf(path);
   const file = await open(temporary, 'wx', mode);
   try {
     await writeFile(file, content);
@@ -91,6 +93,18 @@ export async function replaceFile(path: string, content: FileContent, mode = 0o6
     await rm(temporary, { force: true });
     throw error;
   });
+}
+
+/** Like `replaceFile`, but blocks until the file is replaced, and throws. Use it only for small files. */
+export function replaceFileSync(path: string, text: string, mode = 0o600): void {
+  const temporary = temporaryPathOf(path);
+  try {
+    writeFileSync(temporary, text, { flag: 'wx', mode, flush: true });
+    renameSync(temporary, path);
+  } catch (error) {
+    rmSync(temporary, { force: true });
+    throw error;
+  }
 }
 
 /**

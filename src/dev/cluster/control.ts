@@ -2,7 +2,7 @@
  * Inspects and stops a local cluster from another process, using the `cluster.json` file that the cluster's supervisor
  * writes.
  */
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
@@ -13,6 +13,7 @@ import {
   isProcessAlive,
   lockHolder,
   plural,
+  replaceFileSync,
   type ServiceExit,
   tryReadFile,
   ZkraftError,
@@ -41,9 +42,7 @@ const recordPath = (dir: string): string => join(dir, RECORD_FILES.cluster);
 
 /** Replaces cluster.json atomically. The file has mode 0600 because it contains secrets. */
 export function writeRecord(dir: string, record: ClusterRecord): void {
-  const temporary = `${recordPath(dir)}.tmp`;
-  writeFileSync(temporary, `${JSON.stringify(record, null, 2)}\n`, { mode: 0o600 });
-  renameSync(temporary, recordPath(dir));
+  replaceFileSync(recordPath(dir), `${JSON.stringify(record, null, 2)}\n`);
 }
 
 export function removeRecord(dir: string): void {

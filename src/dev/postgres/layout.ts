@@ -16,14 +16,13 @@ import {
   readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, isAbsolute, join, resolve } from 'node:path';
-import { sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { replaceFileSync, sha256Hex, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { SYSTEM_ROOT } from '../../deploy/postgres-programs.ts';
 import { type Account, canEnter, USE_ANOTHER_DATABASE } from './account.ts';
 import { serverProcesses } from './orphans.ts';
@@ -123,8 +122,7 @@ export function readLayoutRecord(dir: string): LayoutRecord | undefined {
 export function writeLayoutRecord(layout: Layout, record: Omit<LayoutRecord, 'version' | 'place'>): void {
   const path = join(layout.dir, RECORD_FILE);
   const full: LayoutRecord = { version: 1, place: layout.insideDir ? INSIDE : layout.serverDir, ...record };
-  writeFileSync(`${path}.new`, `${JSON.stringify(full, undefined, 2)}\n`, { mode: 0o644 });
-  renameSync(`${path}.new`, path);
+  replaceFileSync(path, `${JSON.stringify(full, undefined, 2)}\n`, 0o644);
 }
 
 /** Returns the recorded layout, or creates a server directory owned by `account` if there is no record. */
