@@ -115,12 +115,12 @@ describe('zkraft trees follow', () => {
     const [seconds, blocks] = await scrape();
     assert.deepEqual([Number(seconds) > 0, blocks], [true, undefined]);
     isFailing = false;
-    const snapshot = await chain.rpc('evm_snapshot');
+    const revert = await chain.snapshot();
     for (const leaf of [44, 55]) {
       await pool.send('deposit', [leaf]);
       const root = await pool.call('root');
       await until(() => new RegExp(`"state":"caught_up",.*"root":"${root}"`).test(follower.stdout));
-      await chain.rpc('evm_revert', snapshot);
+      await revert();
     }
     assert.equal((await scrape())[1], '0');
     assert.equal(await follower.stop('SIGINT'), 0);

@@ -49,16 +49,12 @@ describe('followTree', () => {
 
   async function reset(): Promise<void> {
     await restore();
-    const reverts = [await snapshot(chain), await snapshot(other)];
+    const reverts = [await chain.snapshot(), await other.snapshot()];
     restore = () => Promise.all(reverts.map((revert) => revert()));
     tree = (await client.createTree({ depth: POOL_DEPTH })).tree_id;
   }
   beforeEach(reset);
 
-  async function snapshot(node: Chain = chain) {
-    const id = await node.rpc('evm_snapshot');
-    return () => node.rpc('evm_revert', id);
-  }
   const mine = (blocks: number, node: Chain = chain) => node.rpc('anvil_mine', blocks);
   const height = async () => Number(await chain.rpc('eth_blockNumber'));
   /** Deposits each leaf in a block of its own. */
@@ -295,7 +291,7 @@ describe('followTree', () => {
     it('continues an imported tree only from a given block', async () => {
       await deposit([11, 22]);
       const fromBlock = (await height()) + 1;
-      const revert = await snapshot();
+      const revert = await chain.snapshot();
       await deposit([33]);
       await client.appendLeaves(tree, ['11', '22']);
       await assert.rejects(follow(CHECKED), { field: 'fromBlock' });
@@ -391,7 +387,7 @@ describe('followTree', () => {
         for (reorganizeAt = 1; reorganizeAt === 1 || calls >= reorganizeAt - 1; reorganizeAt++) {
           await reset();
           await deposit([11]);
-          const revert = await snapshot();
+          const revert = await chain.snapshot();
           await deposit([22]);
           await follow();
           await deposit([33]);
@@ -415,17 +411,17 @@ describe('followTree', () => {
       const rollbacks: number[] = [];
       const follower = start(t, { onRollback: (version: number) => rollbacks.push(version) });
       await deposit([11]);
-      let revert = await snapshot();
+      let revert = await chain.snapshot();
       await deposit([22, 23]);
       await follower.has([11, 22, 23]);
       for (const leaves of [[31, 32, 33], [41, 42, 43], [51]]) {
         await revert();
-        revert = await snapshot();
+        revert = await chain.snapshot();
         await deposit(leaves);
         await follower.has([11, ...leaves]);
       }
       assert.deepEqual(rollbacks, [1, 4, 8]);
-      revert = await snapshot();
+      revert = await chain.snapshot();
       await mine(3);
       await follower.reaches(await height());
       await revert();
@@ -435,7 +431,7 @@ describe('followTree', () => {
     });
 
     it('recognizes a shorter chain after a restart', async () => {
-      const revert = await snapshot();
+      const revert = await chain.snapshot();
       await deposit([11, 22, 33]);
       await follow();
       await revert();
@@ -445,7 +441,7 @@ describe('followTree', () => {
     });
 
     it('stops if the reorganization is older than the retained versions', async () => {
-      const revert = await snapshot();
+      const revert = await chain.snapshot();
       await deposit([11, 22]);
       await follow();
       await execute(fixture.connectionString, 'DELETE FROM tree_versions WHERE tree_id = $1 AND version = 0', [tree]);
@@ -495,7 +491,7 @@ describe('followTree', () => {
   describe('providers', () => {
     it('waits for a node that is behind, even after an earlier rollback [mutant:follow-lag-rolled-back]', async (t) => {
       await deposit([11]);
-      const revert = await snapshot();
+      const revert = await chain.snapshot();
       await deposit([22]);
       const last = await height();
       await follow();

@@ -115,7 +115,7 @@ it(`followers mirror a Semaphore group of ${MEMBERS} through ${ROUNDS} reorganiz
       await replace(stranger());
       await gateway?.start();
 
-      const [snapshot, saved] = [await chain.rpc('evm_snapshot'), group.export()];
+      const [revert, saved] = [await chain.snapshot(), group.export()];
       await join([stranger(), stranger()]);
       await replace(round % 4 === 0 ? 0n : stranger());
       // In every second round, the doomed blocks are confirmed and reach the tree.
@@ -123,7 +123,7 @@ it(`followers mirror a Semaphore group of ${MEMBERS} through ${ROUNDS} reorganiz
         await untilMirrored();
         deepReorganizations++;
       }
-      await chain.rpc('evm_revert', snapshot);
+      await revert();
       group = LeanIMT.import(hash, saved);
     }
     await chain.rpc('anvil_mine', CONFIRMATIONS);

@@ -81,13 +81,13 @@ describe('the example mappings', () => {
         if (follower.hasExited) throw follower.failure('stopped');
         await follower.kill();
         follower = start(args);
-        const snapshot = await chain.rpc('evm_snapshot');
+        const revert = await chain.snapshot();
         await change(mirrored);
         await mirrored();
         // In the second round, the follower finds the reorganization only after a restart.
         if (round === 1) await follower.kill();
         const height = Number(await chain.rpc('eth_blockNumber'));
-        await chain.rpc('evm_revert', snapshot);
+        await revert();
         await chain.rpc('anvil_mine', height + 1 - Number(await chain.rpc('eth_blockNumber')));
         if (round === 1) follower = start(args);
         await change(mirrored);

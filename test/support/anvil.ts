@@ -2,6 +2,7 @@
 import { createRequire } from 'node:module';
 import { Chain } from '../../examples/chain.ts';
 import { TestProcess } from './network/process.ts';
+import { until } from './polling.ts';
 
 /** A chain on an anvil process of its own, which listens on a free loopback port. */
 export class Anvil extends Chain {
@@ -28,6 +29,17 @@ export class Anvil extends Chain {
       void anvil.closed.then(() => reject(anvil.failure('did not start')));
     });
     return new Anvil(`http://${address}`, anvil);
+  }
+
+  /** Saves the state of the chain, and returns a function that restores it. Only the function's first call has an effect. */
+  async snapshot(): Promise<() => Promise<void>> {
+    const id = await this.rpc('evm_snapshot');
+    return async () => {
+      // anvil publishes a receipt before it removes the transaction from its pool. If the chain is reverted in between,
+      // anvil can drop the next transaction, whose sender then waits for ever.
+      await until(async () => Number((await this.rpc<{ pending: string }>('txpool_status')).pending) === 0);
+      await this.rpc('evm_revert', id);
+    };
   }
 
   stop(): Promise<void> {
