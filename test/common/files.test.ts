@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { stat, writeFile } from 'node:fs/promises';
+import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
-import { makeDirectory } from '../../src/common/index.ts';
+import { makeDirectory, replaceFileSync } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 describe('makeDirectory', () => {
@@ -31,4 +31,14 @@ describe('makeDirectory', () => {
     await assert.rejects(makeDirectory(join(file, 'below')), { code: 'ENOTDIR' });
     if (process.platform === 'linux') await assert.rejects(makeDirectory('/proc/zkraft/below'), { code: 'ENOENT' });
   });
+});
+
+it('replaceFileSync removes the temporary file of a killed writer, and does not take over its mode', async () => {
+  const dir = temporaryDirectory('replace');
+  const path = join(dir, 'record.json');
+  await writeFile(`${path}.tmp`, 'an old secret', { mode: 0o644 });
+  replaceFileSync(path, 'a new secret');
+  assert.deepEqual(await readdir(dir), ['record.json']);
+  assert.equal(await readFile(path, 'utf8'), 'a new secret');
+  assert.equal((await stat(path)).mode & 0o777, 0o600);
 });

@@ -48,10 +48,8 @@ export async function syncDirectory(path: string): Promise<void> {
 
 export type FileContent = string | Uint8Array | Iterable<string> | AsyncIterable<string | Uint8Array>;
 
-/** The ending of a temporary file's name. A process that is killed can leave such a file behind. */
+/** The ending that `writeBeside` adds to a name. A process that is killed can leave such a file behind. */
 export const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/;
-
-const temporaryPathOf = (path: string): string => `${path}.${randomBytes(6).toString('hex')}.tmp`;
 
 /**
  * Writes a new file beside `path` and returns its path. The name is random, so that it is not that of a user's file, of a
@@ -63,7 +61,7 @@ export async function writeBeside(
   content: FileContent,
   { mode, flush = true, like }: { mode: number; flush?: boolean; like?: Stats | undefined },
 ): Promise<string> {
-  const temporary = temporaryPathOf(path);
+  const temporary = `${path}.${randomBytes(6).toString('hex')}.tmp`;
   const file = await open(temporary, 'wx', mode);
   try {
     await writeFile(file, content);
@@ -95,16 +93,17 @@ export async function replaceFile(path: string, content: FileContent, mode = 0o6
   });
 }
 
-/** Like `replaceFile`, but blocks until the file is replaced, and throws. Use it only for small files. */
+/**
+ * Like `replaceFile`, but blocks until the file is replaced, and throws. Use it only for a small file with one writer.
+ *
+ * A process that is killed can leave the temporary file behind, and that file can contain secrets. Its name is therefore
+ * fixed, so that the next call removes it.
+ */
 export function replaceFileSync(path: string, text: string, mode = 0o600): void {
-  const temporary = temporaryPathOf(path);
-  try {
-    writeFileSync(temporary, text, { flag: 'wx', mode, flush: true });
-    renameSync(temporary, path);
-  } catch (error) {
-    rmSync(temporary, { force: true });
-    throw error;
-  }
+  const temporary = `${path}.tmp`;
+  rmSync(temporary, { force: true });
+  writeFileSync(temporary, text, { flag: 'wx', mode, flush: true });
+  renameSync(temporary, path);
 }
 
 /**
