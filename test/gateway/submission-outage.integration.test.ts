@@ -5,8 +5,10 @@ import { Client as Pg } from 'pg';
 import { createClient } from '../../src/client/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
+import type { Problem } from '../../src/gateway/diagnosis.ts';
 import { HealthChecks } from '../../src/gateway/service-routes.ts';
 import type { StoreOptions } from '../../src/store/index.ts';
+import type { BlockingSession } from '../../src/store/tasks/trial-submission.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { until } from '../support/polling.ts';
 import { execute, NEEDS_SERVER, startTestPostgres } from '../support/postgres.ts';
@@ -41,8 +43,13 @@ describe('an outage of submissions', { ...NEEDS_SERVER, concurrency: 3 }, () => 
       const { connectionString, pg, adminKey, problemOf } = await setUp(t);
       const { rows } = await pg.query('SELECT pg_backend_pid() AS pid');
       await pg.query(`BEGIN; LOCK zkraft.${lock} /* private value */`);
-      await until(async () => (await problemOf(adminKey))?.command !== undefined, 'the blocker is found');
-      const [problem, brief] = await Promise.all([problemOf(adminKey), problemOf()]);
+      // On a stalled machine, a trial can end before it has found the blocker. Keep the result of the trial that did.
+      let problem: Problem | undefined;
+      let brief: Problem | undefined;
+      await until(async () => {
+        [problem, brief] = await Promise.all([problemOf(adminKey), problemOf()]);
+        return problem?.command !== undefined;
+      }, 'the blocker is found');
       assert.match(problem?.detail ?? '', new RegExp(`PID ${rows[0].pid} .*report.* \\d+ s.* ${lock.split(' ')[0]} `));
       assert.doesNotMatch(JSON.stringify(problem), /private value/);
       assert.deepEqual([brief?.summary, brief?.detail, brief?.command], [problem?.summary, undefined, undefined]);
@@ -54,13 +61,16 @@ describe('an outage of submissions', { ...NEEDS_SERVER, concurrency: 3 }, () => 
   test('the blocking session is found although the pool has no free connection', async (t) => {
     const { store, pg } = await setUp(t, { maxConnections: 1, statementTimeoutMs: 120_000 });
     await pg.query('BEGIN; LOCK zkraft.tasks IN SHARE MODE');
-    let trial: Promise<void> | undefined;
-    const sessions = await new Promise<{ application: string | null }[]>((resolve) => {
-      trial = store.trySubmission(resolve);
-    });
+    const occupant = store.trySubmission(() => {});
+    const WAITING = `SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))`;
+    await until(async () => (await pg.query(WAITING)).rowCount === 1, 'the only connection waits for the lock');
+    const reports: BlockingSession[][] = [];
+    // This trial waits for a connection, and may time out.
+    const trial = store.trySubmission((sessions) => reports.push(sessions)).catch(() => {});
+    await until(() => reports.length > 0, 'the blocking sessions are reported');
     await pg.query('ROLLBACK');
-    await trial;
-    assert.equal(sessions[0]?.application, 'report');
+    await Promise.all([occupant, trial]);
+    assert.equal(reports[0]?.[0]?.application, 'report');
   });
 
   test('any error of the insert is reported, and a trial that succeeds leaves no row', async (t) => {

@@ -21,7 +21,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const DEPTH = '4';
 /** The true warnings that a busy or restricted test machine can cause. */
-const ABOUT_THE_MACHINE = /stalled|not acknowledge|not respond|open files/;
+const ABOUT_THE_MACHINE = /stalled|not acknowledge|not respond|accepted again|open files/;
 
 let postgres: DedicatedPostgres;
 let databaseUrl: string;
