@@ -39,7 +39,8 @@ export async function drainAndWait(
         outage = error;
       }
       if (worker) {
-        // An ephemeral worker loses its drain when it is forgotten.
+        // The cluster deletes an ephemeral worker's `drained` flag with its identity after the worker has ended.
+        // Such a worker has no tasks left, and nobody has released it.
         if (!worker.drained && worker.ended_at !== null) return null;
         if (!worker.drained) throw new ZkraftError('worker_released', `worker ${id} was released during the wait`);
         const tasks = worker.leases.length;

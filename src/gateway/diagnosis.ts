@@ -48,7 +48,7 @@ export interface GatewayFacts {
 
 /** A period in which a gateway's trial submissions fail. */
 export interface SubmissionOutage {
-  /** Start of the first trial that failed, in milliseconds since the Unix epoch. */
+  /** Start of the first trial submission that failed, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   /** The error of the last trial, and the sessions for whose locks it waited. */
   readonly error: ZkraftError;
@@ -62,7 +62,7 @@ const SKEW_MS_MAX = 60_000;
 const SILENT_MS = { coordinator: 5_000, gateway: 60_000 };
 /** Time without a report after which a coordinator that still follows the leader is said to lack the database. */
 const UNREPORTED_MS = 20_000;
-/** Time in which the leader promotes a new learner that responds to it. */
+/** A new coordinator joins without a vote. The leader gets this long to make it a voter before the diagnosis warns. */
 const PROMOTION_MS = 20_000;
 const NAMES_MAX = 5;
 /** Time for which a gateway's exit is shown. The gateway that replaces it can have another name. */

@@ -20,7 +20,7 @@ export const isDefiniteClaim = (failure: Pick<Failure, 'fault'>): boolean =>
 
 export interface FailureRule {
   readonly fault: Fault;
-  /** A broken backend can cause the error, so the worker tests its backend. */
+  /** The cause may be the worker's proving backend rather than the task. The worker finds out with a test proof. */
   readonly testsBackend?: true;
   /** The time limit that the attempt exceeded. The leader allows later attempts more time. */
   readonly deadline?: 'witness' | 'proof';

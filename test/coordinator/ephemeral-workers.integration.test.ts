@@ -118,7 +118,7 @@ class Pool {
     return undefined;
   }
 
-  /** The encoded state without its counters and the records of ends. */
+  /** The encoded state, without the parts that outlast a worker: the log indexes, the clock and the ended workers. */
   get snapshot(): string {
     return Buffer.from(
       encodeState({ ...this.state, index: 0, nowMs: 0, projectedIndex: 0, ends: new Map() }),

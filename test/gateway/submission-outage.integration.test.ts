@@ -43,7 +43,8 @@ describe('an outage of submissions', { ...NEEDS_SERVER, concurrency: 3 }, () => 
       const { connectionString, pg, adminKey, problemOf } = await setUp(t);
       const { rows } = await pg.query('SELECT pg_backend_pid() AS pid');
       await pg.query(`BEGIN; LOCK zkraft.${lock} /* private value */`);
-      // On a stalled machine, a trial can end before it has found the blocker. Keep the result of the trial that did.
+      // Each health check stores a trial submission. On a stalled machine, that can time out before the gateway has found
+      // the locking session. The assertions therefore use the response that named it, instead of asking again.
       let problem: Problem | undefined;
       let brief: Problem | undefined;
       await until(async () => {

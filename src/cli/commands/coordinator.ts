@@ -34,7 +34,7 @@ export const coordinator = serviceCommand({
     services.addClosable('store', () => store.close());
     const name = raftNodeId(config);
     services.setFailureRecorder(async (error) => {
-      // The database of another cluster must stay unchanged.
+      // This error means that the database belongs to another cluster, whose status must not show this coordinator.
       if (error.code === 'foreign_cluster') return;
       await store.monitoring.recordExit('coordinator', name, serviceExitOf(error, new Date()));
     });

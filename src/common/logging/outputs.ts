@@ -45,7 +45,7 @@ export class LineWriter {
     this.#writeSome = writeSome;
   }
 
-  /** Writes whole lines, or a status line, which has no line end. Never throws. */
+  /** Writes `text`, which is either complete lines or a terminal's status line without a newline. Never throws. */
   write(text: string | Uint8Array): void {
     const bytes = Buffer.from(text);
     this.flush();

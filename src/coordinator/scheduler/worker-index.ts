@@ -272,7 +272,7 @@ class Pool {
     ];
   }
 
-  /** Yields the workers of other invitations than those that failed the task. */
+  /** Yields each worker that joined with an invitation none of whose workers has failed this task. */
   *#ofOtherInvitations({ failures }: TaskView): Generator<WorkerView> {
     for (const [invitation, workers] of this.#byInvitation)
       if (!failures.some((failure) => failure.invitation === invitation)) yield* workers;

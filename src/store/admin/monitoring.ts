@@ -112,7 +112,10 @@ export type LeaderStage = 'thread' | 'verification' | 'log' | 'database';
 export interface PublishedStatus {
   readonly leader: string;
   readonly term: number;
-  /** Time for which the leader has published without a failure, and without a change of the members. */
+  /**
+   * Time since the leader last failed to store this status, or the Raft membership last changed, or else since its first
+   * status. Just after those events, a missing report or a coordinator without a vote is normal, so the diagnosis waits.
+   */
   readonly steady_ms: number;
   readonly symptoms: Symptoms;
   readonly members: MemberStatus[];

@@ -63,7 +63,8 @@ async function call<Method extends RaftMethod>(argv: Args, method: Method, reque
   const others = peers.filter(({ id }) => id !== raftNodeId(config)).map(({ address }) => address);
   const isOperator = peers.length > 0 && others.length === peers.length;
   const here = `127.0.0.1:${config.get('coordinator.raft.raft_port')}`;
-  // On a coordinator's host, a query is about that coordinator, but any node can pass on a change.
+  // On a coordinator's host, a query such as `status` describes the local coordinator, so only that node is asked.
+  // Any node redirects a change such as `remove-peer` to the leader, so the others are tried if the local one is down.
   const defaults = addresses ?? (isOperator ? others : isQuery(method) ? [here] : [here, ...others]);
   const security = raftSecurity(config);
   const address = argv.address ?? (await chooseNode(defaults, security));
