@@ -327,7 +327,12 @@ const endWorkers: Step = async (tab, { client, network }) => {
 
 const listManyEnds: Step = async (tab, { client }) => {
   const { page } = tab;
-  const [status, health] = [await client.clusterStatus(), await client.health()];
+  // An earlier step drains the workers and releases them, and the diagnosis shows the release only a moment later.
+  const health = await until('the network can prove', async () => {
+    const reading = await client.health();
+    return reading.can_prove === true && reading;
+  });
+  const status = await client.clusterStatus();
   const records = Array.from({ length: 1_000 }, (_, i) => ({
     ...(status.workers[0] as ClusterWorker),
     worker_id: `spot-${String(i).padStart(3, '0')}`,
