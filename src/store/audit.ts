@@ -1,5 +1,5 @@
 /** The audit log. A change and its audit row are written in one transaction, or in one statement on frequent paths. */
-import type { Run } from './database.ts';
+import { type Run, sql } from './sql.ts';
 
 /** The actor and request to record in an audit row. */
 export interface AuditContext {
@@ -17,6 +17,7 @@ export async function writeAudit(
   target: string,
   detail: object = {},
 ): Promise<void> {
-  const values = [by.actor, action, target, by.requestId, JSON.stringify({ ...detail, key_id: by.keyId })];
-  await run('INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($1, $2, $3, $4, $5)', values);
+  const detailJson = JSON.stringify({ ...detail, key_id: by.keyId });
+  await run(sql`INSERT INTO audit (actor, action, target, request_id, detail)
+    VALUES (${by.actor}, ${action}, ${target}, ${by.requestId}, ${detailJson})`);
 }

@@ -3,7 +3,7 @@
  * `DatabaseClock` checks it before a decision that cannot be undone. See "Clocks" in docs/design/operations.md.
  */
 import { ZkraftError } from '../common/index.ts';
-import type { Run } from './database.ts';
+import { type Run, raw, type Sql, sql } from './sql.ts';
 
 /** Largest difference at which two clocks agree. It exceeds the time that a query can wait, which distorts a reading. */
 const CLOCK_SKEW_MS_MAX = 300_000;
@@ -15,29 +15,35 @@ const JUMP_PAUSE_MS = 900_000;
 
 /** Returns the database's time, in milliseconds since the Unix epoch. */
 export async function databaseTime(run: Run): Promise<number> {
-  const [row] = await run(`SELECT date_part('epoch', clock_timestamp()) * 1000 AS ms`);
-  return row?.ms;
+  const [row] = await run(sql<{ ms: number }>`SELECT date_part('epoch', clock_timestamp()) * 1000 AS ms`);
+  return row?.ms as number;
 }
 
 /** Returns the time `retentionMs` ago by the database's clock. */
 export const cutoffTime = async (run: Run, retentionMs: number): Promise<Date> =>
   new Date((await databaseTime(run)) - retentionMs);
 
-/** Returns an SQL expression for the time `ms` milliseconds ago. `ms` is an SQL expression. */
-export const ago = (ms: string): string => `now() - ${ms}::float8 * interval '1 millisecond'`;
+/** Returns an SQL expression for the time `ms` milliseconds ago. */
+export const ago = (ms: number | Sql): Sql => sql`now() - ${ms}::float8 * interval '1 millisecond'`;
 
 /**
- * Returns an SQL condition that selects and locks up to `limit` rows of `table` whose `time` is at least $1 milliseconds
+ * Returns an SQL condition that selects and locks up to `limit` rows of `table` whose `time` is at least `ageMs`
  * ago. It needs an index on `time`. The order makes the planner use that index, even if it expects many expired rows.
  */
-export const oldestExpired = (table: string, time: string, limit: number): string => `ctid = ANY(ARRAY(
-  SELECT ctid FROM ${table} WHERE ${time} <= ${ago('$1')} ORDER BY ${time} LIMIT (SELECT ${limit}) FOR UPDATE SKIP LOCKED))`;
+export const oldestExpired = (
+  table: string,
+  time: string,
+  ageMs: number | Sql,
+  limit: number,
+): Sql => sql`ctid = ANY(ARRAY(
+  SELECT ctid FROM ${raw(table)} WHERE ${raw(time)} <= ${ago(ageMs)}
+  ORDER BY ${raw(time)} LIMIT (SELECT ${raw(limit)}) FOR UPDATE SKIP LOCKED))`;
 
 /**
  * Brings back the deadlines that were written while the database's clock was ahead, and would otherwise hold up work for
  * as long as that clock was wrong. Each bound exceeds the longest delay that zkraft writes to the column.
  */
-const RESET_FUTURE_TIMES = `
+const RESET_FUTURE_TIMES = sql`
 WITH deliveries AS (
   UPDATE webhook_deliveries SET next_attempt_at = now(), lease_expires_at = NULL, queued_at = least(queued_at, now())
   WHERE next_attempt_at IS NOT NULL

@@ -9,6 +9,7 @@ import { invariant, type Logger, ZkraftError } from '../common/index.ts';
 import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
 import { mapPgError } from './pg-errors.ts';
+import { type Run, runOn, type Sql, sql } from './sql.ts';
 
 export interface PoolLimits {
   readonly maxConnections: number;
@@ -36,14 +37,11 @@ const DRIVER_GRACE_MS = 1_000;
  */
 const POOLED_LIFETIME_MS = 1_000;
 
-const AWAIT_STANDBY = 'SELECT zkraft_await_standby()';
+const AWAIT_STANDBY = sql`SELECT zkraft_await_standby()`;
+const COMMIT = sql`${AWAIT_STANDBY}; COMMIT`;
 
+export type { Run };
 export type Row = QueryResultRow;
-/**
- * Executes a statement. If `name` is given, the statement is prepared once per connection under that name. `Database`
- * below supplies such a function, for single statements or for a transaction.
- */
-export type Run = (text: string, values?: readonly unknown[], name?: string) => Promise<Row[]>;
 
 export class Database {
   readonly #pool: Pool;
@@ -99,9 +97,13 @@ export class Database {
    * - `name`: if given, the statement is prepared under this name, and PostgreSQL may cache its plan. Unless
    *   `plannerSettings` forces custom plans, pass a name only if the best plan does not depend on table sizes.
    */
-  async query(operation: string, text: string, values: readonly unknown[] = [], name?: string): Promise<Row[]> {
-    const result = await this.#withClient(operation, (client) => client.query<Row>(queryOf(text, values, name)));
-    return result.rows;
+  query<Row extends object = QueryResultRow>(
+    operation: string,
+    statement: Sql<Row> | string,
+    nameOrValues?: string | readonly unknown[],
+    name?: string,
+  ): Promise<Row[]> {
+    return this.#withClient(operation, (client) => runOn(client)(statement, nameOrValues, name));
   }
 
   /**
@@ -117,7 +119,7 @@ export class Database {
 
   /** Returns a function that runs each statement with `query`, outside any transaction. */
   runner(operation: string): Run {
-    return (text, values, name) => this.query(operation, text, values, name);
+    return (...args) => this.query(operation, ...args);
   }
 
   /**
@@ -138,16 +140,15 @@ export class Database {
    */
   async transaction<T>(operation: string, work: (run: Run) => Promise<T>): Promise<T> {
     const client = await this.#acquire(operation);
+    const run = runOn(client);
     let broken = false;
     try {
-      await client.query('BEGIN');
-      const result = await work(
-        async (text, values, name) => (await client.query(queryOf(text, values, name))).rows as Row[],
-      );
-      await client.query(`${AWAIT_STANDBY}; COMMIT`);
+      await run(sql`BEGIN`);
+      const result = await work(run);
+      await run(COMMIT);
       return result;
     } catch (error) {
-      await client.query('ROLLBACK').catch(() => {
+      await run(sql`ROLLBACK`).catch(() => {
         broken = true;
       });
       const mapped = mapPgError(error, operation);
@@ -162,7 +163,7 @@ export class Database {
   async ping(): Promise<void> {
     const [row] = await this.query(
       'checking database health',
-      `SELECT current_setting('transaction_read_only') AS read_only`,
+      sql<{ read_only: string }>`SELECT current_setting('transaction_read_only') AS read_only`,
     );
     if (row?.read_only !== 'on') return;
     throw new ZkraftError(
@@ -248,9 +249,3 @@ function runCopy(client: ClientBase, select: string): Promise<BinaryCopy> {
     client.query(copy);
   });
 }
-
-const queryOf = (text: string, values: readonly unknown[] = [], name?: string) => ({
-  text,
-  values: [...values],
-  ...(name !== undefined && { name }),
-});

@@ -6,8 +6,8 @@
  * totals in `owner_storage`, from the `storage_bytes` column of each row.
  */
 import { formatBytes, ZkraftError } from '../common/index.ts';
-import type { Row, Run } from './database.ts';
 import { isTimeout } from './pg-errors.ts';
+import { param, type Run, type Sql, sql } from './sql.ts';
 import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
 
 /** The bytes that count against an owner's quota. */
@@ -57,23 +57,25 @@ export const submissionBytes = (items: readonly NewBatchItem[], submission: Size
   );
 
 /** A condition on `blob_objects o`: neither a blob nor an upload uses the object. */
-export const IS_UNUSED_OBJECT = 'NOT is_blob AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)';
+export const IS_UNUSED_OBJECT = sql`NOT is_blob AND NOT EXISTS (SELECT FROM uploads WHERE id = o.id)`;
 
 /** Builds a query for the digest and size of each file of an owner. Identical files appear once. */
-const ownerFiles = (owner: string): string => `
+const ownerFiles = (owner: Sql): Sql => sql`
   SELECT digest, (SELECT bytes FROM blob_objects WHERE id = uploads.id) AS bytes FROM uploads WHERE uploads.owner = ${owner}
   UNION SELECT blob_digest, bytes FROM circuit_files WHERE circuit_files.owner = ${owner}
   UNION SELECT uuid_send(id), bytes FROM blob_objects o WHERE o.uploader = ${owner} AND ${IS_UNUSED_OBJECT}`;
 
-/** Builds a query for the one row that `storageOf` converts. `owner` is an SQL expression. */
-export const storageQuery = (owner: string): string => `
+/** Sums of bytes, which are null if there are no rows. */
+export type StorageColumns = Record<'tree_bytes' | 'file_bytes' | 'task_bytes' | 'log_bytes', string | null>;
+
+/** Builds a query for the one row that `storageOf` converts. */
+export const storageQuery = (owner: Sql) => sql<StorageColumns>`
   SELECT sum(task_bytes) AS task_bytes, sum(log_bytes) AS log_bytes,
     (SELECT sum(storage_bytes) FROM trees WHERE trees.owner = ${owner}) AS tree_bytes,
     (SELECT sum(bytes) FROM (${ownerFiles(owner)}) AS files) AS file_bytes
   FROM owner_storage WHERE owner_storage.owner = ${owner}`;
 
-/** Converts sums, which are NULL if there are no rows. */
-export const storageOf = (row: Row): StorageUsage => ({
+export const storageOf = (row: StorageColumns): StorageUsage => ({
   treeBytes: Number(row.tree_bytes),
   fileBytes: Number(row.file_bytes),
   taskBytes: Number(row.task_bytes),
@@ -82,8 +84,8 @@ export const storageOf = (row: Row): StorageUsage => ({
 
 /** Returns the bytes that count against the owner's quota, including those that the caller's transaction has added. */
 export async function storedBytes(run: Run, owner: string): Promise<number> {
-  const [row] = await run(storageQuery('$1'), [owner]);
-  return Object.values(storageOf(row as Row)).reduce((sum, bytes) => sum + bytes);
+  const [row] = await run(storageQuery(param(owner)));
+  return Object.values(storageOf(row as StorageColumns)).reduce((sum, bytes) => sum + bytes);
 }
 
 /** A file that an owner is about to upload. */
@@ -97,23 +99,22 @@ export interface PlannedFile {
  * begun to upload, needs no room. Without its digest, a file is taken to be the owner's file of the same size, if there is one.
  */
 export async function requireRoom(run: Run, owner: string, files: readonly PlannedFile[], bytesMax: number) {
-  const [row] = await run(
-    `SELECT sum(bytes) AS bytes FROM unnest($2::bigint[], $3::text[]) AS planned (bytes, digest) WHERE NOT EXISTS (
-       SELECT FROM (${ownerFiles('$1')}) AS files
-       WHERE files.bytes = planned.bytes AND files.digest = coalesce(decode(planned.digest, 'hex'), files.digest))`,
-    [owner, files.map(({ bytes }) => bytes), files.map(({ digest }) => digest ?? null)],
-  );
+  const sizes = files.map(({ bytes }) => bytes);
+  const digests = files.map(({ digest }) => digest ?? null);
+  const [row] = await run(sql<{ bytes: string | null }>`
+    SELECT sum(bytes) AS bytes FROM unnest(${sizes}::bigint[], ${digests}::text[]) AS planned (bytes, digest) WHERE NOT EXISTS (
+      SELECT FROM (${ownerFiles(param(owner))}) AS files
+      WHERE files.bytes = planned.bytes AND files.digest = coalesce(decode(planned.digest, 'hex'), files.digest))`);
   const neededBytes = Number(row?.bytes);
   const usedBytes = await storedBytes(run, owner);
   const freeBytes = Math.max(0, bytesMax - usedBytes);
   if (neededBytes <= freeBytes) return;
+  const raiseQuota = `ask the operator to raise server.storage_bytes_max above ${usedBytes + neededBytes}`;
+  const freeSpace = 'delete finished tasks, trees, uploads or circuits (zkraft status shows what uses the space)';
   throw new ZkraftError(
     'storage_quota_exceeded',
     `the files need ${formatBytes(neededBytes)} of storage, but only ${formatBytes(freeBytes)} of your quota of ${formatBytes(bytesMax)} is free`,
-    {
-      field: 'files',
-      remedy: `${neededBytes < bytesMax ? 'delete finished tasks, trees, uploads or circuits (zkraft status shows what uses the space), or ' : ''}ask the operator to raise server.storage_bytes_max above ${usedBytes + neededBytes}`,
-    },
+    { field: 'files', remedy: neededBytes < bytesMax ? `${freeSpace}, or ${raiseQuota}` : raiseQuota },
   );
 }
 
@@ -122,7 +123,8 @@ export async function requireRoom(run: Run, owner: string, files: readonly Plann
  * Rejects with `rate_limited` if the wait times out, because only the owner's own requests hold the lock.
  */
 export async function lockQuota(run: Run, owner: string, quota: 'storage' | 'circuits' | 'webhooks'): Promise<void> {
-  await run('SELECT pg_advisory_xact_lock(hashtext($1), hashtext($2))', [`zkraft ${quota}`, owner]).catch((error) => {
+  const lockName = `zkraft ${quota}`;
+  await run(sql`SELECT pg_advisory_xact_lock(hashtext(${lockName}), hashtext(${owner}))`).catch((error) => {
     if (!isTimeout(error)) throw error;
     throw new ZkraftError('rate_limited', `your other requests are being checked against your ${quota} quota`, {
       remedy: 'retry shortly',

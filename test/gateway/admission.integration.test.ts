@@ -10,8 +10,8 @@ import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { MerkleTree } from '../../src/prover/index.ts';
 import { TreeHasher } from '../../src/prover/internal.ts';
-import type { Run } from '../../src/store/database.ts';
 import type { StoreOptions } from '../../src/store/index.ts';
+import { type Run, runOn, sql } from '../../src/store/sql.ts';
 import { lockQuota } from '../../src/store/storage.ts';
 import { eventually, HOUR_MS, openTestStore } from '../store/support.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -111,13 +111,13 @@ async function setUp(t: TestContext, options: Partial<GatewayOptions> = {}, stor
     await frozen.connect();
     cleanups.push(() => frozen.end());
     await frozen.query('BEGIN');
-    await lock(async (text, values = []) => (await frozen.query(text, [...values])).rows, `eve${suffix}`);
+    await lock(runOn(frozen), `eve${suffix}`);
     return frozen;
   };
   return { store, eve, bob, freeze, metric, untilUsed, stall, cleanups };
 }
 
-const lockTrees = (run: Run, owner: string) => run('SELECT FROM trees WHERE owner = $1 FOR UPDATE', [owner]);
+const lockTrees = (run: Run, owner: string) => run(sql`SELECT FROM trees WHERE owner = ${owner} FOR UPDATE`);
 
 function assertRejected({ status, headers, json }: JsonResponse, message: RegExp, code = 'rate_limited'): void {
   assert.deepEqual([status, json?.code, headers.get('retry-after')], [429, code, '1']);

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { type Batch, type Client, createClient, type Metadata } from '../../src/client/index.ts';
 import { readyFromStart } from '../../src/store/index.ts';
-import { storedBytes } from '../../src/store/storage.ts';
 import { openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { execute, startTestPostgres } from '../support/postgres.ts';
@@ -159,8 +158,8 @@ test('a search examines at most 1,000 tasks of its rarest pair, and its cursor c
 });
 
 test('metadata counts against the storage quota for each item and event, until they are deleted', async (t) => {
-  const { client, sql, fail } = await setUp(t);
-  const stored = () => storedBytes(sql, 'anonymous');
+  const { client, store, sql, fail } = await setUp(t);
+  const stored = () => store.owners.storedBytes('anonymous');
   const growth = async (metadata?: Metadata) => {
     const before = await stored();
     const { task_id } = await client.submitMerkleBatch({ ...BATCH, metadata });

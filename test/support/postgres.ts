@@ -14,6 +14,7 @@ import { startEmbeddedPostgres, startPrivatePostgres } from '../../src/dev/postg
 import { migrate } from '../../src/store/migrations/index.ts';
 import { cachedDirectory, codeDigest } from './fixture-cache.ts';
 import { removePrivatePostgres } from './remove-postgres.ts';
+import './strict-rows.ts';
 
 export interface TestPostgres {
   /** Creates a database, migrated by default, and returns its connection string. */

@@ -5,11 +5,13 @@
  * The cost of these queries does not grow with the number of finished tasks. The projection maintains the statistics as
  * it writes outcomes (scheduling.ts), and the leader samples the queue.
  */
+
 import { type ServiceExit, VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
+import { raw } from '../sql.ts';
 import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { newestWith } from '../tasks/lists.ts';
 import { LAST_ID } from '../tasks/metadata.ts';
@@ -472,7 +474,7 @@ export class MonitoringStore {
   async prune(): Promise<boolean> {
     let hasMore = false;
     for (const table of ['task_statistics', 'queue_samples']) {
-      const text = `DELETE FROM ${table} WHERE ${oldestExpired(table, 'bucket', PRUNE_ROWS_MAX)} RETURNING 1`;
+      const text = `DELETE FROM ${table} WHERE ${oldestExpired(table, 'bucket', raw('$1'), PRUNE_ROWS_MAX)} RETURNING 1`;
       const rows = await this.#database.query('pruning statistics', text, [RETENTION_MS]);
       hasMore ||= rows.length === PRUNE_ROWS_MAX;
     }

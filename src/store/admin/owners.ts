@@ -2,9 +2,11 @@
  * The weights, quotas and usage of owners. The projection (scheduling.ts) counts each finished task in `owner_usage`,
  * in the statement that finishes the task.
  */
+
 import type { AuditContext } from '../audit.ts';
 import type { Database, Row } from '../database.ts';
-import { type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
+import { raw } from '../sql.ts';
+import { type StorageColumns, type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
 
 /** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
 export interface OwnerSettings {
@@ -57,7 +59,7 @@ LEFT JOIN (
   SELECT owner, sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
   FROM owner_usage WHERE owner = ANY(ARRAY(TABLE names)) AND day BETWEEN $1 AND $2 GROUP BY owner
 ) AS totals USING (owner)
-CROSS JOIN LATERAL (${storageQuery('names.owner')}) AS storage
+CROSS JOIN LATERAL (${storageQuery(raw('names.owner'))}) AS storage
 ORDER BY names.owner`;
 
 const USAGE = usageQuery('SELECT $3::text AS owner');
@@ -169,5 +171,5 @@ const usageOf = (row: Row): OwnerUsage => ({
   owner: row.owner as string,
   ...settingsOf(row),
   ...totalsOf(row),
-  ...storageOf(row),
+  ...storageOf(row as StorageColumns),
 });

@@ -12,6 +12,7 @@ import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import type { Run } from '../database.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
+import { raw, runOn } from '../sql.ts';
 
 export interface PruneOptions {
   /** Tasks and batches that finished at least this long ago are deleted. */
@@ -75,14 +76,14 @@ RETURNING 1`;
 const AUDIT = oldAuditRows('$1', IS_OWNER_ACTION);
 
 const HISTORY = `
-WITH audit_rows AS (${oldAuditRows(ago('$1'), 'true')}
+WITH audit_rows AS (${oldAuditRows(String(ago(raw('$1'))), 'true')}
 ), keys AS (
   DELETE FROM api_keys WHERE id = ANY(ARRAY(
     SELECT id FROM api_keys
-    WHERE NOT is_first AND least(revoked_at, expires_at) <= ${ago('$1')} LIMIT $2)) RETURNING 1
+    WHERE NOT is_first AND least(revoked_at, expires_at) <= ${ago(raw('$1'))} LIMIT $2)) RETURNING 1
 ), days AS (
   DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
-    SELECT ctid FROM owner_usage WHERE day < (${ago('$1')})::date ORDER BY day LIMIT $2))
+    SELECT ctid FROM owner_usage WHERE day < (${ago(raw('$1'))})::date ORDER BY day LIMIT $2))
   RETURNING 1
 )
 SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`;
@@ -118,7 +119,7 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
     const { rows } = await client.query('SELECT pg_try_advisory_lock($1) AS acquired', [LOCK_KEY]);
     if (!rows[0]?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running', { remedy: 'wait for it to finish' });
-    const run: Run = async (text, values = []) => (await client.query(text, [...values])).rows;
+    const run = runOn(client);
     await new DatabaseClock(() => databaseTime(run)).requireAgreement();
     // The cutoff is fixed, so a later jump of the clock has no effect.
     const before = await cutoffTime(run, retentionMs);

@@ -10,6 +10,7 @@ import type { AuditContext } from '../audit.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
+import { raw } from '../sql.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
@@ -100,7 +101,7 @@ SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::in
 const PRUNE = `
 WITH old AS (
   SELECT id, finished_at IS NOT NULL AS is_finished FROM circuit_registrations
-  WHERE coalesce(finished_at, created_at) <= ${ago('$1')}
+  WHERE coalesce(finished_at, created_at) <= ${ago(raw('$1'))}
   LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED
 ), expired AS (
   UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = $2,

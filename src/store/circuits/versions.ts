@@ -17,6 +17,7 @@ import {
 import { type AuditContext, writeAudit } from '../audit.ts';
 import { ago } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
+import { raw } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 
 /** A circuit's identity. A built-in circuit has no owner. */
@@ -70,7 +71,7 @@ const RELEASE_FILES = `
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
-    WHERE has_files AND retired_at <= ${ago('$1')}
+    WHERE has_files AND retired_at <= ${ago(raw('$1'))}
       AND digest NOT IN (SELECT circuit_digest FROM task_counts GROUP BY 1 HAVING sum(pending + running) > 0)
       AND NOT EXISTS (SELECT FROM circuit_registrations
                       WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))

@@ -11,6 +11,7 @@ import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { raw } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
@@ -107,7 +108,7 @@ const RETRY = `
 UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
   lease_expires_at = NULL
 WHERE webhook_id = $1 AND id = $2 RETURNING *`;
-const PRUNE = `DELETE FROM webhook_deliveries WHERE ${oldestExpired('webhook_deliveries', 'finished_at', PRUNE_ROWS_MAX)} RETURNING 1`;
+const PRUNE = `DELETE FROM webhook_deliveries WHERE ${oldestExpired('webhook_deliveries', 'finished_at', raw('$1'), PRUNE_ROWS_MAX)} RETURNING 1`;
 /** Deletes deliveries of one deleted webhook, among the next webhooks after $1 that have deliveries. */
 const PURGE = `
 WITH RECURSIVE known (id, number) AS (

@@ -10,6 +10,7 @@ import { ago } from '../clock.ts';
 import type { Database, Row } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
+import { raw } from '../sql.ts';
 import type { Submission } from './submission-types.ts';
 import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
@@ -32,7 +33,7 @@ const ERASE_ROWS_MAX = 400;
 /** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
 const ERASE = `
 DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
-  SELECT task_id FROM task_inputs WHERE ended_at <= ${ago('$1')}
+  SELECT task_id FROM task_inputs WHERE ended_at <= ${ago(raw('$1'))}
   ORDER BY ended_at LIMIT ${ERASE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
 RETURNING task_id`;
 

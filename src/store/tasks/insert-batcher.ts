@@ -167,7 +167,7 @@ export class InsertBatcher {
 
   /** Writes tasks in one statement and settles each task's promise. Never rejects. */
   async #write(batch: readonly Waiting[]): Promise<void> {
-    const run: Run = (text, values, name) => this.#database.query('inserting tasks', text, values, name);
+    const run = this.#database.runner('inserting tasks');
     try {
       const created = await insertTasks(batch, run);
       for (const { id, settle } of batch) settle(created.has(id));

@@ -1,7 +1,9 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
+
 import { ZkraftError } from '../../common/index.ts';
 import { ago, oldestExpired } from '../clock.ts';
 import type { Database, Row, Run } from '../database.ts';
+import { raw } from '../sql.ts';
 import type { Sweep } from '../sweep.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
@@ -24,7 +26,7 @@ const OLDEST_MAX = `least(t.version - $1 + 1,
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
   (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version))`;
 /** Whether a version replaced its predecessor at least $2 milliseconds ago. */
-const HAS_EXPIRED_PREDECESSOR = `created_at <= ${ago('$2')}`;
+const HAS_EXPIRED_PREDECESSOR = `created_at <= ${ago(raw('$2'))}`;
 
 /** Examines the trees that follow $3. Owners take turns, so that one owner's trees cannot fill every step. */
 const SELECT_PRUNABLE = `
@@ -73,7 +75,7 @@ WITH pages AS (
 )
 UPDATE trees SET oldest_version = $3, storage_bytes = storage_bytes - bytes FROM freed WHERE id = $1`;
 
-const DELETE_RECORDS = `DELETE FROM tree_versions WHERE ${oldestExpired('tree_versions', 'pruned_at', STEP_ROWS_MAX)} RETURNING 1`;
+const DELETE_RECORDS = `DELETE FROM tree_versions WHERE ${oldestExpired('tree_versions', 'pruned_at', raw('$1'), STEP_ROWS_MAX)} RETURNING 1`;
 
 const deleteSome = (table: string, condition: string, returned = 'true'): string => `
 DELETE FROM ${table} WHERE ctid = ANY (ARRAY(

@@ -4,10 +4,12 @@
  * A file becomes suspect when an attempt cannot obtain it, and a check finds its object intact or damaged. Neither mark
  * deletes an object or stops its readers. A mark only lets the next verified copy of the file replace the object.
  */
+
 import { systemCodeOf, toHex } from '../../../common/index.ts';
 import { verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Run } from '../../database.ts';
+import { raw } from '../../sql.ts';
 import { type Objects, objectOf } from './objects.ts';
 
 /**
@@ -27,7 +29,7 @@ const CLAIM_CHECK = `
 UPDATE blob_objects claimed SET checked_at = now() FROM blobs WHERE object_id = claimed.id AND claimed.id = (
   SELECT o.id FROM blobs b JOIN blob_objects o ON o.id = b.object_id
   WHERE b.digest IN (SELECT blob_digest FROM circuit_files WHERE is_suspect)
-    AND o.checked_at NOT BETWEEN ${ago(`(${CHECK_INTERVAL.minMs} + o.bytes / ${CHECK_INTERVAL.bytesPerMs})`)} AND clock_timestamp()
+    AND o.checked_at NOT BETWEEN ${ago(raw(`(${CHECK_INTERVAL.minMs} + o.bytes / ${CHECK_INTERVAL.bytesPerMs})`))} AND clock_timestamp()
   ORDER BY o.checked_at, o.bytes LIMIT 1 FOR NO KEY UPDATE OF o SKIP LOCKED)
 RETURNING claimed.*, digest`;
 

@@ -17,6 +17,7 @@ import {
 import { ago } from '../../clock.ts';
 import type { Database, Run } from '../../database.ts';
 import { isDiskFull } from '../../pg-errors.ts';
+import { raw } from '../../sql.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type BlobCheck, checkSuspectBlob, needsRepair, recordCheck, showsDamage } from './damage.ts';
 import { type Objects, objectOf, type StoredObject } from './objects.ts';
@@ -266,7 +267,7 @@ export class UploadStore {
   async removeUnused(): Promise<boolean> {
     const uploads = await this.#run(
       `DELETE FROM uploads WHERE id IN (
-         SELECT id FROM uploads WHERE used_at <= ${ago('$1')} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
+         SELECT id FROM uploads WHERE used_at <= ${ago(raw('$1'))} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
       [UNUSED_RETENTION_MS, DELETE_ROWS_MAX],
     );
     // If a reference is added concurrently, its foreign key makes this statement fail and the blob remains.
