@@ -3,6 +3,7 @@
  * sends a buffer unchanged, so most of these functions write the binary format of PostgreSQL's `array_recv`. The statement
  * must cast such a parameter to exactly that array type.
  */
+import { joinSql, raw, type Sql, sql } from './sql.ts';
 
 type Elements<T> = readonly (T | null | undefined)[];
 
@@ -66,3 +67,13 @@ export const timeArray = binaryArray<number>(
  */
 export const plainArray = (elements: Elements<string | number>): string =>
   `{${elements.map((element) => element ?? 'NULL').join(',')}}`;
+
+/**
+ * Returns a relation named `alias` that has one column for each array, so that each array stands beside its column's
+ * name. `ordinality` names a further column, which numbers the rows from 1.
+ */
+export function unnest(alias: string, arrays: Readonly<Record<string, Sql>>, ordinality?: string): Sql {
+  const names = Object.keys(arrays).join(', ');
+  const naming = ordinality ? `WITH ORDINALITY AS ${alias} (${names}, ${ordinality})` : `AS ${alias} (${names})`;
+  return sql`unnest(${joinSql(Object.values(arrays), ', ')}) ${raw(naming)}`;
+}

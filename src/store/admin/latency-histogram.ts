@@ -5,13 +5,15 @@
  * PostgreSQL `numeric` that has the count of bin i in the i-th group of 12 digits from the right. `+` and `sum` therefore
  * merge histograms, and PostgreSQL stores no digits for the empty bins at either end.
  */
+import { raw, type Sql, sql } from '../sql.ts';
+
 const BIN_RATIO = 1.1;
 /** A bin would carry into the next one at 10^12 tasks in the retention period. */
 const BIN_DIGITS = 12;
 
 /** Returns an SQL expression for the histogram of one latency, which is null if the expression `ms` is. */
-export const histogramOf = (ms: string): string =>
-  `('1e' || ${BIN_DIGITS} * floor(ln(CASE WHEN ${ms} < 1 THEN 1 ELSE ${ms} END) / ln(${BIN_RATIO}::float8))::int)::numeric`;
+export const histogramOf = (ms: Sql): Sql =>
+  sql`('1e' || ${raw(BIN_DIGITS)} * floor(ln(CASE WHEN ${ms} < 1 THEN 1 ELSE ${ms} END) / ln(${raw(BIN_RATIO)}::float8))::int)::numeric`;
 
 /** Returns the nearest-rank percentiles of a histogram of `count` latencies, in whole milliseconds up to `maxMs`. */
 export function percentilesOf(histogram: string, count: number, maxMs: number | null) {

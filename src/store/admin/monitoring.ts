@@ -9,14 +9,22 @@
 import { type ServiceExit, VERSION } from '../../common/index.ts';
 import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { oldestExpired } from '../clock.ts';
-import type { Database, Row } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { raw } from '../sql.ts';
-import { SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
-import { newestWith } from '../tasks/lists.ts';
-import { LAST_ID } from '../tasks/metadata.ts';
-import { optional, SUCCESSORS_COLUMN, SUMMARY_COLUMNS, type TaskSummary, taskSummaryOf } from '../tasks/rows.ts';
-import { capacityKey, HAS_LEADER, hasDedicatedWorkers } from '../tasks/waiting-reasons.ts';
+import { param, raw, type Sql, sql } from '../sql.ts';
+import { isOwnedBy } from '../tasks/control.ts';
+import { type InputColumns, SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
+import { newestWith, type PageBounds, pageBounds } from '../tasks/lists.ts';
+import {
+  SUCCESSORS_COLUMN,
+  SUMMARY_COLUMNS,
+  type SuccessorsColumn,
+  type SummaryColumns,
+  type TaskSummary,
+  taskSummaryOf,
+  withSuccessors,
+} from '../tasks/rows.ts';
+import { capacityKey, HAS_LEADER, hasDedicatedWorkers, type Preparation } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
 /** A Raft member, as the API describes it. */
@@ -158,7 +166,7 @@ export interface ServiceReport {
   /** The error that keeps a leader from using the database, or with which a gateway's recent submissions failed. */
   readonly error?: string | undefined;
   /** The leader's list of the circuits that workers are downloading or loading for a task, by `WORKER/DIGEST`. */
-  readonly preparations?: Record<string, { workerId: string; downloadedBytes: number; totalBytes: number }> | undefined;
+  readonly preparations?: Record<string, Preparation> | undefined;
   /** What a gateway offers for validating circuits. */
   readonly validation?: ValidationCapacity;
 }
@@ -245,23 +253,24 @@ export interface SubmissionRow extends TaskSummary {
 
 /** The owner under which the statistics tables hold the totals of the network. No real owner has an empty name. */
 const NETWORK = '';
-const bucketOf = (time: string, seconds: string): string =>
-  `to_timestamp(floor(extract(epoch FROM ${time}) / ${seconds}) * ${seconds})`;
+const NETWORK_OWNER = raw(`'${NETWORK}'`);
+const currentBucket = (seconds: Sql): Sql =>
+  sql`to_timestamp(floor(extract(epoch FROM now()) / ${seconds}) * ${seconds})`;
 /** The lengths of the buckets. A long window reads the long buckets, because each row can be on a page of its own. */
 const BUCKET_SECONDS = [10, 300] as const;
-const BUCKETS = `unnest('{${BUCKET_SECONDS}}'::int[]) AS seconds`;
-const CURRENT_BUCKET = bucketOf('now()', 'seconds');
+const BUCKETS = sql`unnest('{${raw(BUCKET_SECONDS.join())}}'::int[]) AS seconds`;
+const CURRENT_BUCKET = currentBucket(sql`seconds`);
 
 /**
  * Returns a statement that adds outcomes to the statistics. The relation `changed` must have the columns `owner`,
  * `status`, `created_at` and `completed_at`. The statement writes two rows per owner, however many tasks finished.
  */
-export const countOutcomes = (changed: string): string => `
+export const countOutcomes = (changed: Sql): Sql => sql`
   INSERT INTO task_statistics AS total
     (owner, seconds, bucket, completed, failed, cancelled, latency_sum_ms, latency_max_ms, latency_histogram)
-  SELECT coalesce(owner, '${NETWORK}'), seconds, ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
+  SELECT coalesce(owner, ${NETWORK_OWNER}), seconds, ${CURRENT_BUCKET}, count(latency_ms), count(*) FILTER (WHERE status = 'failed'),
          count(*) FILTER (WHERE status = 'cancelled'), coalesce(sum(latency_ms), 0), max(latency_ms),
-         coalesce(sum(${histogramOf('latency_ms')}), 0)
+         coalesce(sum(${histogramOf(sql`latency_ms`)}), 0)
   FROM (
     SELECT owner, status, CASE WHEN status = 'completed'
       THEN greatest(0, date_part('epoch', completed_at - created_at) * 1000) END AS latency_ms
@@ -274,14 +283,14 @@ export const countOutcomes = (changed: string): string => `
     latency_max_ms = greatest(total.latency_max_ms, excluded.latency_max_ms),
     latency_histogram = total.latency_histogram + excluded.latency_histogram`;
 
-const IS_OWN_DATABASE = 'EXISTS (SELECT FROM cluster WHERE cluster_id = $1)';
+const isDatabaseOf = (clusterId: Sql): Sql => sql`EXISTS (SELECT FROM cluster WHERE cluster_id = ${clusterId})`;
 
 const RETENTION_MS = 25 * 3_600_000;
 const PRUNE_ROWS_MAX = 500;
 
 /** Limit on the pairs of owner and circuit in one sample. Those that have been due longest go first. */
 const SAMPLED_COUNTS_MAX = 100;
-const QUEUE_LENGTHS = 'coalesce(sum(pending), 0)::int AS pending, coalesce(sum(running), 0)::int AS running';
+const QUEUE_LENGTHS = sql`coalesce(sum(pending), 0)::int AS pending, coalesce(sum(running), 0)::int AS running`;
 
 /**
  * Samples the queue. The network's row is always written, so that its absence means "not sampled". An owner's row is
@@ -289,10 +298,10 @@ const QUEUE_LENGTHS = 'coalesce(sum(pending), 0)::int AS pending, coalesce(sum(r
  * look back further than an hour. The sampled rows of `task_counts` are merged, and a total of zero leaves no row. A row
  * that changes after the statement's snapshot gets another `ctid`, so it stays and remains due.
  */
-const SAMPLE_QUEUE = `
+const sampleQueue = (clusterId: Sql) => sql`
 WITH due AS (
-  SELECT owner, circuit_digest, array_agg(ctid) AS places FROM task_counts WHERE ${IS_OWN_DATABASE}
-  GROUP BY 1, 2 HAVING min(due_at) <= now() ORDER BY min(due_at) LIMIT ${SAMPLED_COUNTS_MAX}
+  SELECT owner, circuit_digest, array_agg(ctid) AS places FROM task_counts WHERE ${isDatabaseOf(clusterId)}
+  GROUP BY 1, 2 HAVING min(due_at) <= now() ORDER BY min(due_at) LIMIT ${raw(SAMPLED_COUNTS_MAX)}
 ), taken AS (
   DELETE FROM task_counts WHERE ctid = ANY(ARRAY(
     SELECT ctid FROM task_counts WHERE ctid = ANY(ARRAY(SELECT unnest(places) FROM due)) FOR UPDATE SKIP LOCKED))
@@ -304,68 +313,103 @@ WITH due AS (
 )
 INSERT INTO queue_samples AS sample (owner, seconds, bucket, pending, running, pending_max, running_max)
 SELECT owner, seconds, ${CURRENT_BUCKET}, pending, running, pending, running FROM (
-  SELECT coalesce(owner, '${NETWORK}') AS owner, ${QUEUE_LENGTHS} FROM task_counts GROUP BY ROLLUP (owner)
+  SELECT coalesce(owner, ${NETWORK_OWNER}) AS owner, ${QUEUE_LENGTHS} FROM task_counts GROUP BY ROLLUP (owner)
 ) AS counts, ${BUCKETS}
-WHERE ${IS_OWN_DATABASE} AND (owner = '${NETWORK}' OR owner IN (SELECT owner FROM due)) ORDER BY 1, 2
+WHERE ${isDatabaseOf(clusterId)} AND (owner = ${NETWORK_OWNER} OR owner IN (SELECT owner FROM due)) ORDER BY 1, 2
 ON CONFLICT (owner, seconds, bucket) DO UPDATE SET pending = excluded.pending, running = excluded.running,
   pending_max = greatest(sample.pending_max, excluded.pending), running_max = greatest(sample.running_max, excluded.running)`;
 
+type StatisticsColumns = Omit<StatisticsRow, keyof ReturnType<typeof percentilesOf>> & { histogram: string };
+
 /** Returns a row for each step, followed by a row with the total of all steps. */
-const STATISTICS = `
+function statistics(ownerName: string, stepSeconds: number, steps: number) {
+  const owner = param(ownerName);
+  const step = sql`${param(stepSeconds)}::int`;
+  const seconds = param(BUCKET_SECONDS.findLast((length) => stepSeconds % length === 0));
+  return sql<StatisticsColumns>`
 SELECT at, coalesce(sum(completed), 0)::int AS completed, coalesce(sum(failed), 0)::int AS failed,
        coalesce(sum(cancelled), 0)::int AS cancelled,
        round(sum(latency_sum_ms) / nullif(sum(completed), 0)) AS latency_mean_ms,
        round(max(latency_max_ms)) AS latency_max_ms, coalesce(sum(histogram), 0)::text AS histogram,
        max(pending) FILTER (WHERE is_sampled) AS pending, max(running) FILTER (WHERE is_sampled) AS running
-FROM generate_series($3::int - 1, 0, -1) AS age,
-  LATERAL (SELECT ${bucketOf('now()', '$2::int')} - age * $2::int * interval '1 second' AS at) AS step,
-  LATERAL (SELECT at + $2::int * interval '1 second' AS until) AS next_step,
+FROM generate_series(${steps}::int - 1, 0, -1) AS age,
+  LATERAL (SELECT ${currentBucket(step)} - age * ${step} * interval '1 second' AS at) AS step,
+  LATERAL (SELECT at + ${step} * interval '1 second' AS until) AS next_step,
   LATERAL (
     SELECT sum(completed) AS completed, sum(failed) AS failed, sum(cancelled) AS cancelled,
            sum(latency_sum_ms) AS latency_sum_ms, max(latency_max_ms) AS latency_max_ms, sum(latency_histogram) AS histogram
-    FROM task_statistics WHERE owner = $1 AND seconds = $4 AND bucket >= at AND bucket < until) AS outcomes,
+    FROM task_statistics WHERE owner = ${owner} AND seconds = ${seconds} AND bucket >= at AND bucket < until) AS outcomes,
   LATERAL (
     SELECT coalesce(max(pending_max), 0) AS pending, coalesce(max(running_max), 0) AS running FROM (
-      SELECT pending_max, running_max FROM queue_samples WHERE owner = $1 AND seconds = $4 AND bucket >= at AND bucket < until
+      SELECT pending_max, running_max FROM queue_samples
+      WHERE owner = ${owner} AND seconds = ${seconds} AND bucket >= at AND bucket < until
       UNION ALL (
         SELECT pending, running FROM queue_samples
-        WHERE owner = $1 AND seconds = $4 AND bucket >= at - interval '1 hour' AND bucket < at ORDER BY bucket DESC LIMIT 1)
+        WHERE owner = ${owner} AND seconds = ${seconds} AND bucket >= at - interval '1 hour' AND bucket < at
+        ORDER BY bucket DESC LIMIT 1)
     ) AS samples) AS queue,
   LATERAL (
     SELECT count(*) > 0 AS is_sampled FROM queue_samples
-    WHERE owner = '${NETWORK}' AND seconds = $4 AND bucket >= at AND bucket < until) AS sampled
+    WHERE owner = ${NETWORK_OWNER} AND seconds = ${seconds} AND bucket >= at AND bucket < until) AS sampled
 GROUP BY ROLLUP (at) ORDER BY at`;
-
-const QUEUE = `SELECT ${QUEUE_LENGTHS} FROM task_counts WHERE $1::text IS NULL OR owner = $1 HAVING ${HAS_LEADER}`;
-
-/** Reads the newest rows of `table` for each of the statuses. */
-const newestOf = (table: string, condition: string, statuses: string): string => `
-  SELECT found.* FROM unnest(${statuses}::text[]) AS wanted (status), LATERAL (
-    SELECT id, created_at, ${table === 'batches'} AS is_batch FROM ${table}
-    WHERE owner = $1 AND ${condition} AND ${newestWith('status', 'wanted.status', { time: '$4', id: '$5', limit: '$6' })}) AS found`;
-
-/** The conditions are the predicate or the leading columns of the index that each case needs. */
-function newestSubmissions(circuitId: string | undefined, statuses: string): string {
-  const ofCircuit = circuitId === undefined ? '$2::text IS NULL' : 'circuit_id = $2';
-  const isSingle = circuitId === undefined ? 'NOT is_item' : 'batch_id IS NULL';
-  return `${newestOf('tasks', `${ofCircuit} AND ${isSingle}`, statuses)} UNION ALL ${newestOf('batches', ofCircuit, statuses)}`;
 }
 
-/** Reads the rows of `table` whose IDs are in $7. OFFSET 0 makes the planner use the primary key. */
-const givenOf = (table: string): string => `
-  SELECT id, created_at, ${table === 'batches'} FROM (SELECT * FROM ${table} WHERE id = ANY($7::uuid[]) OFFSET 0) AS given
-  WHERE owner = $1 AND status = ANY($3) AND circuit_id = coalesce($2, circuit_id)`;
+/** Selects an owner's submissions. The members are shared parameters. */
+interface SubmissionFilter {
+  readonly owner: Sql;
+  readonly circuitId: Sql;
+  readonly hasCircuitId: boolean;
+  readonly bounds: PageBounds;
+}
 
-/** Counts the submissions for each key of $3, which is `SUBMISSION_STATUSES`. Each count stops at $6. */
-const submissionCounts = (circuitId: string | undefined): string => `
-SELECT key, (SELECT count(*)::int FROM (${newestSubmissions(circuitId, `string_to_array(value, ',')`)} LIMIT $6::int) AS counted)
-FROM json_each_text($3)`;
+const filterOf = (owner: string, { circuitId, after, limit }: SubmissionQuery): SubmissionFilter => ({
+  owner: param(owner),
+  circuitId: param(circuitId),
+  hasCircuitId: circuitId !== undefined,
+  bounds: pageBounds(after, limit),
+});
 
-const submissions = (circuitId: string | undefined): string => `
+/** Reads the newest single tasks and batches for each of the statuses. */
+function newestSubmissions({ owner, circuitId, hasCircuitId, bounds }: SubmissionFilter, statuses: Sql): Sql {
+  // The conditions are the predicate or the leading columns of the index that each case needs.
+  const ofCircuit = hasCircuitId ? sql`circuit_id = ${circuitId}` : sql`${circuitId}::text IS NULL`;
+  const isSingle = hasCircuitId ? sql`batch_id IS NULL` : sql`NOT is_item`;
+  const newestOf = (table: string, condition: Sql) => sql`
+    SELECT found.* FROM unnest(${statuses}::text[]) AS wanted (status), LATERAL (
+      SELECT id, created_at, ${isBatch(table)} AS is_batch FROM ${raw(table)}
+      WHERE owner = ${owner} AND ${condition} AND ${newestWith(sql`status`, sql`wanted.status`, bounds)}) AS found`;
+  return sql`${newestOf('tasks', sql`${ofCircuit} AND ${isSingle}`)} UNION ALL ${newestOf('batches', ofCircuit)}`;
+}
+
+const isBatch = (table: string): Sql => (table === 'batches' ? sql`true` : sql`false`);
+
+/** Counts the submissions for each key of `SUBMISSION_STATUSES`. Each count stops at the filter's limit. */
+const submissionCounts = (filter: SubmissionFilter) => sql<{ key: SubmissionStatus; count: number }>`
+SELECT key, (SELECT count(*)::int FROM (
+  ${newestSubmissions(filter, sql`string_to_array(value, ',')`)} LIMIT ${filter.bounds.limit}::int) AS counted)
+FROM json_each_text(${SUBMISSION_STATUSES})`;
+
+/** A batch's row as JSON. */
+interface BatchJson extends NonNullable<SubmissionRow['progress']> {
+  id: string;
+  status: 'open' | 'completed' | 'failed' | 'cancelled';
+  created_at: string;
+  ended_at: string | null;
+}
+type SubmissionColumns = SummaryColumns & SuccessorsColumn & InputColumns & { batch: BatchJson | null };
+
+function submissions(filter: SubmissionFilter, { status, ids }: SubmissionQuery) {
+  const statuses = param(`{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`);
+  const givenIds = sql`${param(ids)}::uuid[]`;
+  // OFFSET 0 makes the planner use the primary key.
+  const givenOf = (table: string) => sql`
+    SELECT id, created_at, ${isBatch(table)} FROM (SELECT * FROM ${raw(table)} WHERE id = ANY(${givenIds}) OFFSET 0) AS given
+    WHERE owner = ${filter.owner} AND status = ANY(${statuses}) AND circuit_id = coalesce(${filter.circuitId}, circuit_id)`;
+  return sql<SubmissionColumns>`
 WITH page AS (
-  SELECT * FROM (${newestSubmissions(circuitId, '$3')}) AS newest WHERE $7::uuid[] IS NULL
+  SELECT * FROM (${newestSubmissions(filter, statuses)}) AS newest WHERE ${givenIds} IS NULL
   UNION ALL ${givenOf('tasks')} UNION ALL ${givenOf('batches')}
-  ORDER BY created_at DESC, id DESC LIMIT $6::int
+  ORDER BY created_at DESC, id DESC LIMIT ${filter.bounds.limit}::int
 )
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
@@ -374,80 +418,46 @@ FROM page, LATERAL (
     THEN (SELECT id FROM tasks WHERE batch_id = page.id ORDER BY position LIMIT 1) ELSE page.id END
   OFFSET 0) AS task
 ORDER BY page.created_at DESC, page.id DESC`;
+}
 
-/**
- * Finds tasks and batches in a range of IDs, through the primary keys. The ID of an item starts like that of its batch,
- * so an item is omitted if its batch is also in the range.
- */
-const IDS_IN_RANGE = `
-SELECT id FROM batches WHERE id BETWEEN $2 AND $3 AND owner = coalesce($1, owner)
-UNION ALL
-SELECT id FROM tasks
-WHERE id BETWEEN $2 AND $3 AND owner = coalesce($1, owner) AND (batch_id IS NULL OR batch_id NOT BETWEEN $2 AND $3)
-LIMIT $4`;
+const IS_SINGLE_PARTY = sql`manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
+const arrayOf = (query: Sql): Sql => sql`(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
 
-const PUBLISH = `
-INSERT INTO cluster_status AS stored (generation, term, status) SELECT generation, $2, $3 FROM cluster WHERE cluster_id = $1
-ON CONFLICT (singleton) DO UPDATE SET generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
-WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
-
-/** A gateway passes no cluster ID. Rows expire, because a restarted gateway can have another name. */
-const REPORT = `
-WITH expired AS (
-  DELETE FROM service_reports WHERE ctid = ANY(ARRAY(
-    SELECT ctid FROM service_reports WHERE updated_at NOT BETWEEN now() - interval '7 days' AND now() + interval '7 days'
-      AND (role, name) <> ($2, $3) AND $1::text IS NULL FOR UPDATE SKIP LOCKED))
-)
-INSERT INTO service_reports (role, name, report) SELECT $2, $3, $4 WHERE $1::text IS NULL OR ${IS_OWN_DATABASE}
-ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = now()`;
-
-/**
- * Adds an exit to a service's last report. The report keeps its age, because the process that failed may be a duplicate
- * of one that runs. A service that has never reported gets a report that is already out of date. If the stored exit has
- * the same code, the new one keeps the time of the first.
- */
-const RECORD_EXIT = `
-INSERT INTO service_reports AS stored (role, name, report, updated_at) VALUES ($1, $2, $3, now() - interval '2 minutes')
-ON CONFLICT (role, name) DO UPDATE SET report = stored.report || jsonb_build_object('exit', (excluded.report -> 'exit') ||
-  CASE WHEN stored.report #> '{exit,code}' = excluded.report #> '{exit,code}'
-    THEN jsonb_build_object('firstAt', coalesce(stored.report #> '{exit,firstAt}', stored.report #> '{exit,at}'))
-    ELSE '{}' END)`;
-
-const IS_SINGLE_PARTY = `manifest ->> 'trustedSetup' IS NOT DISTINCT FROM 'single-party'`;
-const arrayOf = (query: string): string => `(SELECT coalesce(json_agg(found), '[]') FROM (${query}) AS found)`;
-
-const SERVICES = `ARRAY(
+const SERVICES = sql`ARRAY(
   SELECT (report - 'preparations') || jsonb_build_object(
     'ageMs', abs(date_part('epoch', now() - updated_at)) * 1000,
     'skewMs', (report ->> 'clockMs')::float8 - date_part('epoch', updated_at) * 1000)
   FROM service_reports ORDER BY role, abs(date_part('epoch', now() - updated_at)) LIMIT 100) AS services`;
-const DEFAULT_VERSIONS = `SELECT circuit_id AS id, owner, ${IS_SINGLE_PARTY} AS "isSingleParty",
+const DEFAULT_VERSIONS = sql`SELECT circuit_id AS id, owner, ${IS_SINGLE_PARTY} AS "isSingleParty",
   suspended_reason IS NOT NULL AS "isSuspended" FROM circuit_versions WHERE is_default`;
-const IS_USABLE = `suspended_reason IS NULL AND ($2 OR NOT ${IS_SINGLE_PARTY})`;
 
-const DAMAGED_FILES = `
+const damagedFiles = (withDetail: Sql) => sql`
 SELECT circuit_id AS id, v.owner, encode(v.digest, 'hex') AS version,
   manifest ->> 'setupCheck' = 'verified' AS "isVerified",
   coalesce((SELECT min(key) FROM jsonb_each(manifest -> 'files') WHERE value ->> 'digest' = encode(b.digest, 'hex')), 'manifest') AS file
 FROM blob_objects o JOIN blobs b ON b.object_id = o.id JOIN circuit_files f ON f.blob_digest = b.digest
   JOIN circuit_versions v ON v.digest = f.version_digest
-WHERE $1 AND is_damaged AND retired_at IS NULL ORDER BY is_default DESC, v.owner, circuit_id, file LIMIT 100`;
+WHERE ${withDetail} AND is_damaged AND retired_at IS NULL ORDER BY is_default DESC, v.owner, circuit_id, file LIMIT 100`;
 
-/** $1 selects the facts that are expensive to read, and $2 says whether single-party keys are usable. */
-const HEALTH_FACTS = `
-WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${IS_USABLE} ORDER BY owner, circuit_id LIMIT 1)
+/** `withDetail` selects the facts that are expensive to read. */
+function healthFacts(withDetail: Sql, allowsSingleParty: Sql) {
+  const isUsable = sql`suspended_reason IS NULL AND (${allowsSingleParty} OR NOT ${IS_SINGLE_PARTY})`;
+  const circuits = sql`${DEFAULT_VERSIONS} AND owner = '' UNION ALL (
+    ${DEFAULT_VERSIONS} AND owner > '' AND (${withDetail} OR NOT EXISTS (TABLE usable)) AND NOT (${isUsable})
+    ORDER BY 2, 1 LIMIT 100) ORDER BY 2, 1`;
+  const treeShapes = sql`
+    SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE ${withDetail} LIMIT 10000) AS trees
+    WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
+      AND owner NOT IN (SELECT owner FROM circuit_versions WHERE is_default) ORDER BY 1, 2`;
+  return sql<HealthFacts>`
+WITH usable AS (SELECT FROM circuit_versions WHERE is_default AND ${isUsable} ORDER BY owner, circuit_id LIMIT 1)
 SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SERVICES},
   (SELECT status FROM cluster_status) AS status,
   CASE WHEN ${HAS_LEADER} THEN false ELSE EXISTS (
     SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 s') END AS "awaitsStandby",
   ARRAY(SELECT jsonb_object_keys(capacity) FROM cluster) AS capacity,
-  ${arrayOf(`${DEFAULT_VERSIONS} AND owner = '' UNION ALL (
-    ${DEFAULT_VERSIONS} AND owner > '' AND ($1 OR NOT EXISTS (TABLE usable)) AND NOT (${IS_USABLE}) ORDER BY 2, 1 LIMIT 100
-  ) ORDER BY 2, 1`)} AS circuits,
-  ${arrayOf(DAMAGED_FILES)} AS "damagedFiles",
-  ${arrayOf(`SELECT DISTINCT depth, zero_value IS NULL AS "isSparse" FROM (SELECT * FROM trees WHERE $1 LIMIT 10000) AS trees
-    WHERE deleted_at IS NULL AND depth IS NOT NULL AND coalesce(btrim(zero_value, '\\x00'), '') = ''
-      AND owner NOT IN (SELECT owner FROM circuit_versions WHERE is_default) ORDER BY 1, 2`)} AS "treeShapes"`;
+  ${arrayOf(circuits)} AS circuits, ${arrayOf(damagedFiles(withDetail))} AS "damagedFiles", ${arrayOf(treeShapes)} AS "treeShapes"`;
+}
 
 /** Monitoring queries. An undefined `owner` selects the whole network. */
 export class MonitoringStore {
@@ -461,21 +471,29 @@ export class MonitoringStore {
 
   /** Stores the status, unless another cluster owns the database or a leader of a later term has stored one. */
   async publishStatus(clusterId: string, status: PublishedStatus): Promise<void> {
-    const values = [clusterId, status.term, JSON.stringify(status)];
-    await this.#database.query("storing the cluster's status", PUBLISH, values);
+    const publish = sql`
+      INSERT INTO cluster_status AS stored (generation, term, status)
+      SELECT generation, ${status.term}, ${JSON.stringify(status)} FROM cluster WHERE cluster_id = ${clusterId}
+      ON CONFLICT (singleton) DO UPDATE SET
+        generation = excluded.generation, term = excluded.term, status = excluded.status, updated_at = now()
+      WHERE (stored.generation, stored.term) <= (excluded.generation, excluded.term)`;
+    await this.#database.query("storing the cluster's status", publish);
   }
 
   /** Records the number of unfinished tasks of each owner, unless another cluster owns the database. */
   async sampleQueue(clusterId: string): Promise<void> {
-    await this.#database.query('sampling the queue', SAMPLE_QUEUE, [clusterId]);
+    await this.#database.query('sampling the queue', sampleQueue(param(clusterId)));
   }
 
   /** Deletes a bounded number of expired statistics and queue samples. Returns whether more may remain. */
   async prune(): Promise<boolean> {
     let hasMore = false;
     for (const table of ['task_statistics', 'queue_samples']) {
-      const text = `DELETE FROM ${table} WHERE ${oldestExpired(table, 'bucket', raw('$1'), PRUNE_ROWS_MAX)} RETURNING 1`;
-      const rows = await this.#database.query('pruning statistics', text, [RETENTION_MS]);
+      const isExpired = oldestExpired(table, 'bucket', RETENTION_MS, PRUNE_ROWS_MAX);
+      const rows = await this.#database.query(
+        'pruning statistics',
+        sql`DELETE FROM ${raw(table)} WHERE ${isExpired} RETURNING 1`,
+      );
       hasMore ||= rows.length === PRUNE_ROWS_MAX;
     }
     return hasMore;
@@ -483,16 +501,12 @@ export class MonitoringStore {
 
   /** Returns `steps` points up to the present, oldest first, and their total. `stepSeconds` must be a multiple of 10. */
   async statistics(owner: string | undefined, stepSeconds: number, steps: number) {
-    const values = [
-      owner ?? NETWORK,
-      stepSeconds,
-      steps,
-      BUCKET_SECONDS.findLast((seconds) => stepSeconds % seconds === 0),
-    ];
-    const rows = await this.#database.query('reading statistics', STATISTICS, values);
+    const rows = await this.#database.query('reading statistics', statistics(owner ?? NETWORK, stepSeconds, steps));
     const points = rows.map(
-      ({ histogram, ...row }) =>
-        ({ ...row, ...percentilesOf(histogram, row.completed, row.latency_max_ms) }) as StatisticsRow,
+      ({ histogram, ...row }): StatisticsRow => ({
+        ...row,
+        ...percentilesOf(histogram, row.completed, row.latency_max_ms),
+      }),
     );
     const { at: _at, pending: _pending, running: _running, ...total } = points.pop() as StatisticsRow;
     return { points, total };
@@ -500,43 +514,44 @@ export class MonitoringStore {
 
   /** Returns the length of the queue, or undefined if there is no leader. */
   async queue(owner: string | undefined) {
-    const [row] = await this.#database.query('reading the length of the queue', QUEUE, [owner]);
-    return row && { pending: row.pending as number, running: row.running as number };
+    const lengths = sql<{ pending: number; running: number }>`
+      SELECT ${QUEUE_LENGTHS} FROM task_counts WHERE ${isOwnedBy(owner)} HAVING ${HAS_LEADER}`;
+    const [row] = await this.#database.query('reading the length of the queue', lengths);
+    return row && { pending: row.pending, running: row.running };
   }
 
   /** Lists the owner's single tasks and batches, newest first. */
-  async submissions(owner: string, { status, circuitId, ids, after, limit }: SubmissionQuery) {
-    const rows = await this.#database.query('listing submissions', submissions(circuitId), [
-      owner,
-      circuitId ?? null,
-      `{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`,
-      after?.createdAt ?? 'infinity',
-      after?.id ?? LAST_ID,
-      limit,
-      ids,
-    ]);
+  async submissions(owner: string, query: SubmissionQuery) {
+    const rows = await this.#database.query('listing submissions', submissions(filterOf(owner, query), query));
     const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
     return withInputs(this.#keyring, inputs, submissionOf);
   }
 
   /** Counts the owner's single tasks and batches in each status, up to `countMax`. */
   async submissionCounts(owner: string, circuitId: string | undefined, countMax: number) {
-    const values = [owner, circuitId ?? null, SUBMISSION_STATUSES, 'infinity', LAST_ID, countMax];
-    const rows = await this.#database.query('counting submissions', submissionCounts(circuitId), values);
+    const filter = filterOf(owner, { circuitId, limit: countMax });
+    const rows = await this.#database.query('counting submissions', submissionCounts(filter));
     return Object.fromEntries(rows.map(({ key, count }) => [key, count])) as Record<SubmissionStatus, number>;
   }
 
   /** Returns up to `limit` IDs of tasks and batches that start with `prefix`, the beginning of a UUID. */
   async idsWithPrefix(owner: string | undefined, prefix: string, limit: number): Promise<string[]> {
     const digits = prefix.replaceAll('-', '');
-    const values = [owner ?? null, digits.padEnd(32, '0'), digits.padEnd(32, 'f'), limit];
-    return (await this.#database.query('looking up a task ID', IDS_IN_RANGE, values)).map((row) => row.id);
+    const range = sql`${param(digits.padEnd(32, '0'))} AND ${param(digits.padEnd(32, 'f'))}`;
+    const isMatch = sql`id BETWEEN ${range} AND owner = coalesce(${param(owner)}, owner)`;
+    // The ID of an item starts like that of its batch, so omit an item if its batch is also in the range.
+    const search = sql<{ id: string }>`
+      SELECT id FROM batches WHERE ${isMatch}
+      UNION ALL SELECT id FROM tasks WHERE ${isMatch} AND (batch_id IS NULL OR batch_id NOT BETWEEN ${range})
+      LIMIT ${limit}`;
+    return (await this.#database.query('looking up a task ID', search)).map((row) => row.id);
   }
 
   async clusterStatus(): Promise<StoredStatus | undefined> {
     const [row] = await this.#database.query(
       "reading the cluster's status",
-      `SELECT status, updated_at, ${SERVICES}, ${HAS_LEADER} AS has_leader FROM cluster_status`,
+      sql<{ status: PublishedStatus; updated_at: Date; services: ServiceFacts[]; has_leader: boolean }>`
+      SELECT status, updated_at, ${SERVICES}, ${HAS_LEADER} AS has_leader FROM cluster_status`,
     );
     return row && { status: row.status, services: row.services, updatedAt: row.updated_at, hasLeader: row.has_leader };
   }
@@ -544,34 +559,60 @@ export class MonitoringStore {
   /** Stores a report with this host's time and release. Ignores a coordinator whose cluster does not own the database. */
   async report(report: ServiceReport, clusterId?: string): Promise<void> {
     const json = JSON.stringify({ ...report, version: VERSION, clockMs: Date.now() });
-    const values = [clusterId ?? null, report.role, report.name, json];
-    await this.#database.query("storing a service's report", REPORT, values);
+    const cluster = param(clusterId);
+    const identity = sql`${param(report.role)}, ${param(report.name)}`;
+    // A gateway passes no cluster ID. Rows expire, because a restarted gateway can have another name.
+    const store = sql`
+      WITH expired AS (
+        DELETE FROM service_reports WHERE ctid = ANY(ARRAY(
+          SELECT ctid FROM service_reports WHERE updated_at NOT BETWEEN now() - interval '7 days' AND now() + interval '7 days'
+            AND (role, name) <> (${identity}) AND ${cluster}::text IS NULL FOR UPDATE SKIP LOCKED))
+      )
+      INSERT INTO service_reports (role, name, report)
+      SELECT ${identity}, ${json} WHERE ${cluster}::text IS NULL OR ${isDatabaseOf(cluster)}
+      ON CONFLICT (role, name) DO UPDATE SET report = excluded.report, updated_at = now()`;
+    await this.#database.query("storing a service's report", store);
   }
 
-  /** Stores the error with which a service exited. Its next report, or `clearExit`, removes it. */
+  /**
+   * Adds the error with which a service exited to its last report. Its next report, or `clearExit`, removes it.
+   *
+   * The report keeps its age, because the process that failed may be a duplicate of one that runs. A service that has
+   * never reported gets a report that is already out of date. If the stored exit has the same code, the new one keeps the
+   * time of the first.
+   */
   async recordExit(role: ServiceReport['role'], name: string, exit: ServiceExit): Promise<void> {
     const json = JSON.stringify({ role, name, certificates: [], version: VERSION, exit });
-    await this.#database.query("storing a service's exit", RECORD_EXIT, [role, name, json]);
+    const record = sql`
+      INSERT INTO service_reports AS stored (role, name, report, updated_at)
+      VALUES (${role}, ${name}, ${json}, now() - interval '2 minutes')
+      ON CONFLICT (role, name) DO UPDATE SET report = stored.report || jsonb_build_object('exit', (excluded.report -> 'exit') ||
+        CASE WHEN stored.report #> '{exit,code}' = excluded.report #> '{exit,code}'
+          THEN jsonb_build_object('firstAt', coalesce(stored.report #> '{exit,firstAt}', stored.report #> '{exit,at}'))
+          ELSE '{}' END)`;
+    await this.#database.query("storing a service's exit", record);
   }
 
   async clearExit(role: ServiceReport['role'], name: string): Promise<void> {
-    const text = `UPDATE service_reports SET report = report - 'exit' WHERE role = $1 AND name = $2 AND report ? 'exit'`;
-    await this.#database.query("removing a service's exit", text, [role, name]);
+    const clear = sql`UPDATE service_reports SET report = report - 'exit' WHERE role = ${role} AND name = ${name} AND report ? 'exit'`;
+    await this.#database.query("removing a service's exit", clear);
   }
 
   /** Returns the services' reports, and the most memory that a worker offers to the owner's registered circuits. */
   async capacityFor(owner: string): Promise<{ services: ServiceFacts[]; workerBytes: number | null }> {
     const [row] = await this.#database.query(
       "reading the network's capacity",
-      `SELECT ${SERVICES}, (SELECT greatest((capacity ->> $2)::float8,
-         CASE WHEN NOT ${hasDedicatedWorkers('$1')} THEN (capacity ->> $3)::float8 END) FROM cluster) AS worker_bytes`,
-      [owner, capacityKey('circuit', owner), capacityKey('circuit')],
+      sql<{ services: ServiceFacts[]; worker_bytes: number | null }>`
+      SELECT ${SERVICES}, (SELECT greatest((capacity ->> ${capacityKey('circuit', owner)})::float8,
+        CASE WHEN NOT ${hasDedicatedWorkers(param(owner))} THEN (capacity ->> ${capacityKey('circuit')})::float8 END)
+      FROM cluster) AS worker_bytes`,
     );
-    return { services: row?.services, workerBytes: row?.worker_bytes };
+    return { services: row?.services ?? [], workerBytes: row?.worker_bytes ?? null };
   }
 
   async healthFacts(withDetail: boolean, allowsSingleParty: boolean): Promise<HealthFacts> {
-    const [row] = await this.#database.query('diagnosing the network', HEALTH_FACTS, [withDetail, allowsSingleParty]);
+    const facts = healthFacts(param(withDetail), param(allowsSingleParty));
+    const [row] = await this.#database.query('diagnosing the network', facts);
     return row as HealthFacts;
   }
 }
@@ -580,25 +621,18 @@ export class MonitoringStore {
 export type StatusStore = Pick<MonitoringStore, 'publishStatus' | 'sampleQueue' | 'report'>;
 
 /** Converts a task's row, or the row of a batch's first item with the batch in its `batch` column. */
-function submissionOf(row: Row): SubmissionRow {
-  if (row.batch === null) return taskSummaryOf(row);
+function submissionOf(row: SubmissionColumns): SubmissionRow {
+  if (row.batch === null) return withSuccessors(taskSummaryOf(row), row);
   const { id, size, completed, failed, cancelled, status, created_at, ended_at } = row.batch;
   // Items are scheduled in request order, so the first item shows whether the batch has started.
   const hasStarted = row.attempt > 0 || completed + failed + cancelled > 0;
-  const itemFields = {
-    batch_id: null,
-    worker_id: null,
-    error_code: null,
-    error_message: null,
-    failures: null,
-    resubmitted_as: null,
-  };
+  const itemFields = { batch_id: null, worker_id: null, error_code: null, error_message: null, failures: null };
   return {
     ...taskSummaryOf({ ...row, ...itemFields }),
     id,
     status: status === 'open' ? (hasStarted ? 'in_progress' : 'pending') : status,
     createdAt: new Date(created_at),
-    completedAt: optional(ended_at, (time) => new Date(time as string)),
+    completedAt: ended_at === null ? undefined : new Date(ended_at),
     progress: { size, completed, failed, cancelled },
   };
 }

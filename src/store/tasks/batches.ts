@@ -12,17 +12,19 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fromHex, ZkraftError } from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
-import { bytesArray, plainArray, textArray } from '../arrays.ts';
-import type { Database, Row, Run } from '../database.ts';
+import { bytesArray, plainArray, textArray, unnest } from '../arrays.ts';
+import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
+import { joinSql, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { taskRowBytes } from '../storage.ts';
 import { type BatchProgress, batchProgress, type ProofTimes } from './batch-progress.ts';
-import { type CancelOutcome, type ControlRequest, cancellationPending } from './control.ts';
+import { type CancelOutcome, type ControlRequest, cancellationPending, isOwnedBy } from './control.ts';
 import { claimKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   groupKeyOf,
+  type InputColumns,
   keyedContentHash,
   keyedRequestHash,
   SMALL_INPUT_COLUMN,
@@ -33,14 +35,14 @@ import {
   isTerminal,
   isUuid,
   lastFaultOf,
-  optional,
   TASK_STATUSES,
+  type TaskColumns,
   type TaskRow,
   type TaskStatus,
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import { PREPARATION_COLUMN, waitingColumn, waitOf } from './waiting-reasons.ts';
+import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
 /** Maximum number of items in a batch. */
 export const BATCH_SIZE_MAX = 1_000;
@@ -124,14 +126,33 @@ const LOCK_RETRY_MS = 5;
 const MARK_RETRIES_MAX = 100;
 
 /**
- * Inserts a batch with its items. The trigger `tasks_inserted` then notifies the leader, which has subscribed with
- * `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
+ * Encrypts a batch, and returns the statement that inserts it with its items. The trigger `tasks_inserted` then
+ * notifies the leader, which has subscribed with `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
  */
-const INSERT = `
+function insertion(id: string, batch: NewBatch, key: DataKey): Sql {
+  const { items, order = [...items.keys()], owner, fresh, circuitId, priority, requestId } = batch;
+  const ids: string[] = [];
+  for (const [rank, position] of order.entries()) ids[position] = itemId(id, rank);
+  const inputs = items.map((item, position) => encryptInput(key, ids[position] as string, item));
+  const itemIds = sql`${param(plainArray(ids))}::uuid[]`;
+  const ciphertexts = sql`${param(bytesArray(inputs.map(({ ciphertext }) => ciphertext)))}::bytea[]`;
+  const remainders = sql`${bytesArray(inputs.map(({ remainder }) => remainder))}::bytea[]`;
+  const itemArrays = {
+    id: itemIds,
+    payload: sql`${textArray(items.map(({ payload }) => JSON.stringify(payload)))}::text[]`,
+    circuit: sql`${items.map(({ link }) => link?.circuit_id)}::text[]`,
+    digest: sql`${items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest))}::bytea[]`,
+    link: sql`${items.map(({ link }) => link && JSON.stringify(link))}::json[]`,
+    ciphertext: ciphertexts,
+    storage_bytes: sql`${plainArray(items.map((item) => taskRowBytes(item, batch)))}::int[]`,
+    trees: sql`${textArray(items.map(({ trees }) => JSON.stringify(trees)))}::text[]`,
+  };
+  return sql`
 WITH batch AS (
   INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size,
                        trees, from_version)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, cardinality($9::uuid[]), $13, $16)
+  VALUES (${id}, ${owner}, ${keyedContentHash(key, batch)}, ${fresh}, ${circuitId}, ${fromHex(batch.circuitDigest)},
+          ${priority}, ${requestId}, cardinality(${itemIds}), ${JSON.stringify(batch.trees)}, ${batch.fromVersion})
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING *
 ), items AS (
@@ -140,47 +161,66 @@ WITH batch AS (
                      request_id, group_key, trees, link, input_bytes, storage_bytes, metadata)
   SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
-         priority, request_id, $12::bytea, coalesce(given.trees::jsonb, batch.trees), given.link,
-         octet_length(given.ciphertext), given.storage_bytes, $22::jsonb
-  FROM batch, unnest($9::uuid[], $10::text[], $17::text[], $18::bytea[], $19::json[], $11::bytea[], $21::int[],
-                     $14::text[])
-    WITH ORDINALITY AS given (id, payload, circuit, digest, link, ciphertext, storage_bytes, trees, number)
+         priority, request_id, ${groupKeyOf(key, batch)}::bytea, coalesce(given.trees::jsonb, batch.trees), given.link,
+         octet_length(given.ciphertext), given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb
+  FROM batch, ${unnest('given', itemArrays, 'number')}
 ), inputs AS (
   INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
-  SELECT owner, given.* FROM batch, unnest($9::uuid[], $11::bytea[], $20::bytea[]) AS given (id, ciphertext, remainder)
+  SELECT owner, given.* FROM batch, ${unnest('given', { id: itemIds, ciphertext: ciphertexts, remainder: remainders })}
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
   SELECT owner, 'task.submit', id::text, request_id,
-         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'members', size, 'key_id', $15::text))
+         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'members', size, 'key_id', ${batch.keyId}::text))
   FROM batch
 )
 SELECT id FROM batch`;
+}
 
-const FIND_SAME = `SELECT id, cancel_requested_at IS NOT NULL AND status = 'open' AND EXISTS (
-  SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling FROM batches
-WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+const findSame = (owner: string, contentHash: Buffer) => sql<{ id: string; is_cancelling: boolean }>`
+SELECT id, cancel_requested_at IS NOT NULL AND status = 'open' AND EXISTS (
+  SELECT FROM tasks WHERE batch_id = batches.id AND cancel_requested_at IS NOT NULL AND status <> 'completed') AS is_cancelling
+FROM batches WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
 /**
- * Returns a relation with the item that has `status` at `position`, an SQL expression. OFFSET 0 keeps the condition on the
+ * Returns a relation with the item that has `status` at `position`. OFFSET 0 keeps the condition on the
  * status out of the subquery, so the planner must find the item by its batch.
  */
-const itemAt = (position: string, status: TaskStatus): string => `(
+const itemAt = (position: Sql, status: TaskStatus): Sql => sql`(
   SELECT id, status, position, owner, circuit_digest, worker_id, error_code, error_message, failures, not_before
   FROM tasks WHERE batch_id = batches.id AND position = ${position} OFFSET 0
-) AS tasks WHERE status = '${status}'`;
+) AS tasks WHERE status = '${raw(status)}'`;
+
+const ITEM_COUNTS = TASK_STATUSES.map((status) =>
+  raw(`count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`),
+);
+
+interface BatchColumns
+  extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id'>,
+    Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at'>,
+    Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures'>,
+    Record<`count_${TaskStatus}`, number>,
+    WaitColumns {
+  status: 'open' | 'completed' | 'failed' | 'cancelled';
+  size: number;
+  from_version: string | null;
+  ended_at: Date | null;
+  last_proof_at: Date | null;
+  proof_times: Buffer | null;
+  read_at: Date;
+}
 
 /**
  * Reads a batch with its item counts by status, the times of its proofs while it is unfinished, and its first pending,
  * assigned and failed items. Among the pending items, one that has been attempted says more about the wait.
  */
-const FIND = `
+const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
 SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at
 FROM batches
 CROSS JOIN LATERAL (
   SELECT payload, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
-  SELECT ${TASK_STATUSES.map((status) => `count(*) FILTER (WHERE status = '${status}')::int AS count_${status}`).join(', ')},
+  SELECT ${joinSql(ITEM_COUNTS, ', ')},
          max(attempt) AS attempt, min(started_at) AS started_at,
          coalesce(min(position) FILTER (WHERE error_code IS NOT NULL AND status = 'pending'),
                   min(position) FILTER (WHERE status = 'pending')) AS pending_position,
@@ -191,52 +231,45 @@ CROSS JOIN LATERAL (
   FROM tasks WHERE batch_id = batches.id AND ${IS_CURRENT_ITEM}
 ) AS counts
 LEFT JOIN LATERAL (
-  SELECT ${waitingColumn('true')} FROM ${itemAt('pending_position', 'pending')} LIMIT 1
+  SELECT ${waitingColumn(sql`true`)} FROM ${itemAt(sql`pending_position`, 'pending')} LIMIT 1
 ) AS first_pending ON true
 LEFT JOIN LATERAL (
-  SELECT ${PREPARATION_COLUMN} FROM ${itemAt('assigned_position', 'assigned')} LIMIT 1
+  SELECT ${PREPARATION_COLUMN} FROM ${itemAt(sql`assigned_position`, 'assigned')} LIMIT 1
 ) AS first_assigned ON true
 LEFT JOIN LATERAL (
   SELECT position, error_code, error_message, failures
-  FROM ${itemAt('failed_position', 'failed')} AND ${IS_CURRENT_ITEM} LIMIT 1
+  FROM ${itemAt(sql`failed_position`, 'failed')} AND ${IS_CURRENT_ITEM} LIMIT 1
 ) AS failure ON true
-WHERE id = $1 AND ($2::text IS NULL OR owner = $2)`;
+WHERE id = ${id} AND ${isOwnedBy(owner)}`;
 
-/** Reads up to $3 items after position $2. The first unfinished item is the last row. */
-const RESULTS = `
+type ResultColumns = InputColumns & { circuit_digest: string; batch_id: string; position: number } & Pick<
+    TaskColumns,
+    'owner' | 'status' | 'circuit_id' | 'payload' | 'trees' | 'proof' | 'public_signals' | 'link'
+  > &
+  Pick<TaskColumns, 'error_code' | 'error_message' | 'failures'>;
+
+/** Reads up to `limit` items after the position `after`. The first unfinished item is the last row. */
+const results = (id: string, after: Sql, limit: number) => sql<ResultColumns>`
 SELECT id, owner, status, circuit_id, encode(circuit_digest, 'hex') AS circuit_digest, payload, trees, batch_id, position,
   proof, public_signals, link, error_code, error_message, failures, ${SMALL_INPUT_COLUMN}
 FROM (
   SELECT *, sum(coalesce(octet_length(public_signals), 0)) OVER so_far AS page_bytes,
     min(position) FILTER (WHERE status IN ('pending', 'assigned', 'in_progress')) OVER so_far AS first_unfinished
-  FROM tasks WHERE batch_id = $1 AND position > $2 AND position <= $2::int + $3::int AND ${IS_CURRENT_ITEM}
+  FROM tasks WHERE batch_id = ${id} AND position > ${after} AND position <= ${after}::int + ${limit}::int AND ${IS_CURRENT_ITEM}
   WINDOW so_far AS (ORDER BY position ROWS UNBOUNDED PRECEDING)) AS tasks
-WHERE page_bytes <= ${PAGE_SIGNAL_BYTES_MAX} AND position = coalesce(first_unfinished, position) ORDER BY position`;
+WHERE page_bytes <= ${raw(PAGE_SIGNAL_BYTES_MAX)} AND position = coalesce(first_unfinished, position) ORDER BY position`;
 
-/**
- * Marks a batch's unfinished items for cancellation. The statement skips locked items, because waiting for them could
- * deadlock with the leader's task updates.
- */
-const CANCEL_ITEMS = `
-WITH open AS (
-  SELECT id FROM tasks WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
-  FOR UPDATE SKIP LOCKED
-)
-UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = $2, cancel_request_id = $3
-FROM open WHERE tasks.id = open.id`;
+type ProgressColumns = Pick<BatchColumns, 'owner' | 'status'> & { key: string; item_status: TaskStatus | null };
 
 /** Reads the status of batches, and of one item of each. A key is a batch's ID and the item's position, joined by a slash. */
-const PROGRESS = `
+const progress = (keys: readonly string[]) => sql<ProgressColumns>`
 SELECT key, owner, status, (
   SELECT tasks.status FROM tasks
   WHERE batch_id = batches.id AND position = split_part(key, '/', 2)::int AND ${IS_CURRENT_ITEM}
 ) AS item_status
-FROM unnest($1::text[]) AS key
+FROM unnest(${keys}::text[]) AS key
 CROSS JOIN LATERAL (SELECT id, owner, status FROM batches WHERE id = split_part(key, '/', 1)::uuid OFFSET 0) AS batches`;
 const PROGRESS_KEYS_MAX = 256;
-
-const COUNT_UNMARKED = `SELECT count(*)::int AS items FROM tasks
-WHERE batch_id = $1 AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
 
 /**
  * Batch operations for the gateway. Methods that take a batch ID return undefined if the owner has no such batch. All
@@ -246,15 +279,15 @@ export class BatchStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #waiters: TerminalWaiters;
-  readonly #progress: ReadBatcher<Row>;
+  readonly #progress: ReadBatcher<ProgressColumns>;
 
   constructor(database: Database, keyring: Keyring, waiters: TerminalWaiters) {
     this.#database = database;
     this.#keyring = keyring;
     this.#waiters = waiters;
     const read = async (keys: readonly string[]) => {
-      const rows = await database.query('waiting for a batch', PROGRESS, [keys]);
-      return new Map(rows.map((row) => [row.key as string, row]));
+      const rows = await database.query('waiting for a batch', progress(keys));
+      return new Map(rows.map((row) => [row.key, row]));
     };
     this.#progress = new ReadBatcher(read, PROGRESS_KEYS_MAX);
   }
@@ -300,16 +333,16 @@ export class BatchStore {
     const { owner, fresh } = batch;
     if (fresh) return undefined;
     const contentHash = keyedContentHash(await this.#keyring.tasks(), batch);
-    const [same] = await this.#database.query('looking for a duplicate batch', FIND_SAME, [owner, contentHash]);
-    if (!same || same.is_cancelling === true) return undefined;
+    const [same] = await this.#database.query('looking for a duplicate batch', findSame(owner, contentHash));
+    if (!same || same.is_cancelling) return undefined;
     await this.#database.awaitStandby();
-    return this.findBatch(owner, same.id as string);
+    return this.findBatch(owner, same.id);
   }
 
   /** Finds a batch. An undefined `owner` matches any owner. */
   async findBatch(owner: string | undefined, id: string): Promise<BatchRow | undefined> {
     if (!isUuid(id)) return undefined;
-    const [row] = await this.#database.query('finding a batch', FIND, [id, owner ?? null]);
+    const [row] = await this.#database.query('finding a batch', find(id, owner));
     return row && batchRowOf(row);
   }
 
@@ -320,19 +353,19 @@ export class BatchStore {
 
   /** Waits like `waitBatch`, but only for the item at `position`. */
   waitItem(owner: string, id: string, position: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
-    const isFinished = ({ item_status: status }: Row) => status === null || isTerminal(status as TaskStatus);
+    const isFinished = ({ item_status: status }: ProgressColumns) => status === null || isTerminal(status);
     return this.#wait(owner, id, position, isFinished, timeoutMs, signal);
   }
 
   /**
-   * Waits until a row of `PROGRESS` satisfies `isFinished`. Every finished item wakes all waiters of its batch. They share
+   * Waits until a row of `progress` satisfies `isFinished`. Every finished item wakes all waiters of its batch. They share
    * one query, because a query for each would delay all other users of the connection pool.
    */
   async #wait(
     owner: string,
     id: string,
     position: number,
-    isFinished: (row: Row) => boolean,
+    isFinished: (row: ProgressColumns) => boolean,
     timeoutMs: number,
     signal?: AbortSignal,
   ): Promise<boolean> {
@@ -347,18 +380,15 @@ export class BatchStore {
   async batchResults(owner: string, id: string, query: ResultsQuery): Promise<ResultsPage | undefined> {
     if (!isUuid(id)) return undefined;
     const { after = -1, limit } = query;
-    const operation = 'reading the results of a batch';
-    const [batch] = await this.#database.query(operation, 'SELECT size FROM batches WHERE id = $1 AND owner = $2', [
-      id,
-      owner,
-    ]);
+    const run = this.#database.runner('reading the results of a batch');
+    const [batch] = await run(sql<{ size: number }>`SELECT size FROM batches WHERE id = ${id} AND owner = ${owner}`);
     if (!batch) return undefined;
-    const size = batch.size as number;
+    const { size } = batch;
     if (after >= size - 1) return { items: [], size };
-    const rows = await this.#database.query(operation, RESULTS, [id, after, limit]);
+    const rows = await run(results(id, param(after), limit));
     // An empty result means that the batch was deleted after its size was read.
     if (rows.length === 0) return undefined;
-    const finished = rows.filter((row) => isTerminal(row.status as TaskStatus));
+    const finished = rows.filter((row) => isTerminal(row.status));
     return { items: await withInputs(this.#keyring, finished, itemResultOf), size };
   }
 
@@ -371,17 +401,21 @@ export class BatchStore {
     const before = await this.findBatch(owner, id);
     if (before === undefined) return undefined;
     if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
-    const operation = 'requesting cancellation of a batch';
-    const [requested] = await this.#database.query(
-      operation,
-      `UPDATE batches SET cancel_requested_at = now()
-       WHERE id = $1 AND cancel_requested_at IS NULL AND status = 'open' RETURNING id`,
-      [id],
-    );
+    const run = this.#database.runner('requesting cancellation of a batch');
+    const [requested] = await run(sql`
+      UPDATE batches SET cancel_requested_at = now()
+      WHERE id = ${id} AND cancel_requested_at IS NULL AND status = 'open' RETURNING id`);
+    const isUnmarked = sql`batch_id = ${id} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
     // Mark the items even if cancellation was already requested, because that request may have been interrupted.
     for (let retries = 0; ; retries += 1) {
-      await this.#database.query(operation, CANCEL_ITEMS, [id, by, requestId]);
-      const [unmarked] = await this.#database.query(operation, COUNT_UNMARKED, [id]);
+      // Skip locked items, because waiting for them could deadlock with the leader's task updates.
+      await run(sql`
+        WITH open AS (SELECT id FROM tasks WHERE ${isUnmarked} FOR UPDATE SKIP LOCKED)
+        UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}
+        FROM open WHERE tasks.id = open.id`);
+      const [unmarked] = await run(
+        sql<{ items: number }>`SELECT count(*)::int AS items FROM tasks WHERE ${isUnmarked}`,
+      );
       if (unmarked?.items === 0) break;
       if (retries >= MARK_RETRIES_MAX) {
         throw new ZkraftError(
@@ -405,14 +439,14 @@ export const insertBatchWith = (run: Run, batch: NewBatch, taskKey: DataKey): Pr
 
 /** Encrypts a batch. The returned function inserts it unless it is a duplicate, and returns `id` or the existing ID. */
 function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) => Promise<string> {
-  const values = valuesOf(id, batch, key);
+  const insert = insertion(id, batch, key);
   return async (run) => {
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const [inserted] = await run(INSERT, values);
+      const [inserted] = await run(insert);
       if (inserted) return id;
-      const [same] = await run(FIND_SAME, [batch.owner, keyedContentHash(key, batch)]);
-      if (same?.is_cancelling === true) throw cancellationPending('batch');
-      if (same) return same.id as string;
+      const [same] = await run(findSame(batch.owner, keyedContentHash(key, batch)));
+      if (same?.is_cancelling) throw cancellationPending('batch');
+      if (same) return same.id;
     }
     throw new ZkraftError(
       'database_unavailable',
@@ -422,43 +456,12 @@ function prepareInsert(id: string, batch: NewBatch, key: DataKey): (run: Run) =>
   };
 }
 
-function valuesOf(id: string, batch: NewBatch, key: DataKey): unknown[] {
-  const { items, order = [...items.keys()] } = batch;
-  const ids: string[] = [];
-  for (const [rank, position] of order.entries()) ids[position] = itemId(id, rank);
-  const inputs = items.map((item, position) => encryptInput(key, ids[position] as string, item));
-  return [
-    id,
-    batch.owner,
-    keyedContentHash(key, batch),
-    batch.fresh,
-    batch.circuitId,
-    fromHex(batch.circuitDigest),
-    batch.priority,
-    batch.requestId,
-    plainArray(ids),
-    textArray(items.map(({ payload }) => JSON.stringify(payload))),
-    bytesArray(inputs.map(({ ciphertext }) => ciphertext)),
-    groupKeyOf(key, batch),
-    JSON.stringify(batch.trees),
-    textArray(items.map(({ trees }) => JSON.stringify(trees))),
-    batch.keyId ?? null,
-    batch.fromVersion ?? null,
-    items.map(({ link }) => link?.circuit_id),
-    items.map(({ circuitDigest }) => circuitDigest && fromHex(circuitDigest)),
-    items.map(({ link }) => link && JSON.stringify(link)),
-    bytesArray(inputs.map(({ remainder }) => remainder)),
-    plainArray(items.map((item) => taskRowBytes(item, batch))),
-    JSON.stringify(batch.metadata),
-  ];
-}
-
 /** Generates a batch ID: a UUID with 106 random bits. The last 16 bits of the UUID are reserved for item numbers. */
 const batchId = (): string => `${randomUUID().slice(0, -4)}0000`;
 
 const itemId = (id: string, index: number): string => id.slice(0, -4) + (index + 1).toString(16).padStart(4, '0');
 
-const itemResultOf = (row: Row): ItemResult => ({
+const itemResultOf = (row: ResultColumns): ItemResult => ({
   id: row.id,
   owner: row.owner,
   status: row.status,
@@ -485,13 +488,13 @@ function proofTimesOf(bytes: Buffer): ProofTimes[] {
   return times;
 }
 
-function progressOf(row: Row, counts: BatchRow['counts']): BatchProgress {
-  const hasEstimate = row.proof_times !== null && row.cancel_requested_at === null;
+function progressOf(row: BatchColumns, counts: BatchRow['counts']): BatchProgress {
+  const proofTimes = row.cancel_requested_at === null ? row.proof_times : null;
   const unfinished = counts.pending + counts.assigned + counts.in_progress;
   // An item with a bad input fails at once, so expect proofs only for the share that has succeeded so far.
   const provedShare = counts.completed / Math.max(1, counts.completed + counts.failed);
   return batchProgress({
-    proofs: hasEstimate ? proofTimesOf(row.proof_times) : [],
+    proofs: proofTimes ? proofTimesOf(proofTimes) : [],
     remaining: unfinished * provedShare,
     // A worker does not report the start of a quick proof, so the item stays assigned.
     isProving: counts.in_progress > 0 || (counts.assigned > 0 && !row.preparation),
@@ -501,41 +504,37 @@ function progressOf(row: Row, counts: BatchRow['counts']): BatchProgress {
   });
 }
 
-function batchRowOf(row: Row): BatchRow {
-  const counts = Object.fromEntries(
-    TASK_STATUSES.map((status) => [status, row[`count_${status}`] as number]),
-  ) as Record<TaskStatus, number>;
-  const size = row.size as number;
-  const started = counts.pending < size || (row.attempt as number) > 0;
-  const status = row.status === 'open' ? (started ? 'in_progress' : 'pending') : (row.status as BatchStatus);
-  const time = (value: unknown): Date | undefined => optional(value, (date) => date as Date);
+function batchRowOf(row: BatchColumns): BatchRow {
+  const counts = Object.fromEntries(TASK_STATUSES.map((status) => [status, row[`count_${status}`]])) as Record<
+    TaskStatus,
+    number
+  >;
+  const { size } = row;
+  const started = counts.pending < size || row.attempt > 0;
+  const status = row.status === 'open' ? (started ? 'in_progress' : 'pending') : row.status;
   return {
-    id: row.id as string,
-    owner: row.owner as string,
+    id: row.id,
+    owner: row.owner,
     status,
     size,
     counts,
-    circuitId: row.circuit_id as string,
-    circuitDigest: (row.circuit_digest as Buffer).toString('hex'),
+    circuitId: row.circuit_id,
+    circuitDigest: row.circuit_digest.toString('hex'),
     payload: row.payload,
     ...(row.trees && { trees: row.trees }),
     ...(row.metadata && { metadata: row.metadata }),
     ...(row.from_version !== null && { fromVersion: Number(row.from_version) }),
-    attempt: row.attempt as number,
+    attempt: row.attempt,
     ...lastFaultOf(row),
     ...(row.status === 'open' && progressOf(row, counts)),
     failure:
       row.error_code === null
         ? undefined
-        : {
-            position: row.position as number,
-            code: row.error_code as string,
-            message: (row.error_message as string | null) ?? '',
-          },
-    requestId: row.request_id as string,
-    createdAt: row.created_at as Date,
-    startedAt: time(row.started_at),
-    completedAt: time(row.ended_at),
-    cancelRequestedAt: time(row.cancel_requested_at),
+        : { position: row.position as number, code: row.error_code, message: row.error_message ?? '' },
+    requestId: row.request_id,
+    createdAt: row.created_at,
+    startedAt: row.started_at ?? undefined,
+    completedAt: row.ended_at ?? undefined,
+    cancelRequestedAt: row.cancel_requested_at ?? undefined,
   };
 }

@@ -5,17 +5,21 @@
  * the cancellation to the Raft log before the task finishes.
  */
 import { ZkraftError } from '../../common/index.ts';
-import type { Database, Row } from '../database.ts';
+import type { Database } from '../database.ts';
+import { param, raw, type Sql, sql } from '../sql.ts';
 import { tasksOfPage } from './lists.ts';
 import {
   isTerminal,
   isUuid,
   SUCCESSORS_COLUMN,
+  type SuccessorsColumn,
   TASK_COLUMNS,
+  type TaskColumns,
   type TaskEvent,
   type TaskRow,
   type TaskStatus,
   taskRowOf,
+  withSuccessors,
 } from './rows.ts';
 
 /** Result of a cancellation request. `finished` means that the task was already in a terminal state. */
@@ -44,41 +48,23 @@ export interface TaskHistory {
 /** Maximum attempts to cancel or resubmit a task whose row is being changed concurrently. */
 export const TRIES_MAX = 8;
 
-const CANCEL = `
-WITH requested AS (
-  UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = $3, cancel_request_id = $4
-  WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND cancel_requested_at IS NULL
-    AND status IN ('pending', 'assigned', 'in_progress')
-  RETURNING ${TASK_COLUMNS}
-)
-SELECT true AS requested, ${TASK_COLUMNS} FROM requested
-UNION ALL
-SELECT false AS requested, ${TASK_COLUMNS} FROM tasks
-WHERE id = $1 AND ($2::text IS NULL OR owner = $2) AND NOT EXISTS (SELECT FROM requested)`;
-
-/**
- * Deletes a finished task or batch. Foreign keys and a trigger also delete its items, inputs, events and idempotency keys.
- */
-const DELETE = `
-WITH task AS (
-  DELETE FROM tasks WHERE id = $1 AND owner = $2 AND batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
-  RETURNING id
-), batch AS (
-  DELETE FROM batches WHERE id = $1 AND owner = $2 AND status <> 'open' RETURNING id
-)
-INSERT INTO audit (actor, action, target, request_id, detail)
-SELECT $2, 'task.delete', id::text, $3, jsonb_strip_nulls(jsonb_build_object('key_id', $4::text))
-FROM (SELECT id FROM task UNION ALL SELECT id FROM batch) AS deleted
-RETURNING target`;
-
 const LIST_MAX = 1_000;
 /** Safety limit on the events returned for a task. Attempts are limited, so histories are short and need no paging. */
 const EVENTS_MAX = 1_000;
 
-const list = (source: string): string => `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
-WHERE ($2::text IS NULL OR status = $2) AND ($3::text IS NULL OR owner = $3) AND ($4::text IS NULL OR request_id = $4)
-  AND ($5::timestamptz IS NULL OR (created_at, id) < ($5, $6::uuid))
-ORDER BY created_at DESC, id DESC LIMIT $1`;
+interface EventColumns extends Pick<TaskEvent, 'kind' | 'attempt' | 'code' | 'message'> {
+  task_id: string;
+  log_index: string;
+  at: Date;
+  worker_id: string | null;
+  request_id: string;
+}
+
+/** Returns a condition that holds for the rows of `owner`, or for all rows if `owner` is undefined. */
+export function isOwnedBy(owner: string | undefined): Sql {
+  const name = param(owner);
+  return sql`(${name}::text IS NULL OR owner = ${name})`;
+}
 
 /** A request to cancel a task or batch, or to resubmit a task. */
 export interface ControlRequest {
@@ -99,12 +85,21 @@ export class TaskControl {
 
   async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<CancelOutcome | undefined> {
     if (!isUuid(id)) return undefined;
+    const isTask = sql`id = ${param(id)} AND ${isOwnedBy(owner)}`;
+    const cancel = sql<TaskColumns & { requested: boolean }>`
+      WITH requested AS (
+        UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}
+        WHERE ${isTask} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
+        RETURNING ${TASK_COLUMNS}
+      )
+      SELECT true AS requested, ${TASK_COLUMNS} FROM requested
+      UNION ALL
+      SELECT false AS requested, ${TASK_COLUMNS} FROM tasks WHERE ${isTask} AND NOT EXISTS (SELECT FROM requested)`;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const operation = 'requesting cancellation of a task';
-      const [row] = await this.#database.query(operation, CANCEL, [id, owner ?? null, by, requestId]);
+      const [row] = await this.#database.query('requesting cancellation of a task', cancel);
       if (!row) return undefined;
       const task = taskRowOf(row);
-      if (row.requested === true) return { task, outcome: 'requested' };
+      if (row.requested) return { task, outcome: 'requested' };
       if (isTerminal(task.status)) return { task, outcome: 'finished' };
       if (task.cancelRequestedAt === undefined) continue;
       await this.#database.awaitStandby();
@@ -113,9 +108,23 @@ export class TaskControl {
     throw concurrentChangeError();
   }
 
+  /** Deletes a finished task or batch. Foreign keys and a trigger also delete its items, inputs, events and keys. */
   async deleteFinished(owner: string, id: string, requestId: string, keyId?: string): Promise<boolean> {
     if (!isUuid(id)) return false;
-    return (await this.#database.query('deleting a task', DELETE, [id, owner, requestId, keyId ?? null])).length > 0;
+    const actor = param(owner);
+    const isTarget = sql`id = ${param(id)} AND owner = ${actor}`;
+    const deletion = sql`
+      WITH task AS (
+        DELETE FROM tasks WHERE ${isTarget} AND batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
+        RETURNING id
+      ), batch AS (
+        DELETE FROM batches WHERE ${isTarget} AND status <> 'open' RETURNING id
+      )
+      INSERT INTO audit (actor, action, target, request_id, detail)
+      SELECT ${actor}, 'task.delete', id::text, ${requestId}, jsonb_strip_nulls(jsonb_build_object('key_id', ${keyId}::text))
+      FROM (SELECT id FROM task UNION ALL SELECT id FROM batch) AS deleted
+      RETURNING target`;
+    return (await this.#database.query('deleting a task', deletion)).length > 0;
   }
 
   async listTasks(filter: TaskFilter): Promise<readonly TaskRow[]> {
@@ -123,13 +132,20 @@ export class TaskControl {
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > LIST_MAX) {
       throw new ZkraftError('invalid_request', `limit is ${limit}; it must be 1 to ${LIST_MAX}`, { field: 'limit' });
     }
-    const values: unknown[] = [limit, status, owner, requestId, before?.createdAt, before?.id];
+    const wanted = { status: param(status), requestId: param(requestId), before: param(before?.createdAt) };
     // OFFSET 0 keeps the other conditions out of the subquery, so the planner must read the tasks by their request.
     const source =
       requestId === undefined
-        ? tasksOfPage({ owner, status, after: before, limit }, values)
-        : '(SELECT * FROM tasks WHERE request_id = $4 OFFSET 0) AS tasks';
-    return (await this.#database.query('listing tasks', list(source), values)).map(taskRowOf);
+        ? tasksOfPage({ owner, status, after: before, limit })
+        : sql`(SELECT * FROM tasks WHERE request_id = ${wanted.requestId} OFFSET 0) AS tasks`;
+    const list = sql<TaskColumns & SuccessorsColumn>`
+      SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN} FROM ${source}
+      WHERE (${wanted.status}::text IS NULL OR status = ${wanted.status}) AND ${isOwnedBy(owner)}
+        AND (${wanted.requestId}::text IS NULL OR request_id = ${wanted.requestId})
+        AND (${wanted.before}::timestamptz IS NULL OR (created_at, id) < (${wanted.before}, ${before?.id}::uuid))
+      ORDER BY created_at DESC, id DESC LIMIT ${limit}`;
+    const rows = await this.#database.query('listing tasks', list);
+    return rows.map((row) => withSuccessors(taskRowOf(row), row));
   }
 
   async taskHistory(id: string): Promise<TaskHistory | undefined> {
@@ -137,19 +153,19 @@ export class TaskControl {
     const operation = 'reading the event history of a task';
     const [row] = await this.#database.query(
       operation,
-      `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, cancel_request_id FROM tasks WHERE id = $1`,
-      [id],
+      sql<TaskColumns & SuccessorsColumn & { cancel_request_id: string | null }>`
+      SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, cancel_request_id FROM tasks WHERE id = ${id}`,
     );
     if (!row) return undefined;
     const events = await this.#database.query(
       operation,
-      `SELECT task_id, log_index, kind, at, attempt, worker_id, code, message, request_id FROM task_events
-       WHERE task_id = $1 ORDER BY generation, log_index, kind LIMIT ${EVENTS_MAX}`,
-      [id],
+      sql<EventColumns>`
+      SELECT task_id, log_index, kind, at, attempt, worker_id, code, message, request_id FROM task_events
+      WHERE task_id = ${id} ORDER BY generation, log_index, kind LIMIT ${raw(EVENTS_MAX)}`,
     );
     return {
-      task: taskRowOf(row),
-      cancelRequestId: (row.cancel_request_id as string | null) ?? undefined,
+      task: withSuccessors(taskRowOf(row), row),
+      cancelRequestId: row.cancel_request_id ?? undefined,
       events: events.map(eventOf),
     };
   }
@@ -167,14 +183,14 @@ export const concurrentChangeError = (): ZkraftError =>
     remedy: 'retry the request',
   });
 
-const eventOf = (row: Row): TaskEvent => ({
-  taskId: row.task_id as string,
+const eventOf = (row: EventColumns): TaskEvent => ({
+  taskId: row.task_id,
   logIndex: Number(row.log_index),
-  kind: row.kind as string,
-  atMs: (row.at as Date).getTime(),
-  attempt: row.attempt as number,
-  workerId: row.worker_id as string | null,
-  code: row.code as string | null,
-  message: row.message as string | null,
-  requestId: row.request_id as string,
+  kind: row.kind,
+  atMs: row.at.getTime(),
+  attempt: row.attempt,
+  workerId: row.worker_id,
+  code: row.code,
+  message: row.message,
+  requestId: row.request_id,
 });

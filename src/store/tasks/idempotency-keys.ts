@@ -6,8 +6,8 @@
  * are therefore serialized and cannot deadlock.
  */
 import { ZkraftError } from '../../common/index.ts';
-import type { Run } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { param, type Run, raw, sql } from '../sql.ts';
 
 export interface KeyClaim {
   readonly owner: string;
@@ -19,19 +19,15 @@ export interface KeyClaim {
   readonly column: 'task_id' | 'batch_id';
 }
 
-const FIND = 'SELECT body_hash, coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = $1 AND key = $2';
-
 /**
  * Binds an unused idempotency key to `claim.id` and returns undefined. If an identical request already used the key,
  * returns that request's task or batch ID. Rejects with `idempotency_conflict` if a different request used the key.
  */
 export async function claimKey(claim: KeyClaim, run: Run): Promise<string | undefined> {
   const { owner, key, requestHash, id, column } = claim;
-  const [inserted] = await run(
-    `INSERT INTO idempotency_keys (owner, key, body_hash, ${column}) VALUES ($1, $2, $3, $4)
-     ON CONFLICT (owner, key) DO NOTHING RETURNING key`,
-    [owner, key, requestHash, id],
-  );
+  const [inserted] = await run(sql`
+    INSERT INTO idempotency_keys (owner, key, body_hash, ${raw(column)}) VALUES (${owner}, ${key}, ${requestHash}, ${id})
+    ON CONFLICT (owner, key) DO NOTHING RETURNING key`);
   if (inserted) return undefined;
   const earlier = await findKey(claim, run);
   if (earlier === undefined) {
@@ -50,9 +46,10 @@ export async function findKey(
   { owner, key, requestHash }: Pick<KeyClaim, 'owner' | 'key' | 'requestHash'>,
   run: Run,
 ): Promise<string | undefined> {
-  const [earlier] = await run(FIND, [owner, key]);
+  const [earlier] = await run(sql<{ body_hash: Buffer; id: string }>`
+    SELECT body_hash, coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = ${owner} AND key = ${key}`);
   if (!earlier) return undefined;
-  if (Buffer.compare(earlier.body_hash as Buffer, requestHash) === 0) return earlier.id as string;
+  if (Buffer.compare(earlier.body_hash, requestHash) === 0) return earlier.id;
   throw new ZkraftError('idempotency_conflict', 'this Idempotency-Key was already used with a different request body', {
     field: 'Idempotency-Key',
     remedy: 'use a new key or resend the original body',
@@ -70,11 +67,11 @@ export async function rethrowConfirmed(error: unknown, keyring: Keyring, taskKey
 
 /** Binds a claimed key to `id`, the existing task or batch that the request turned out to duplicate. */
 export async function rebindKey({ owner, key, column }: KeyClaim, id: string, run: Run): Promise<void> {
-  const [bound] = await run(
-    `UPDATE idempotency_keys SET ${column} = $3 WHERE owner = $1 AND key = $2
-       AND EXISTS (SELECT FROM ${column === 'task_id' ? 'tasks' : 'batches'} WHERE id = $3 FOR KEY SHARE) RETURNING key`,
-    [owner, key, id],
-  );
+  const table = column === 'task_id' ? sql`tasks` : sql`batches`;
+  const newId = param(id);
+  const [bound] = await run(sql`
+    UPDATE idempotency_keys SET ${raw(column)} = ${newId} WHERE owner = ${owner} AND key = ${key}
+      AND EXISTS (SELECT FROM ${table} WHERE id = ${newId} FOR KEY SHARE) RETURNING key`);
   if (bound) return;
   throw new ZkraftError('database_unavailable', 'an identical task was deleted concurrently', {
     remedy: 'retry the request',

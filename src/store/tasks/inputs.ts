@@ -7,35 +7,27 @@ import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { kindOf, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 import { plainArray } from '../arrays.ts';
 import { ago } from '../clock.ts';
-import type { Database, Row } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
-import { raw } from '../sql.ts';
+import { raw, sql } from '../sql.ts';
 import type { Submission } from './submission-types.ts';
 import { hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A column for a query on `tasks`: the encrypted input, or null if the input was erased. */
-export const INPUT_COLUMN = '(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext';
+export const INPUT_COLUMN = sql`(SELECT ciphertext FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;
 /**
  * Like `INPUT_COLUMN`, but with the remainder of a completed task's input, and null if the encrypted input exceeds 2 KiB,
  * which no Merkle path does. Status responses do not use such inputs, and reading those inputs for one page of tasks
  * could take hundreds of megabytes.
  */
-export const SMALL_INPUT_COLUMN = `(SELECT CASE WHEN octet_length(ciphertext) <= 2048 THEN ciphertext ELSE remainder END
+export const SMALL_INPUT_COLUMN = sql`(SELECT CASE WHEN octet_length(ciphertext) <= 2048 THEN ciphertext ELSE remainder END
   FROM task_inputs WHERE task_id = tasks.id) AS ciphertext`;
+export type InputColumns = { id: string; ciphertext: Buffer | null };
 
-const READ = `
-SELECT task_id AS id, ciphertext, ${hasDedicatedWorkers('task_inputs.owner')} AS is_dedicated
-FROM task_inputs WHERE task_id = ANY($1::uuid[]) AND ciphertext IS NOT NULL`;
 const READ_ROWS_MAX = 512;
 /** Keeps a step of the cleanup within the limit on buffers that test/store/aged.nightly.test.ts checks. */
 const ERASE_ROWS_MAX = 400;
-/** Erases expired inputs. Skips locked rows, so that several gateways can erase inputs at the same time. */
-const ERASE = `
-DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
-  SELECT task_id FROM task_inputs WHERE ended_at <= ${ago(raw('$1'))}
-  ORDER BY ended_at LIMIT ${ERASE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
-RETURNING task_id`;
 
 const KEY_ERRORS: readonly ErrorCode[] = ['encryption_key_missing', 'encryption_key_wrong', 'data_corrupt'];
 
@@ -62,7 +54,7 @@ export function encryptInput(
 }
 
 /** Decrypts `row.ciphertext` for the task `row.id`. Returns undefined if the input is erased or corrupt. */
-export function decryptInput(key: DataKey, row: Row): Uint8Array | undefined {
+export function decryptInput(key: DataKey, row: InputColumns): Uint8Array | undefined {
   try {
     if (row.ciphertext === null) return undefined;
     const { buffer, byteOffset, length } = key.decrypt(identityOf(row.id), row.ciphertext);
@@ -85,7 +77,7 @@ export const groupKeyOf = (key: DataKey, { owner, circuitDigest, group }: Submis
  * Converts rows that include an input column, and adds each input that can be decrypted. A missing or wrong master key,
  * or a corrupt input, is not an error here, because statuses and proofs must stay readable.
  */
-export async function withInputs<T extends object>(
+export async function withInputs<Row extends InputColumns, T extends object>(
   keyring: Keyring,
   rows: readonly Row[],
   convert: (row: Row) => T,
@@ -102,9 +94,19 @@ export async function withInputs<T extends object>(
   });
 }
 
-/** Erases a bounded number of expired inputs. Returns whether more may remain. */
+/**
+ * Erases a bounded number of expired inputs, and returns whether more may remain. Skips locked rows, so that several
+ * gateways can erase inputs at the same time.
+ */
 export async function eraseInputs(database: Database, retentionMs: number): Promise<boolean> {
-  const erased = await database.query('erasing task inputs', ERASE, [retentionMs]);
+  const erased = await database.query(
+    'erasing task inputs',
+    sql`
+    DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
+      SELECT task_id FROM task_inputs WHERE ended_at <= ${ago(retentionMs)}
+      ORDER BY ended_at LIMIT ${raw(ERASE_ROWS_MAX)} FOR UPDATE SKIP LOCKED))
+    RETURNING task_id`,
+  );
   return erased.length === ERASE_ROWS_MAX;
 }
 
@@ -124,7 +126,6 @@ export class TaskInputs {
   }
 
   async read(taskIds: readonly string[], isShared: boolean): Promise<ReadonlyMap<string, Uint8Array>> {
-    // Concurrent calls share one call of `TaskInputs.#readAndDecrypt` in src/store/tasks/inputs.ts.
     const found = await this.#reads.getAll(taskIds);
     const inputs = new Map<string, Uint8Array>();
     for (const id of taskIds) {
@@ -138,11 +139,16 @@ export class TaskInputs {
   }
 
   async #readAndDecrypt(ids: readonly string[]): Promise<ReadonlyMap<string, StoredInput>> {
-    const rows = await this.#database.query('reading task inputs', READ, [plainArray(ids)]);
+    const rows = await this.#database.query(
+      'reading task inputs',
+      sql<InputColumns & { is_dedicated: boolean }>`
+      SELECT task_id AS id, ciphertext, ${hasDedicatedWorkers(sql`task_inputs.owner`)} AS is_dedicated
+      FROM task_inputs WHERE task_id = ANY(${plainArray(ids)}::uuid[]) AND ciphertext IS NOT NULL`,
+    );
     if (rows.length === 0) return new Map();
     const key = await this.#keyring.tasks();
     const inputs = new Map(
-      rows.map((row) => [row.id as string, { input: decryptInput(key, row), isDedicated: row.is_dedicated }]),
+      rows.map((row) => [row.id, { input: decryptInput(key, row), isDedicated: row.is_dedicated }]),
     );
     // The leader fails a task whose input is corrupt, so first check that the cached key is still current.
     const hasCorruptInput = [...inputs.values()].some(({ input }) => input === undefined);

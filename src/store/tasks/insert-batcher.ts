@@ -8,7 +8,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../common/index.ts';
-import type { Database, Run } from '../database.ts';
+import { unnest } from '../arrays.ts';
+import type { Database } from '../database.ts';
+import { type Run, type Sql, sql } from '../sql.ts';
 import { taskRowBytes } from '../storage.ts';
 import type { EncryptedInput } from './inputs.ts';
 import type { NewTask } from './submission-types.ts';
@@ -32,7 +34,7 @@ const BYTES_MAX = 1024 * 1024;
 const WAIT_MS_MAX = 5_000;
 
 /**
- * Name under which `INSERT` is prepared, so that each connection parses the statement only once. A cached plan is safe
+ * Name under which `insertion` is prepared, so that each connection parses the statement only once. A cached plan is safe
  * because the best plan does not depend on table sizes.
  */
 const NAME = 'insert-tasks';
@@ -41,13 +43,9 @@ const NAME = 'insert-tasks';
  * Inserts tasks, their inputs and audit rows. Tasks are inserted in order of owner and content hash to avoid deadlocks
  * between concurrent statements.
  */
-const INSERT = `
+const insertion = (tasks: readonly EncryptedTask[]) => sql<{ id: string }>`
 WITH given AS (
-  SELECT * FROM unnest($1::uuid[], $2::text[], $3::bytea[], $4::boolean[], $5::text[], $6::bytea[], $7::jsonb[],
-                       $8::bytea[], $9::jsonb[], $10::smallint[], $11::text[], $12::text[], $13::bytea[],
-                       $14::bytea[], $15::int[], $16::jsonb[])
-    AS row (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-            priority, request_id, key_id, ciphertext, remainder, storage_bytes, metadata)
+  SELECT * FROM ${relationOf(tasks)}
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
                      priority, request_id, input_bytes, storage_bytes, metadata)
@@ -76,30 +74,29 @@ SELECT id FROM task`;
  * through `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
  */
 export async function insertTasks(tasks: readonly EncryptedTask[], run: Run): Promise<ReadonlySet<string>> {
-  const rows = await run(INSERT, columnsOf(tasks), NAME);
-  return new Set(rows.map((row) => row.id as string));
+  const rows = await run(insertion(tasks), NAME);
+  return new Set(rows.map((row) => row.id));
 }
 
-function columnsOf(tasks: readonly EncryptedTask[]): unknown[][] {
-  return [
-    tasks.map(({ id }) => id),
-    tasks.map(({ task }) => task.owner),
-    tasks.map(({ contentHash }) => contentHash),
-    tasks.map(({ task }) => task.fresh),
-    tasks.map(({ task }) => task.circuitId),
-    tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex')),
-    tasks.map(({ task }) => JSON.stringify(task.payload)),
-    tasks.map(({ groupKey }) => groupKey),
-    tasks.map(({ task }) => JSON.stringify(task.trees)),
-    tasks.map(({ task }) => task.priority),
-    tasks.map(({ task }) => task.requestId),
-    tasks.map(({ task }) => task.keyId ?? null),
-    tasks.map(({ ciphertext }) => ciphertext),
-    tasks.map(({ remainder }) => remainder),
-    tasks.map(({ task }) => taskRowBytes(task, task)),
-    tasks.map(({ task }) => JSON.stringify(task.metadata)),
-  ];
-}
+const relationOf = (tasks: readonly EncryptedTask[]): Sql =>
+  unnest('row', {
+    id: sql`${tasks.map(({ id }) => id)}::uuid[]`,
+    owner: sql`${tasks.map(({ task }) => task.owner)}::text[]`,
+    content_hash: sql`${tasks.map(({ contentHash }) => contentHash)}::bytea[]`,
+    fresh: sql`${tasks.map(({ task }) => task.fresh)}::boolean[]`,
+    circuit_id: sql`${tasks.map(({ task }) => task.circuitId)}::text[]`,
+    circuit_digest: sql`${tasks.map(({ task }) => Buffer.from(task.circuitDigest, 'hex'))}::bytea[]`,
+    payload: sql`${tasks.map(({ task }) => JSON.stringify(task.payload))}::jsonb[]`,
+    group_key: sql`${tasks.map(({ groupKey }) => groupKey)}::bytea[]`,
+    trees: sql`${tasks.map(({ task }) => JSON.stringify(task.trees))}::jsonb[]`,
+    priority: sql`${tasks.map(({ task }) => task.priority)}::smallint[]`,
+    request_id: sql`${tasks.map(({ task }) => task.requestId)}::text[]`,
+    key_id: sql`${tasks.map(({ task }) => task.keyId)}::text[]`,
+    ciphertext: sql`${tasks.map(({ ciphertext }) => ciphertext)}::bytea[]`,
+    remainder: sql`${tasks.map(({ remainder }) => remainder)}::bytea[]`,
+    storage_bytes: sql`${tasks.map(({ task }) => taskRowBytes(task, task))}::int[]`,
+    metadata: sql`${tasks.map(({ task }) => JSON.stringify(task.metadata))}::jsonb[]`,
+  });
 
 interface Waiting extends EncryptedTask {
   readonly sinceMs: number;
@@ -121,7 +118,6 @@ export class InsertBatcher {
    */
   insert(task: EncryptedTask): Promise<boolean> {
     return new Promise((resolve) => {
-      // `InsertBatcher.#run` in src/store/tasks/insert-batcher.ts drains this queue.
       this.#waiting.push({ settle: resolve, sinceMs: performance.now(), ...task });
       if (!this.#running) void this.#run();
     });

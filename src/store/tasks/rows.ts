@@ -5,10 +5,9 @@
 import { toHex } from '../../common/index.ts';
 import type { TransitionLink } from '../../prover/internal.ts';
 import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
-import type { Row } from '../database.ts';
+import { sql } from '../sql.ts';
 import type { Metadata } from './metadata.ts';
 import type { TreeReference } from './submission-types.ts';
-import { waitOf } from './waiting-reasons.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];
@@ -108,84 +107,125 @@ export interface TaskEvent {
   readonly requestId: string;
 }
 
-const COMMON_COLUMNS =
-  'id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at, batch_id, position, failures';
-export const READY_COLUMNS = `${COMMON_COLUMNS}, group_key, input_bytes`;
-export const SUMMARY_COLUMNS = `${COMMON_COLUMNS}, trees, status, worker_id, error_code, error_message, started_at, completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
-export const TASK_COLUMNS = `${SUMMARY_COLUMNS}, proof, public_signals, link`;
+const COMMON_COLUMNS = sql`id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at,
+  batch_id, position, failures`;
+interface CommonColumns {
+  id: string;
+  owner: string;
+  circuit_id: string;
+  circuit_digest: Buffer;
+  payload: TaskPayload;
+  priority: number;
+  attempt: number;
+  request_id: string;
+  created_at: Date;
+  batch_id: string | null;
+  position: number | null;
+  failures: FailureHistory | null;
+}
+
+export const READY_COLUMNS = sql`${COMMON_COLUMNS}, group_key, input_bytes`;
+export type ReadyColumns = CommonColumns & { group_key: Buffer; input_bytes: number; is_dedicated: boolean };
+
+export const SUMMARY_COLUMNS = sql`${COMMON_COLUMNS}, trees, status, worker_id, error_code, error_message, started_at,
+  completed_at, cancel_requested_at, cancel_requested_by, resubmitted_from, metadata`;
+export interface SummaryColumns extends CommonColumns {
+  trees: TreeReference[] | null;
+  status: TaskStatus;
+  worker_id: string | null;
+  error_code: string | null;
+  error_message: string | null;
+  started_at: Date | null;
+  completed_at: Date | null;
+  cancel_requested_at: Date | null;
+  cancel_requested_by: string | null;
+  resubmitted_from: string | null;
+  metadata: Metadata | null;
+}
+
+export const TASK_COLUMNS = sql`${SUMMARY_COLUMNS}, proof, public_signals, link`;
+export interface TaskColumns extends SummaryColumns {
+  proof: Buffer | null;
+  public_signals: Buffer | null;
+  link: TransitionLink | null;
+}
+
 /** A column for a query on `tasks`: the successors of a failed or cancelled task. OFFSET 0 selects their index. */
-export const SUCCESSORS_COLUMN = `CASE WHEN status IN ('failed', 'cancelled') THEN ARRAY(
+export const SUCCESSORS_COLUMN = sql`CASE WHEN status IN ('failed', 'cancelled') THEN ARRAY(
   SELECT id FROM (SELECT id, created_at FROM tasks successor WHERE resubmitted_from = tasks.id OFFSET 0) AS successors
   ORDER BY created_at, id LIMIT 100) END AS resubmitted_as`;
+export type SuccessorsColumn = { resubmitted_as: string[] | null };
+
 /**
  * A condition on `tasks`: whether a successor has taken the task's place. With EXISTS, the planner could read all
  * successors, which it expects to be few.
  */
-export const IS_REPLACED = `(SELECT count(*) > 0 FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
+export const IS_REPLACED = sql`(SELECT count(*) > 0 FROM tasks successor WHERE successor.resubmitted_from = tasks.id)`;
 /** A condition on `tasks` that excludes an item of a batch once a successor has taken its position. */
-export const IS_CURRENT_ITEM = `(tasks.status NOT IN ('failed', 'cancelled') OR NOT ${IS_REPLACED})`;
+export const IS_CURRENT_ITEM = sql`(tasks.status NOT IN ('failed', 'cancelled') OR NOT ${IS_REPLACED})`;
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
 export const isUuid = (text: string): boolean => UUID.test(text);
 
-const bytes = (value: unknown): Uint8Array => new Uint8Array(value as Buffer);
+const plainBytes = (value: Buffer | null): Uint8Array | undefined => (value ? new Uint8Array(value) : undefined);
 export const optional = <T>(value: unknown, read: (value: unknown) => T): T | undefined =>
   value === null || value === undefined ? undefined : read(value);
 
-export const lastFaultOf = ({ failures }: Row): Pick<TaskRow, 'fault'> =>
-  failures === null ? {} : { fault: failures.recent.at(-1).fault };
+export function lastFaultOf({ failures }: Pick<CommonColumns, 'failures'>): Pick<TaskRow, 'fault'> {
+  const last = failures?.recent.at(-1);
+  return last ? { fault: last.fault } : {};
+}
 
-export const readyTaskOf = (row: Row): ReadyTask => ({
-  groupKey: toHex(row.group_key as Buffer),
+export const readyTaskOf = (row: ReadyColumns): ReadyTask => ({
+  groupKey: toHex(row.group_key),
   inputBytes: row.input_bytes,
   ...commonFieldsOf(row),
   ...(row.is_dedicated && { isDedicated: true }),
   ...(row.failures !== null && { failures: row.failures }),
 });
 
-function commonFieldsOf(row: Row): Omit<ReadyTask, 'groupKey' | 'inputBytes'> {
+function commonFieldsOf(row: CommonColumns): Omit<ReadyTask, 'groupKey' | 'inputBytes'> {
   return {
-    id: row.id as string,
-    owner: row.owner as string,
-    circuitId: row.circuit_id as string,
-    circuitDigest: toHex(row.circuit_digest as Buffer),
+    id: row.id,
+    owner: row.owner,
+    circuitId: row.circuit_id,
+    circuitDigest: toHex(row.circuit_digest),
     payload: row.payload,
-    priority: row.priority as number,
-    attempt: row.attempt as number,
-    requestId: row.request_id as string,
-    createdAt: row.created_at as Date,
-    ...(row.batch_id === null
-      ? {}
-      : { batchItem: { batchId: row.batch_id as string, position: row.position as number } }),
+    priority: row.priority,
+    attempt: row.attempt,
+    requestId: row.request_id,
+    createdAt: row.created_at,
+    ...(row.batch_id !== null && { batchItem: { batchId: row.batch_id, position: row.position as number } }),
   };
 }
 
-export function taskRowOf(row: Row): TaskRow {
+export function taskRowOf(row: TaskColumns): TaskRow {
   return {
-    proof: optional(row.proof, bytes),
-    publicSignals: optional(row.public_signals, bytes),
+    proof: plainBytes(row.proof),
+    publicSignals: plainBytes(row.public_signals),
     ...taskSummaryOf(row),
     ...(row.link && { link: row.link }),
   };
 }
 
-export function taskSummaryOf(row: Row): TaskSummary {
-  const wait = waitOf(row);
+export function taskSummaryOf(row: SummaryColumns): TaskSummary {
   return {
-    status: row.status as TaskStatus,
+    status: row.status,
     ...commonFieldsOf(row),
     ...(row.trees && { trees: row.trees }),
     ...(row.metadata && { metadata: row.metadata }),
-    workerId: optional(row.worker_id, String),
-    errorCode: optional(row.error_code, String),
-    errorMessage: optional(row.error_message, String),
+    workerId: row.worker_id ?? undefined,
+    errorCode: row.error_code ?? undefined,
+    errorMessage: row.error_message ?? undefined,
     ...(row.status === 'failed' && lastFaultOf(row)),
-    ...(wait && { waitingReason: wait.reason }),
-    startedAt: optional(row.started_at, (value) => value as Date),
-    completedAt: optional(row.completed_at, (value) => value as Date),
-    cancelRequestedAt: optional(row.cancel_requested_at, (value) => value as Date),
-    cancelRequestedBy: optional(row.cancel_requested_by, String),
-    resubmittedFrom: optional(row.resubmitted_from, String),
-    ...(row.resubmitted_as && { resubmittedAs: row.resubmitted_as }),
+    startedAt: row.started_at ?? undefined,
+    completedAt: row.completed_at ?? undefined,
+    cancelRequestedAt: row.cancel_requested_at ?? undefined,
+    cancelRequestedBy: row.cancel_requested_by ?? undefined,
+    resubmittedFrom: row.resubmitted_from ?? undefined,
   };
 }
+
+/** Adds the successors in `row`, if there are any, to `task`. */
+export const withSuccessors = <T extends TaskSummary>(task: T, row: SuccessorsColumn): T =>
+  Object.assign(task, row.resubmitted_as && { resubmittedAs: row.resubmitted_as });

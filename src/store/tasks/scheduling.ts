@@ -11,15 +11,23 @@ import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts'
 import { type FailureHistory, failureRuleOf } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
-import { bytesArray, plainArray, textArray, timeArray } from '../arrays.ts';
-import { SUSPECT_FILES_OF_TASKS } from '../circuits/blobs/damage.ts';
+import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
+import { suspectFilesOfTasks } from '../circuits/blobs/damage.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import { databaseTime } from '../clock.ts';
-import type { Database, Row } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
+import { param, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
-import { READY_COLUMNS, type ReadyTask, readyTaskOf, type TaskEvent, type TaskStatus } from './rows.ts';
+import {
+  READY_COLUMNS,
+  type ReadyColumns,
+  type ReadyTask,
+  readyTaskOf,
+  type TaskEvent,
+  type TaskStatus,
+} from './rows.ts';
 import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A position in a priority level: the ready tasks of one owner and priority, ordered by `created_at` and then `id`. */
@@ -149,27 +157,38 @@ const PAGE_ROWS_MAX = 10_000;
  * `is_dedicated` depends on the priority level instead of the row, so that PostgreSQL reads `owners` once for each level.
  * Hundreds of IDs can be excluded, and PostgreSQL 14 hashes them only in a subquery.
  */
-const READY = `
-SELECT ready.* FROM unnest($3::smallint[], $4::timestamptz[], $5::uuid[], $8::text[]) AS level (priority, created_at, id, owner)
+function ready(after: readonly ReadyKey[], limit: number, filter: ReadyFilter) {
+  const { nowMs = Date.now(), except = [], exceptCircuits = [], exceptUnconfirmed = false } = filter;
+  const now = param(new Date(nowMs));
+  const levels = unnest('level', {
+    priority: sql`${plainArray(after.map(({ priority }) => priority))}::smallint[]`,
+    created_at: sql`${after.map(({ createdAt }) => createdAt)}::timestamptz[]`,
+    id: sql`${plainArray(after.map(({ id }) => id))}::uuid[]`,
+    owner: sql`${after.map(({ owner }) => owner)}::text[]`,
+  });
+  return sql<ReadyColumns>`
+SELECT ready.* FROM ${levels}
 CROSS JOIN LATERAL (
-  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers('level.owner')} AS is_dedicated FROM tasks
-  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest($6::uuid[]))
-    AND circuit_digest <> ALL($7::bytea[])
-    AND (not_before IS NULL OR not_before <= $2 OR not_before > $2 + interval '2 minutes')
-    AND ($9::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
+  SELECT ${READY_COLUMNS}, ${hasDedicatedWorkers(sql`level.owner`)} AS is_dedicated FROM tasks
+  WHERE status = 'pending' AND cancel_requested_at IS NULL AND id NOT IN (SELECT unnest(${plainArray(except)}::uuid[]))
+    AND circuit_digest <> ALL(${bytesArray(exceptCircuits.map(fromHex))}::bytea[])
+    AND (not_before IS NULL OR not_before <= ${now} OR not_before > ${now} + interval '2 minutes')
+    AND (${exceptUnconfirmed}::boolean AND ${HAS_REPORTED_FAULT}) IS NOT TRUE
     AND tasks.owner COLLATE "C" = ANY(ARRAY[level.owner]) AND tasks.priority = level.priority
     AND (tasks.created_at, tasks.id) > (level.created_at, level.id)
-  ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT $1
+  ORDER BY tasks.owner COLLATE "C", tasks.created_at, tasks.id LIMIT ${limit}
 ) AS ready`;
+}
 
 /** Returns the owners of pending tasks, and then the owners that have a weight. */
-const READY_OWNERS = `
+const READY_OWNERS = sql<{ owner: string; weight: number | null }>`
 SELECT owner, NULL::int AS weight FROM task_counts GROUP BY owner HAVING sum(pending) > 0
 UNION ALL SELECT owner, weight FROM owners WHERE weight <> 1`;
 
-const PENDING_AGE_MS_MAX = 5_000;
+const PENDING_AGE_MS_MAX = raw(5_000);
+type PendingColumns = { owner: string; circuit_digest: Buffer; is_dedicated: boolean; tasks: string; age_ms: string };
 /** Reads the counts, and takes the ages from the newest pending tasks. A count that those do not reach has older tasks. */
-const COUNT_PENDING = `
+const COUNT_PENDING = sql<PendingColumns>`
 SELECT owner, circuit_digest, counts.tasks, owner IN (SELECT owner FROM owners WHERE dedicated_workers) AS is_dedicated,
   CASE WHEN recent.tasks = counts.tasks THEN extract(epoch FROM now() - oldest) * 1000 ELSE ${PENDING_AGE_MS_MAX} END AS age_ms
 FROM (SELECT owner, circuit_digest, sum(pending) AS tasks FROM task_counts GROUP BY 1, 2 HAVING sum(pending) > 0) AS counts
@@ -181,8 +200,10 @@ LEFT JOIN (
   GROUP BY 1, 2) AS recent USING (owner, circuit_digest)`;
 
 /** The predicate of `tasks_cancel_requested_idx`. */
-const IS_CANCELLING = "cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')";
-const CANCEL_REQUESTS = `
+const IS_CANCELLING = sql`cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')`;
+type LeasedColumns = { id: string; attempt: number; request_id: string };
+type CancelColumns = LeasedColumns & { owner: string; cancel_requested_by: string; cancel_request_id: string };
+const cancelRequests = (afterIds: Readonly<Record<string, string>>, limit: number) => sql<CancelColumns>`
 WITH RECURSIVE asking (name) AS (
   SELECT ''::text
   UNION ALL
@@ -192,30 +213,25 @@ WITH RECURSIVE asking (name) AS (
 SELECT requests.* FROM asking CROSS JOIN LATERAL (
   SELECT id, owner, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
   WHERE ${IS_CANCELLING} AND owner COLLATE "C" = ANY(ARRAY[name])
-    AND id > coalesce($1::jsonb ->> name, '00000000-0000-0000-0000-000000000000')::uuid
-  ORDER BY owner COLLATE "C", id LIMIT $2
+    AND id > coalesce(${JSON.stringify(afterIds)}::jsonb ->> name, '00000000-0000-0000-0000-000000000000')::uuid
+  ORDER BY owner COLLATE "C", id LIMIT ${limit}
 ) AS requests WHERE name <> ''`;
 
 /** The cluster ID of a restored database that the next leader of any cluster takes over. */
 export const NO_CLUSTER = 'none';
 
-const RELEASE = `
-WITH released AS (UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE NOT ${HAS_LEADER})
+const RELEASE = sql<{ has_leader: boolean }>`
+WITH released AS (UPDATE cluster SET cluster_id = ${NO_CLUSTER}, generation = generation + 1, cursor = 0 WHERE NOT ${HAS_LEADER})
 SELECT ${HAS_LEADER} AS has_leader`;
 
 /**
- * Transfers ownership of the database from cluster $2 to its successor, cluster $1. Incrementing the generation makes
- * the successor's writes count as newer than all earlier writes, even those with higher Raft log indices.
- */
-const ADOPT = `UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0 WHERE cluster_id = $2`;
-
-/**
- * Terminates all other connections with the given application name, database and login role. The statement runs as the
+ * Terminates all other projection connections of this database and login role. The statement runs as the
  * login role, because another role that the setting `role` selects would lack the privilege.
  */
-const TERMINATE_OTHER_CONNECTIONS = `
+const TERMINATE_OTHER_CONNECTIONS = sql`
 SELECT pg_terminate_backend(pid) FROM set_config('role', 'none', true), pg_stat_activity
-WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_database() AND usename = session_user`;
+WHERE application_name = ${PROJECTION_CONNECTION} AND pid <> pg_backend_pid()
+  AND datname = current_database() AND usename = session_user`;
 
 /**
  * Writes one batch of the projection. It is one statement, so that it is atomic and costs one round trip:
@@ -225,15 +241,17 @@ WHERE application_name = $1 AND pid <> pg_backend_pid() AND datname = current_da
  * - `statistics` and `counted` add the written outcomes to the statistics and to the owners' usage.
  * - `recorded` appends to the tasks' histories.
  */
-const PROJECT = `
+const project = (
+  from: ClusterRow,
+  cursor: number,
+  rows: readonly TaskProjection[],
+  events: readonly TaskEvent[],
+) => sql`
 WITH moved AS (
-  UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND cursor = $3 RETURNING generation
+  UPDATE cluster SET cursor = ${cursor}
+  WHERE cluster_id = ${from.clusterId} AND generation = ${from.generation} AND cursor = ${from.cursor} RETURNING generation
 ), decided AS (
-  SELECT * FROM unnest($5::uuid[], $6::bigint[], $7::text[], $8::int[], $9::text[], $10::bigint[],
-                       $11::timestamptz[], $12::timestamptz[], $13::timestamptz[], $14::bytea[], $15::bytea[],
-                       $16::text[], $17::text[], $18::text[], $28::bigint[])
-    AS row (id, fence_index, status, attempt, worker_id, lease_epoch, not_before, started_at, completed_at, proof,
-            public_signals, error_code, error_message, failures, proving_ms)
+  SELECT * FROM ${changesOf(rows)}
 ), written AS (
   UPDATE tasks SET
     status = decided.status, attempt = decided.attempt, worker_id = decided.worker_id,
@@ -248,7 +266,7 @@ WITH moved AS (
     AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
   RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
-), statistics AS (${countOutcomes('written')}
+), statistics AS (${countOutcomes(sql`written`)}
 ), counted AS (
   -- The fence admits each change only once, so a repeated write counts nothing.
   INSERT INTO owner_usage AS usage (owner, day, proofs, failed, cancelled, proving_ms)
@@ -262,9 +280,7 @@ WITH moved AS (
   INSERT INTO task_events (task_id, generation, log_index, kind, at, attempt, worker_id, code, message, request_id)
   SELECT events.task_id, moved.generation, events.log_index, events.kind, events.at, events.attempt, events.worker_id, events.code,
          events.message, events.request_id
-  FROM moved, unnest($19::uuid[], $20::bigint[], $21::text[], $22::timestamptz[], $23::int[], $24::text[],
-                     $25::text[], $26::text[], $27::text[])
-    AS events (task_id, log_index, kind, at, attempt, worker_id, code, message, request_id)
+  FROM moved, ${eventsOf(events)}
   -- A finished task can be deleted at any time, which would leave its new event behind. Lock such a task, or skip its event
   -- if the deletion has begun. Do not lock unfinished tasks: a locking read omits rows that this statement has updated.
   WHERE events.task_id IN (SELECT id FROM written)
@@ -344,21 +360,10 @@ export class PgSchedulingStore {
   async readyTasks(
     after: readonly ReadyKey[],
     limit: number,
-    { nowMs = Date.now(), except = [], exceptCircuits = [], exceptUnconfirmed = false }: ReadyFilter = {},
+    options: ReadyFilter = {},
   ): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
-    const now = new Date(nowMs);
-    const rows = await this.#queue.query('reading ready tasks', READY, [
-      limit,
-      now,
-      plainArray(after.map(({ priority }) => priority)),
-      after.map(({ createdAt }) => createdAt),
-      plainArray(after.map(({ id }) => id)),
-      plainArray(except),
-      bytesArray(exceptCircuits.map(fromHex)),
-      after.map(({ owner }) => owner),
-      exceptUnconfirmed,
-    ]);
+    const rows = await this.#queue.query('reading ready tasks', ready(after, limit, options));
     // The rows of each priority arrive in queue order, which the stable sort preserves.
     return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
   }
@@ -382,17 +387,12 @@ export class PgSchedulingStore {
    */
   async leasedTasks(afterId: string | undefined, limit: number): Promise<readonly LeasedTask[]> {
     checkLimit(limit);
-    const rows = await this.#database.query(
-      'reading leased tasks',
-      `SELECT id, attempt, request_id FROM tasks
-       WHERE status IN ('assigned', 'in_progress') AND ($1::uuid IS NULL OR id > $1) ORDER BY id LIMIT $2`,
-      [afterId ?? null, limit],
-    );
-    return rows.map((row) => ({
-      id: row.id as string,
-      attempt: row.attempt as number,
-      requestId: row.request_id as string,
-    }));
+    const after = param(afterId);
+    const leased = sql<LeasedColumns>`
+      SELECT id, attempt, request_id FROM tasks
+      WHERE status IN ('assigned', 'in_progress') AND (${after}::uuid IS NULL OR id > ${after}) ORDER BY id LIMIT ${limit}`;
+    const rows = await this.#database.query('reading leased tasks', leased);
+    return rows.map((row) => ({ id: row.id, attempt: row.attempt, requestId: row.request_id }));
   }
 
   /**
@@ -410,17 +410,14 @@ export class PgSchedulingStore {
    */
   async cancelRequests(afterIds: Readonly<Record<string, string>>, limit: number): Promise<readonly CancelRequest[]> {
     checkLimit(limit);
-    const rows = await this.#database.query('reading cancellation requests', CANCEL_REQUESTS, [
-      JSON.stringify(afterIds),
-      limit,
-    ]);
+    const rows = await this.#database.query('reading cancellation requests', cancelRequests(afterIds, limit));
     return rows.map((row) => ({
-      taskId: row.id as string,
-      owner: row.owner as string,
-      requestId: row.request_id as string,
-      attempt: row.attempt as number,
-      by: row.cancel_requested_by as string,
-      cancelRequestId: row.cancel_request_id as string,
+      taskId: row.id,
+      owner: row.owner,
+      requestId: row.request_id,
+      attempt: row.attempt,
+      by: row.cancel_requested_by,
+      cancelRequestId: row.cancel_request_id,
     }));
   }
 
@@ -428,9 +425,6 @@ export class PgSchedulingStore {
    * Calls `listener` with the owners of newly inserted tasks. Several inserts may result in one call. Each time the
    * notification connection is established, the owners are undefined, because notifications may have been lost. Returns
    * a function that unsubscribes.
-   *
-   * `Leader.start` in src/coordinator/leader.ts subscribes, and passes each owner to
-   * `Scheduler.inserted` in src/coordinator/scheduler/scheduler.ts.
    */
   onInserted(listener: (owners: ReadonlySet<string> | undefined) => void): () => void {
     return this.#on(INSERTED_CHANNEL, listener);
@@ -483,14 +477,12 @@ export class PgSchedulingStore {
     }
     // Terminate the previous leader's connection. Do this after the ownership check, to avoid disconnecting another
     // cluster's leader, and before any write that could wait for that connection's locks.
-    await this.#projection.query("terminating the previous leader's connection", TERMINATE_OTHER_CONNECTIONS, [
-      PROJECTION_CONNECTION,
-    ]);
+    await this.#projection.query("terminating the previous leader's connection", TERMINATE_OTHER_CONNECTIONS);
     if (found.clusterId !== clusterId) {
-      await this.#projection.query('adopting the database of the predecessor cluster', ADOPT, [
-        clusterId,
-        found.clusterId,
-      ]);
+      // The new generation makes this cluster's writes count as newer than earlier ones with higher Raft log indices.
+      const adopt = sql`UPDATE cluster SET cluster_id = ${clusterId}, generation = generation + 1, cursor = 0
+        WHERE cluster_id = ${found.clusterId}`;
+      await this.#projection.query('adopting the database of the predecessor cluster', adopt);
     }
     const claimed = await this.#cluster();
     if (claimed?.clusterId !== clusterId) throw foreignCluster(claimed, clusterId);
@@ -536,18 +528,10 @@ export class PgSchedulingStore {
       );
     const withoutFiles = events.filter(({ code }) => failureRuleOf(code ?? '').checksFiles).map(({ taskId }) => taskId);
     if (withoutFiles.length > 0)
-      await this.#projection.query('reporting damaged files', SUSPECT_FILES_OF_TASKS, [withoutFiles]);
-    const newest = newestPerTask(rows);
-    const values = [
-      cluster.clusterId,
-      cluster.generation,
-      expectedCursor,
-      cursor,
-      ...columnsOf(newest),
-      ...eventColumnsOf(events),
-      plainArray(newest.map((row) => row.provingMs ?? 0)),
-    ];
-    const moved = await this.#projection.query('writing task changes', PROJECT, values, 'project');
+      await this.#projection.query('reporting damaged files', suspectFilesOfTasks(withoutFiles));
+    const from = { clusterId: cluster.clusterId, generation: cluster.generation, cursor: expectedCursor };
+    const write = project(from, cursor, newestPerTask(rows), events);
+    const moved = await this.#projection.query('writing task changes', write, 'project');
     if (moved.length > 0) return true;
     const found = await this.#cluster();
     if (found?.clusterId !== cluster.clusterId || found.generation !== cluster.generation) {
@@ -573,8 +557,7 @@ export class PgSchedulingStore {
   async publishCapacity(clusterId: string, capacity: Readonly<Record<string, number>>): Promise<void> {
     await this.#projection.query(
       'storing the capacity of the workers',
-      'UPDATE cluster SET capacity = $2 WHERE cluster_id = $1',
-      [clusterId, JSON.stringify(capacity)],
+      sql`UPDATE cluster SET capacity = ${JSON.stringify(capacity)} WHERE cluster_id = ${clusterId}`,
     );
   }
 
@@ -582,9 +565,9 @@ export class PgSchedulingStore {
   async countPending(): Promise<readonly PendingCount[]> {
     const rows = await this.#database.query('counting pending tasks', COUNT_PENDING);
     return rows.map((row) => ({
-      owner: row.owner as string,
-      circuitDigest: toHex(row.circuit_digest as Buffer),
-      isDedicated: row.is_dedicated as boolean,
+      owner: row.owner,
+      circuitDigest: toHex(row.circuit_digest),
+      isDedicated: row.is_dedicated,
       tasks: Number(row.tasks),
       ageMs: Number(row.age_ms),
     }));
@@ -592,7 +575,7 @@ export class PgSchedulingStore {
 
   /** Lets the next cluster that connects claim the database. Rejects with `already_running` while a leader uses it. */
   async releaseCluster(): Promise<void> {
-    const [row] = await this.#database.query('releasing the database', RELEASE, [NO_CLUSTER]);
+    const [row] = await this.#database.query('releasing the database', RELEASE);
     if (!row?.has_leader) return;
     throw new ZkraftError('already_running', 'a leader is using the database, so its cluster is not lost', {
       remedy: 'stop all coordinators, wait 10 s and try again',
@@ -606,8 +589,7 @@ export class PgSchedulingStore {
   async #insertCluster(clusterId: string): Promise<ClusterRow | undefined> {
     await this.#projection.query(
       'claiming the database',
-      'INSERT INTO cluster (cluster_id) VALUES ($1) ON CONFLICT (singleton) DO NOTHING',
-      [clusterId],
+      sql`INSERT INTO cluster (cluster_id) VALUES (${clusterId}) ON CONFLICT (singleton) DO NOTHING`,
     );
     return await this.#cluster();
   }
@@ -615,9 +597,13 @@ export class PgSchedulingStore {
   async #cluster(): Promise<ClusterRow | undefined> {
     const [row] = await this.#database.query(
       'reading the cluster ID',
-      'SELECT cluster_id, generation, cursor FROM cluster',
+      sql<{
+        cluster_id: string;
+        generation: string;
+        cursor: string;
+      }>`SELECT cluster_id, generation, cursor FROM cluster`,
     );
-    return row && clusterRowOf(row);
+    return row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) };
   }
 }
 
@@ -627,10 +613,6 @@ export type SchedulingStore = Omit<PgSchedulingStore, 'releaseCluster'>;
 function checkLimit(limit: number): void {
   if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;
   throw new ZkraftError('internal', `the row limit is ${limit}; it must be 1 to ${PAGE_ROWS_MAX}`);
-}
-
-function clusterRowOf(row: Row): ClusterRow {
-  return { clusterId: row.cluster_id as string, generation: Number(row.generation), cursor: Number(row.cursor) };
 }
 
 function foreignCluster(found: ClusterRow | undefined, clusterId: string, generation?: number): ZkraftError {
@@ -652,35 +634,34 @@ function newestPerTask(rows: readonly TaskProjection[]): readonly TaskProjection
   return [...newest.values()];
 }
 
-function columnsOf(rows: readonly TaskProjection[]): unknown[] {
-  return [
-    plainArray(rows.map((row) => row.taskId)),
-    plainArray(rows.map((row) => row.fenceIndex)),
-    plainArray(rows.map((row) => row.status)),
-    plainArray(rows.map((row) => row.attempt)),
-    textArray(rows.map((row) => row.workerId)),
-    plainArray(rows.map((row) => row.leaseEpoch)),
-    timeArray(rows.map((row) => row.notBeforeMs)),
-    timeArray(rows.map((row) => row.startedAtMs)),
-    timeArray(rows.map((row) => row.completedAtMs)),
-    bytesArray(rows.map((row) => row.proof)),
-    bytesArray(rows.map((row) => row.publicSignals)),
-    textArray(rows.map((row) => row.errorCode)),
-    textArray(rows.map((row) => row.errorMessage)),
-    textArray(rows.map(({ failures }) => (failures === undefined ? null : JSON.stringify(failures)))),
-  ];
-}
+const changesOf = (rows: readonly TaskProjection[]): Sql =>
+  unnest('row', {
+    id: sql`${plainArray(rows.map((row) => row.taskId))}::uuid[]`,
+    fence_index: sql`${plainArray(rows.map((row) => row.fenceIndex))}::bigint[]`,
+    status: sql`${plainArray(rows.map((row) => row.status))}::text[]`,
+    attempt: sql`${plainArray(rows.map((row) => row.attempt))}::int[]`,
+    worker_id: sql`${textArray(rows.map((row) => row.workerId))}::text[]`,
+    lease_epoch: sql`${plainArray(rows.map((row) => row.leaseEpoch))}::bigint[]`,
+    not_before: sql`${timeArray(rows.map((row) => row.notBeforeMs))}::timestamptz[]`,
+    started_at: sql`${timeArray(rows.map((row) => row.startedAtMs))}::timestamptz[]`,
+    completed_at: sql`${timeArray(rows.map((row) => row.completedAtMs))}::timestamptz[]`,
+    proof: sql`${bytesArray(rows.map((row) => row.proof))}::bytea[]`,
+    public_signals: sql`${bytesArray(rows.map((row) => row.publicSignals))}::bytea[]`,
+    error_code: sql`${textArray(rows.map((row) => row.errorCode))}::text[]`,
+    error_message: sql`${textArray(rows.map((row) => row.errorMessage))}::text[]`,
+    failures: sql`${textArray(rows.map(({ failures }) => failures && JSON.stringify(failures)))}::text[]`,
+    proving_ms: sql`${plainArray(rows.map((row) => row.provingMs ?? 0))}::bigint[]`,
+  });
 
-function eventColumnsOf(events: readonly TaskEvent[]): unknown[] {
-  return [
-    plainArray(events.map((event) => event.taskId)),
-    plainArray(events.map((event) => event.logIndex)),
-    plainArray(events.map((event) => event.kind)),
-    timeArray(events.map((event) => event.atMs)),
-    plainArray(events.map((event) => event.attempt)),
-    textArray(events.map((event) => event.workerId)),
-    textArray(events.map((event) => event.code)),
-    textArray(events.map((event) => event.message)),
-    textArray(events.map((event) => event.requestId)),
-  ];
-}
+const eventsOf = (events: readonly TaskEvent[]): Sql =>
+  unnest('events', {
+    task_id: sql`${plainArray(events.map((event) => event.taskId))}::uuid[]`,
+    log_index: sql`${plainArray(events.map((event) => event.logIndex))}::bigint[]`,
+    kind: sql`${plainArray(events.map((event) => event.kind))}::text[]`,
+    at: sql`${timeArray(events.map((event) => event.atMs))}::timestamptz[]`,
+    attempt: sql`${plainArray(events.map((event) => event.attempt))}::int[]`,
+    worker_id: sql`${textArray(events.map((event) => event.workerId))}::text[]`,
+    code: sql`${textArray(events.map((event) => event.code))}::text[]`,
+    message: sql`${textArray(events.map((event) => event.message))}::text[]`,
+    request_id: sql`${textArray(events.map((event) => event.requestId))}::text[]`,
+  });

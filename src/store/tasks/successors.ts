@@ -6,14 +6,16 @@
  */
 import { randomUUID } from 'node:crypto';
 import { toHex, ZkraftError } from '../../common/index.ts';
+import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
-import type { Database, Row, Run } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
-import { type ControlRequest, cancellationPending, concurrentChangeError, TRIES_MAX } from './control.ts';
-import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN } from './inputs.ts';
+import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
+import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
 import { LAST_ID } from './metadata.ts';
-import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskRow, taskRowOf } from './rows.ts';
+import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
 
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */
@@ -72,10 +74,10 @@ interface InsertOptions extends Pick<ControlRequest, 'by' | 'requestId'>, Pick<R
 const STEP_ROWS_MAX = 500;
 const STEP_BYTES_MAX = 4 * 2 ** 20;
 
-/** The ID of the last task in the line of successors that starts with the task $1. */
-const LATEST_ID = `(
+/** The ID of the last task in the line of successors that starts with the task `id`. */
+const latestId = (id: string): Sql => sql`(
 WITH RECURSIVE line AS (
-  SELECT id, 0 AS depth FROM tasks WHERE id = $1
+  SELECT id, 0 AS depth FROM tasks WHERE id = ${id}
   UNION ALL
   SELECT newest.id, depth + 1 FROM line, LATERAL (
     SELECT id FROM (SELECT id, created_at FROM tasks WHERE resubmitted_from = line.id OFFSET 0) AS successor
@@ -83,64 +85,85 @@ WITH RECURSIVE line AS (
 )
 SELECT id FROM line ORDER BY depth DESC LIMIT 1)`;
 
-const FIND_LATEST = `SELECT ${TASK_COLUMNS}, storage_bytes FROM tasks
-WHERE id = ${LATEST_ID} AND ($2::text IS NULL OR owner = $2)`;
+const findLatest = (id: string, owner?: string) => sql<TaskColumns & { storage_bytes: number }>`
+SELECT ${TASK_COLUMNS}, storage_bytes FROM tasks WHERE id = ${latestId(id)} AND ${isOwnedBy(owner)}`;
 
-const FIND_DUPLICATE = `
+const findDuplicate = (id: Sql) => sql<TaskColumns>`
 SELECT ${TASK_COLUMNS} FROM tasks
 WHERE status NOT IN ('failed', 'cancelled') AND (
-  resubmitted_from = $1
-  OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = $1 AND NOT fresh)))
+  resubmitted_from = ${id}
+  OR (NOT fresh AND (owner, content_hash) = (SELECT owner, content_hash FROM tasks WHERE id = ${id} AND NOT fresh)))
 ORDER BY created_at LIMIT 1`;
 
 /** One statement must be able to delete a batch with all its successors, or retention would stop for every owner. */
-const IS_BATCH_FULL = `
-SELECT (SELECT count(*) FROM tasks WHERE batch_id = $1) >= 2 * size + 10 AS is_full FROM batches WHERE id = $1`;
+const isBatchFull = (id: Sql) => sql<{ is_full: boolean }>`
+SELECT (SELECT count(*) FROM tasks WHERE batch_id = ${id}) >= 2 * size + 10 AS is_full FROM batches WHERE id = ${id}`;
 
-/** Reads the tasks $1 in the given order. OFFSET 0 makes the planner use the primary key. */
-const readEach = (columns: string): string => `
-SELECT found.* FROM unnest($1::uuid[]) WITH ORDINALITY AS given (id, number),
+/** Reads the tasks `ids` in the given order. OFFSET 0 makes the planner use the primary key. */
+const readEach = <Row extends object>(ids: readonly string[], columns: Sql<Row>) => sql<Row>`
+SELECT found.* FROM unnest(${ids}::uuid[]) WITH ORDINALITY AS given (id, number),
   LATERAL (SELECT ${columns} FROM tasks WHERE id = given.id OFFSET 0) AS found
 ORDER BY number`;
 
-const READ_INPUTS = readEach(`id, payload, ${INPUT_COLUMN}`);
-const READ_CANDIDATES = readEach(`id, owner, batch_id, circuit_digest, input_bytes, ${IS_REPLACED} AS is_replaced,
-  (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`);
+const INPUT_COLUMNS = sql<InputColumns & Pick<TaskColumns, 'payload'>>`id, payload, ${INPUT_COLUMN}`;
+const CANDIDATE_COLUMNS = sql<CandidateColumns>`id, owner, batch_id, circuit_digest, input_bytes,
+  ${IS_REPLACED} AS is_replaced, (SELECT ciphertext IS NOT NULL FROM task_inputs WHERE task_id = tasks.id) AS has_input`;
+interface CandidateColumns extends Pick<TaskColumns, 'id' | 'owner' | 'batch_id' | 'circuit_digest'> {
+  input_bytes: number;
+  is_replaced: boolean;
+  has_input: boolean | null;
+}
 
-const FIND_BATCH = `
+const findBatch = (id: Sql) => sql<{ owner: string; is_cancelling: boolean; ids: string[] }>`
 SELECT owner, status, status = 'open' AND cancel_requested_at IS NOT NULL AS is_cancelling, ARRAY(
-  SELECT id FROM (SELECT id, status, created_at FROM tasks WHERE batch_id = $1 OFFSET 0) AS items
+  SELECT id FROM (SELECT id, status, created_at FROM tasks WHERE batch_id = ${id} OFFSET 0) AS items
   WHERE items.status IN ('failed', 'cancelled') ORDER BY items.created_at, items.id) AS ids
-FROM batches WHERE id = $1`;
+FROM batches WHERE id = ${id}`;
+
+type ScanPosition = { id: string; created_at: Date | '-infinity' };
+type ScanColumns = ScanPosition & { is_selected: boolean | null };
+type ScanFilter = { failedSince: Date; createdUntil: Date; owner: string | undefined };
 
 /**
- * Reads the failed tasks after ($1, $2) that were created until $3, as one range of one index (see lists.ts). The filter
- * is a column instead of a WHERE clause, so that each statement reads a bounded number of rows.
+ * Reads the failed tasks that follow `after`, as one range of one index (see lists.ts). The filter is a column instead of
+ * a WHERE clause, so that each statement reads a bounded number of rows.
  */
-const SCAN_FAILED = `
-SELECT id, created_at, completed_at >= $4 AND owner = coalesce($5, owner)
+const scanFailed = (after: ScanPosition, filter: ScanFilter) => sql<ScanColumns>`
+SELECT id, created_at, completed_at >= ${filter.failedSince} AND owner = coalesce(${filter.owner}, owner)
   AND failures #>> '{recent,-1,fault}' IS DISTINCT FROM 'input' AND cancel_requested_at IS NULL
   AND (SELECT cancel_requested_at FROM batches WHERE id = tasks.batch_id) IS NULL AS is_selected
 FROM (
   SELECT * FROM tasks
-  WHERE (status COLLATE "C", created_at, id) > ('failed', $1::timestamptz, $2::uuid) AND status COLLATE "C" <= 'failed'
-  ORDER BY status COLLATE "C", created_at, id LIMIT (SELECT ${STEP_ROWS_MAX})) AS tasks
-WHERE created_at <= $3 ORDER BY created_at, id`;
+  WHERE (status COLLATE "C", created_at, id) > ('failed', ${after.created_at}::timestamptz, ${after.id}::uuid)
+    AND status COLLATE "C" <= 'failed'
+  ORDER BY status COLLATE "C", created_at, id LIMIT (SELECT ${raw(STEP_ROWS_MAX)})) AS tasks
+WHERE created_at <= ${filter.createdUntil} ORDER BY created_at, id`;
 
 /** The originals must be single tasks, or items of one batch. Locking several batches could deadlock with the leader. */
-const INSERT = `
+function insertion(successors: readonly Successor[], options: InsertOptions) {
+  const { by, keyId, fresh = false } = options;
+  const requestId = param(options.requestId);
+  const skipsCancelledBatch = param(options.skipsCancelledBatch ?? false);
+  const given = unnest('given', {
+    original_id: sql`${successors.map(({ originalId }) => originalId)}::uuid[]`,
+    new_id: sql`${successors.map(({ id }) => id)}::uuid[]`,
+    ciphertext: sql`${successors.map(({ ciphertext }) => ciphertext)}::bytea[]`,
+    remainder: sql`${successors.map(({ remainder }) => remainder)}::bytea[]`,
+  });
+  return sql<{ resubmitted_from: string }>`
 WITH given AS (
-  SELECT * FROM unnest($1::uuid[], $2::uuid[], $3::bytea[], $4::bytea[]) AS given (original_id, new_id, ciphertext, remainder)
+  SELECT * FROM ${given}
 ), created AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
                      priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata)
-  SELECT new_id, owner, content_hash, fresh OR $8, circuit_id, circuit_digest, payload, group_key, trees,
-         priority, $6, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata
+  SELECT new_id, owner, content_hash, fresh OR ${fresh}, circuit_id, circuit_digest, payload, group_key, trees,
+         priority, ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
     -- Wait for a concurrent deletion of the batch, which would otherwise cause a foreign key violation.
     AND (batch_id IS NULL OR (
-      SELECT NOT $9 OR batches.cancel_requested_at IS NULL FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))
+      SELECT NOT ${skipsCancelledBatch} OR batches.cancel_requested_at IS NULL
+      FROM batches WHERE batches.id = tasks.batch_id FOR KEY SHARE))
   -- Concurrent statements wait for each other's rows, so all use the same order.
   ORDER BY id
   ON CONFLICT DO NOTHING
@@ -152,18 +175,20 @@ WITH given AS (
 ), reopened AS (
   -- An identical batch may have been submitted since this one failed, so set fresh to exempt it from deduplication.
   UPDATE batches SET failed = failed - failures, cancelled = cancelled - (items - failures),
-    fresh = fresh OR status <> 'open', ended_at = NULL, cancel_requested_at = CASE WHEN $9 THEN cancel_requested_at END
+    fresh = fresh OR status <> 'open', ended_at = NULL,
+    cancel_requested_at = CASE WHEN ${skipsCancelledBatch} THEN cancel_requested_at END
   FROM replaced WHERE id = batch_id
 ), inputs AS (
   INSERT INTO task_inputs (task_id, owner, ciphertext, remainder)
   SELECT id, owner, ciphertext, remainder FROM created JOIN given ON id = new_id
 ), audited AS (
   INSERT INTO audit (actor, action, target, request_id, detail)
-  SELECT $5, 'task.submit', id::text, $6,
-         jsonb_strip_nulls(jsonb_build_object('circuit_id', circuit_id, 'resubmitted_from', resubmitted_from, 'key_id', $7::text))
+  SELECT ${by}, 'task.submit', id::text, ${requestId}, jsonb_strip_nulls(
+    jsonb_build_object('circuit_id', circuit_id, 'resubmitted_from', resubmitted_from, 'key_id', ${keyId}::text))
   FROM created
 )
 SELECT resubmitted_from FROM created`;
+}
 
 export class TaskSuccessors {
   readonly #database: Database;
@@ -178,7 +203,7 @@ export class TaskSuccessors {
 
   /** Returns the last task in the line of successors of the task `id`, which can be that task itself. */
   async latest(id: string): Promise<TaskRow | undefined> {
-    const [row] = isUuid(id) ? await this.#run(FIND_LATEST, [id, null]) : [];
+    const [row] = isUuid(id) ? await this.#run(findLatest(id)) : [];
     return row && taskRowOf(row);
   }
 
@@ -191,10 +216,10 @@ export class TaskSuccessors {
   ): Promise<ResubmitOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
-      const [row] = await this.#run(FIND_LATEST, [id, owner]);
+      const [row] = await this.#run(findLatest(id, owner));
       if (!row) return undefined;
       const latest = taskRowOf(row);
-      const [existing] = isUnsuccessful(latest) ? await this.#run(FIND_DUPLICATE, [latest.id]) : [row];
+      const [existing] = isUnsuccessful(latest) ? await this.#run(findDuplicate(param(latest.id))) : [row];
       if (existing) {
         const task = taskRowOf(existing);
         if (task.id === id.toLowerCase()) return { task, outcome: 'rejected' };
@@ -202,7 +227,8 @@ export class TaskSuccessors {
         await this.#database.awaitStandby();
         return { task, outcome: 'duplicate' };
       }
-      if (row.batch_id && (await this.#run(IS_BATCH_FULL, [row.batch_id]))[0]?.is_full) {
+      const [batch] = row.batch_id ? await this.#run(isBatchFull(param(row.batch_id))) : [];
+      if (batch?.is_full) {
         const message = 'the items of this batch have already been repeated as often as it has items, plus 10 times';
         throw new ZkraftError('invalid_request', message, { field: 'id', remedy: 'submit the original request again' });
       }
@@ -239,7 +265,7 @@ export class TaskSuccessors {
   }
 
   async *#requeueBatch(id: string, options: RequeueOptions): AsyncGenerator<RequeueOutcome[]> {
-    const [batch] = await this.#run(FIND_BATCH, [id]);
+    const [batch] = await this.#run(findBatch(param(id)));
     if (batch === undefined) return;
     const { owner, ids } = batch;
     if (batch.is_cancelling) {
@@ -259,10 +285,11 @@ export class TaskSuccessors {
     options: RequeueOptions,
   ): AsyncGenerator<RequeueOutcome[]> {
     // Later tasks are excluded, or the scan would never end on a network that fails the successors too.
-    const [{ now }] = (await this.#run('SELECT now()::timestamptz(3)')) as [Row];
-    let after: Row | undefined = { created_at: '-infinity', id: LAST_ID };
+    const [clock] = await this.#run(sql<{ now: Date }>`SELECT now()::timestamptz(3)`);
+    const filter = { failedSince: since, createdUntil: clock?.now as Date, owner };
+    let after: ScanPosition | undefined = { created_at: '-infinity', id: LAST_ID };
     while (after) {
-      const rows: readonly Row[] = await this.#run(SCAN_FAILED, [after.created_at, after.id, now, since, owner]);
+      const rows: ScanColumns[] = await this.#run(scanFailed(after, filter));
       const ids = rows.filter((row) => row.is_selected).map(({ id }) => id);
       yield* this.#requeuePage(ids, { skipsCancelledBatch: true, ...options });
       after = rows[STEP_ROWS_MAX - 1];
@@ -273,11 +300,11 @@ export class TaskSuccessors {
     ids: readonly string[],
     options: RequeueOptions & InsertOptions,
   ): AsyncGenerator<RequeueOutcome[]> {
-    const rows = ids.length === 0 ? [] : await this.#run(READ_CANDIDATES, [ids]);
+    const rows = ids.length === 0 ? [] : await this.#run(readEach(ids, CANDIDATE_COLUMNS));
     const circuitErrors = new Map<string, ZkraftError | undefined>();
     const erased = inputErased();
     const decided: RequeueOutcome[] = [];
-    const eligible: Row[] = [];
+    const eligible: CandidateColumns[] = [];
     for (const row of rows) {
       const digest = toHex(row.circuit_digest);
       if (!circuitErrors.has(digest)) circuitErrors.set(digest, await readinessError(this.#run, digest));
@@ -300,7 +327,7 @@ export class TaskSuccessors {
 
   /** Encrypts each task's input for a new ID, because a ciphertext is valid for only one task. */
   async #copyInputs(ids: readonly string[]): Promise<{ successors: Successor[]; errors: Map<string, ZkraftError> }> {
-    const rows = new Map((await this.#run(READ_INPUTS, [ids])).map((row) => [row.id, row]));
+    const rows = new Map((await this.#run(readEach(ids, INPUT_COLUMNS))).map((row) => [row.id, row]));
     // Tasks with the same creation time are scheduled in the order of their IDs.
     const newIds = ids.map(() => randomUUID()).sort();
     const successors: Successor[] = [];
@@ -326,18 +353,14 @@ export class TaskSuccessors {
 
   /** Returns the IDs of the originals whose successors were inserted. */
   async #insert(successors: readonly Successor[], options: InsertOptions): Promise<Set<string>> {
-    const { by, requestId, keyId, fresh = false, skipsCancelledBatch = false } = options;
-    const columns = (['originalId', 'id', 'ciphertext', 'remainder'] as const).map((name) =>
-      successors.map((successor) => successor[name]),
-    );
-    const rows = await this.#run(INSERT, [...columns, by, requestId, keyId, fresh, skipsCancelledBatch]);
+    const rows = await this.#run(insertion(successors, options));
     return new Set(rows.map((row) => row.resubmitted_from));
   }
 }
 
-/** Splits tasks into steps that each fit in one `INSERT`, and keeps their order. */
-function* stepsOf(rows: readonly Row[]): Generator<Row[]> {
-  let step: Row[] = [];
+/** Splits tasks into steps that each fit in one `insertion`, and keeps their order. */
+function* stepsOf(rows: readonly CandidateColumns[]): Generator<CandidateColumns[]> {
+  let step: CandidateColumns[] = [];
   let bytes = 0;
   for (const row of rows) {
     if (step[0] && (step[0].batch_id !== row.batch_id || bytes + row.input_bytes > STEP_BYTES_MAX)) {

@@ -11,22 +11,24 @@ import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
 import { pruneHistory, pruneStep } from '../admin/prune.ts';
 import { cutoffTime } from '../clock.ts';
-import type { Database, Row, Run } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
+import { joinSql, param, type Run, type Sql, sql } from '../sql.ts';
 import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
   encryptInput,
   eraseInputs,
   groupKeyOf,
+  type InputColumns,
   keyedContentHash,
   keyedRequestHash,
   SMALL_INPUT_COLUMN,
   withInputs,
 } from './inputs.ts';
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
-import { addParameter, tasksOfPage } from './lists.ts';
+import { tasksOfPage } from './lists.ts';
 import { type ListPosition, type Metadata, type MetadataMatches, searchMetadata, type TaskList } from './metadata.ts';
 import {
   IS_CURRENT_ITEM,
@@ -34,18 +36,22 @@ import {
   isUuid,
   SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
+  type SuccessorsColumn,
+  type SummaryColumns,
   TASK_COLUMNS,
+  type TaskColumns,
   type TaskRow,
   type TaskStatus,
   type TaskSummary,
   TERMINAL,
   taskRowOf,
   taskSummaryOf,
+  withSuccessors,
 } from './rows.ts';
 import type { NewTask } from './submission-types.ts';
 import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
-import { PREPARATION_COLUMN, waitingColumn } from './waiting-reasons.ts';
+import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
 export interface TaskListQuery {
   readonly status?: TaskStatus;
@@ -78,25 +84,25 @@ const LIST_ROWS_MAX = 100;
  */
 const TRIES_MAX = 8;
 
-const READ = `SELECT ${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, ${waitingColumn("status = 'pending'")},
-  ${PREPARATION_COLUMN}
-FROM tasks WHERE id = ANY($1::uuid[])`;
+const READ_COLUMNS = sql`${TASK_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN},
+  ${waitingColumn(sql`status = 'pending'`)}, ${PREPARATION_COLUMN}`;
+type ReadColumns = TaskColumns & SuccessorsColumn & InputColumns & WaitColumns;
 /** Maximum rows per query of the `ReadBatcher`. A row with a proof and an input takes about 2 KB. */
 const READ_ROWS_MAX = 256;
-const OUTCOME_COLUMNS = 'id, owner, status, circuit_id, trees';
-const FIND_SAME = `SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
-WHERE owner = $1 AND content_hash = $2 AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
-const COUNT_PENDING = 'SELECT coalesce(sum(pending), 0)::int AS waiting FROM task_counts WHERE owner = $1';
+const OUTCOME_COLUMNS = sql`id, owner, status, circuit_id, trees`;
+type OutcomeColumns = Pick<SummaryColumns, 'id' | 'owner' | 'status' | 'circuit_id' | 'trees'>;
 
-const FIND = `SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = $1`;
+const findSame = (owner: string, contentHash: Buffer) => sql<OutcomeColumns & { is_cancelling: boolean }>`
+SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
+WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
 
 /** Task operations for the gateway. Methods can reject with `database_unavailable` or `overloaded`. */
 export class TaskStore {
   readonly #database: Database;
   readonly #keyring: Keyring;
   readonly #batcher: InsertBatcher;
-  readonly #reads: ReadBatcher<Row>;
+  readonly #reads: ReadBatcher<ReadColumns>;
   readonly #waiters: TerminalWaiters;
   readonly #control: TaskControl;
   readonly #successors: TaskSuccessors;
@@ -111,9 +117,10 @@ export class TaskStore {
     this.#database = database;
     this.#keyring = keyring;
     this.#batcher = new InsertBatcher(database);
-    const read = async (ids: readonly string[]): Promise<ReadonlyMap<string, Row>> => {
-      const rows = await database.query('finding a task', READ, [ids]);
-      return new Map(rows.map((row) => [row.id as string, row]));
+    const read = async (ids: readonly string[]) => {
+      const find = sql<ReadColumns>`SELECT ${READ_COLUMNS} FROM tasks WHERE id = ANY(${ids}::uuid[])`;
+      const rows = await database.query('finding a task', find);
+      return new Map(rows.map((row) => [row.id, row]));
     };
     this.#reads = new ReadBatcher(read, READ_ROWS_MAX);
     this.#waiters = waiters;
@@ -124,8 +131,6 @@ export class TaskStore {
   /**
    * Inserts a task, or returns its existing duplicate. Can reject with `idempotency_conflict` or
    * `cancellation_pending`.
-   *
-   * With or without an idempotency key, the row is written by `insertTasks` in src/store/tasks/insert-batcher.ts.
    */
   async insert(task: NewTask): Promise<InsertOutcome> {
     const dataKey = await this.#keyring.tasks();
@@ -159,31 +164,28 @@ export class TaskStore {
   async list(owner: string, query: TaskListQuery): Promise<readonly TaskSummary[]> {
     const { status, batchId, metadata, ids, after } = query;
     const limit = Math.min(LIST_ROWS_MAX, Math.max(1, query.limit));
-    const values: unknown[] = [owner, limit];
-    const parameter = (value: unknown): string => addParameter(values, value);
-    let where = 'owner = $1';
-    if (status !== undefined) where += ` AND status = ${parameter(status)}`;
-    if (metadata !== undefined) where += ` AND metadata @> ${parameter(JSON.stringify(metadata))}`;
+    const conditions = [sql`owner = ${owner}`];
+    if (status !== undefined) conditions.push(sql`status = ${status}`);
+    if (metadata !== undefined) conditions.push(sql`metadata @> ${JSON.stringify(metadata)}`);
     // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
-    let source: string;
-    let order = 'created_at DESC, id DESC';
+    let source: Sql;
+    let order = sql`created_at DESC, id DESC`;
     if (batchId !== undefined) {
-      source = `(SELECT * FROM tasks WHERE batch_id = ${parameter(batchId)} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
+      source = sql`(SELECT * FROM tasks WHERE batch_id = ${batchId} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
       // A successor has the same position as the item that it replaces.
-      order = 'position, id';
-      if (after) where += ` AND (position, id) > (SELECT position, id FROM tasks WHERE id = ${parameter(after.id)})`;
+      order = sql`position, id`;
+      if (after) conditions.push(sql`(position, id) > (SELECT position, id FROM tasks WHERE id = ${after.id})`);
     } else {
       source = ids
-        ? `(SELECT * FROM tasks WHERE id = ANY(${parameter(ids)}::uuid[]) OFFSET 0) AS tasks`
-        : tasksOfPage({ owner, status, after, limit }, values);
-      if (after) where += ` AND (created_at, id) < (${parameter(after.createdAt)}, ${parameter(after.id)}::uuid)`;
+        ? sql`(SELECT * FROM tasks WHERE id = ANY(${ids}::uuid[]) OFFSET 0) AS tasks`
+        : tasksOfPage({ owner, status, after, limit });
+      if (after) conditions.push(sql`(created_at, id) < (${after.createdAt}, ${after.id}::uuid)`);
     }
-    const rows = await this.#database.query(
-      'listing tasks',
-      `SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM ${source} WHERE ${where} ORDER BY ${order} LIMIT $2`,
-      values,
-    );
-    return withInputs(this.#keyring, rows, taskSummaryOf);
+    const list = sql<SummaryColumns & SuccessorsColumn & InputColumns>`
+      SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM ${source}
+      WHERE ${joinSql(conditions, ' AND ')} ORDER BY ${order} LIMIT ${limit}`;
+    const rows = await this.#database.query('listing tasks', list);
+    return withInputs(this.#keyring, rows, (row) => withSuccessors(taskSummaryOf(row), row));
   }
 
   /** Returns the IDs of the newest entries of a list, after `after`, that have every pair of `metadata`. */
@@ -210,24 +212,27 @@ export class TaskStore {
   async findSameTask(task: NewTask): Promise<SubmittedTask | undefined> {
     if (task.fresh) return undefined;
     const contentHash = keyedContentHash(await this.#keyring.tasks(), task);
-    const [same] = await this.#database.query('looking for a duplicate task', FIND_SAME, [task.owner, contentHash]);
-    if (!same || same.is_cancelling === true) return undefined;
+    const [same] = await this.#database.query('looking for a duplicate task', findSame(task.owner, contentHash));
+    if (!same || same.is_cancelling) return undefined;
     await this.#database.awaitStandby();
     return duplicateOutcome(same).task;
   }
 
   async countPendingOf(owner: string): Promise<number> {
-    const [row] = await this.#database.query('counting pending tasks', COUNT_PENDING, [owner]);
+    const count = sql<{
+      waiting: number;
+    }>`SELECT coalesce(sum(pending), 0)::int AS waiting FROM task_counts WHERE owner = ${owner}`;
+    const [row] = await this.#database.query('counting pending tasks', count);
     return row?.waiting as number;
   }
 
   /** Returns the task, or undefined if it does not exist or belongs to another owner. */
   async find(owner: string, id: string): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
-    // Concurrent calls share one `READ` statement.
+    // Concurrent calls share one statement.
     const row = await this.#reads.get(id.toLowerCase());
     if (row?.owner !== owner) return undefined;
-    const [task] = await withInputs(this.#keyring, [row], taskRowOf);
+    const [task] = await withInputs(this.#keyring, [row], foundTaskOf);
     return task;
   }
 
@@ -287,11 +292,7 @@ export class TaskStore {
     return pruneHistory(this.#database.runner('pruning the history'), retentionMs);
   }
 
-  /**
-   * Waits until the task is terminal or `timeoutMs` elapses, and returns its current row.
-   * `findTask` in src/gateway/tasks/routes.ts awaits the row, and
-   * `describeTask` in src/gateway/tasks/response.ts converts it to the response.
-   */
+  /** Waits until the task is terminal or `timeoutMs` elapses, and returns its current row. */
   async waitTerminal(owner: string, id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskRow | undefined> {
     if (!isUuid(id)) return undefined;
     return this.#waiters.wait(
@@ -309,13 +310,11 @@ export class TaskStore {
  * unfinished batch may have new results.
  */
 export async function idsToWake(database: Database, ids: readonly string[]): Promise<readonly string[]> {
-  const rows = await database.query(
-    'polling for finished tasks',
-    `SELECT id FROM tasks WHERE id = ANY($1::uuid[]) AND status = ANY($2)
-     UNION ALL SELECT id FROM batches WHERE id = ANY($1::uuid[])`,
-    [ids, TERMINAL],
-  );
-  return rows.map((row) => row.id as string);
+  const isWanted = sql`id = ANY(${param(ids)}::uuid[])`;
+  const poll = sql<{ id: string }>`
+    SELECT id FROM tasks WHERE ${isWanted} AND status = ANY(${TERMINAL}) UNION ALL SELECT id FROM batches WHERE ${isWanted}`;
+  const rows = await database.query('polling for finished tasks', poll);
+  return rows.map((row) => row.id);
 }
 
 /** Inserts the task or returns its existing duplicate. `insert` resolves with false if the task is a duplicate. */
@@ -329,8 +328,8 @@ async function insertOnce(
     const isInserted = await insert();
     if (isInserted)
       return { task: { id, owner, circuitId, status: 'pending', ...(trees && { trees }) }, created: true };
-    const [same] = await run(FIND_SAME, [owner, contentHash]);
-    if (same?.is_cancelling === true) throw cancellationPending('task');
+    const [same] = await run(findSame(owner, contentHash));
+    if (same?.is_cancelling) throw cancellationPending('task');
     if (same) return duplicateOutcome(same);
   }
   throw new ZkraftError(
@@ -340,12 +339,17 @@ async function insertOnce(
   );
 }
 
-const duplicateOutcome = (row: Row): InsertOutcome => ({
+function foundTaskOf(row: ReadColumns): TaskRow {
+  const wait = waitOf(row);
+  return Object.assign(withSuccessors(taskRowOf(row), row), wait && { waitingReason: wait.reason });
+}
+
+const duplicateOutcome = (row: OutcomeColumns): InsertOutcome => ({
   task: {
-    id: row.id as string,
-    owner: row.owner as string,
-    status: row.status as TaskStatus,
-    circuitId: row.circuit_id as string,
+    id: row.id,
+    owner: row.owner,
+    status: row.status,
+    circuitId: row.circuit_id,
     ...(row.trees && { trees: row.trees }),
   },
   created: false,
@@ -355,7 +359,7 @@ async function insertUnderKey(task: EncryptedTask, claim: KeyClaim, run: Run): P
   const { id } = task;
   const earlierId = await claimKey(claim, run);
   if (earlierId !== undefined) {
-    const [row] = await run(FIND, [earlierId]);
+    const [row] = await run(sql<OutcomeColumns>`SELECT ${OUTCOME_COLUMNS} FROM tasks WHERE id = ${earlierId}`);
     if (!row)
       throw new ZkraftError('database_unavailable', 'the task for this idempotency key was just deleted', {
         remedy: 'retry the request',

@@ -16,7 +16,7 @@ const DONE_CHANNEL = 'zkraft_task_done';
 
 export interface WaiterOptions {
   readonly listener: Listener;
-  /** Returns the subset of `ids` whose waiters should be woken. See `idsToWake` in src/store/tasks/tasks.ts. */
+  /** Returns the subset of `ids` whose waiters should be woken. */
   readonly idsToWake: (ids: readonly string[]) => Promise<readonly string[]>;
   readonly pollMs: number;
   readonly logger: Logger;
@@ -58,7 +58,6 @@ export class TerminalWaiters {
     if (signal?.aborted) onAbort();
     try {
       for (;;) {
-        // `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts resolves this promise.
         const woken = waiter.next();
         const value = await Promise.race([read(), waiter.ended]);
         const leftMs = end - performance.now();
@@ -123,10 +122,7 @@ export class TerminalWaiters {
     };
   }
 
-  /**
-   * Handles a notification on `DONE_CHANNEL`: resumes each `wait` for this ID, which calls its `read` again. For a single
-   * task, the result returns to `TaskStore.waitTerminal` in src/store/tasks/tasks.ts.
-   */
+  /** Handles a notification on `DONE_CHANNEL`: resumes each `wait` for this ID, which calls its `read` again. */
   #wake(taskId: string): void {
     for (const waiter of this.#byTask.get(taskId) ?? []) waiter.wake();
   }

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ZkraftError } from '../../common/index.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
+import { sql } from '../sql.ts';
 import { insertBatchWith } from './batches.ts';
 import { claimKey } from './idempotency-keys.ts';
 import type { NewBatch } from './submission-types.ts';
@@ -42,10 +43,10 @@ const BATCH: NewBatch = {
 };
 
 /** The tables that a submission reads before it writes. */
-const READ = 'SELECT FROM api_keys, circuit_versions, owners, owner_usage LIMIT 0';
+const READ = sql`SELECT FROM api_keys, circuit_versions, owners, owner_usage LIMIT 0`;
 
 /** Finds the sessions behind which this service waits for a table, oldest first. */
-const BLOCKERS = `
+const BLOCKERS = sql<BlockingSession>`
 SELECT blocker AS pid, min(relation::regclass::text) AS table, min(other.usename::text) AS role,
   min(nullif(other.application_name, '')) AS application, date_part('epoch', now() - min(other.xact_start)) * 1000 AS "ageMs"
 FROM pg_locks JOIN pg_stat_activity AS own USING (pid)
@@ -69,7 +70,7 @@ export async function trySubmission(
   const ended = new AbortController();
   sleep(SLOW_MS, undefined, { signal: ended.signal })
     .then(() => observer.query('looking for blocking sessions', BLOCKERS))
-    .then((rows) => onBlocked(rows as BlockingSession[]))
+    .then(onBlocked)
     // The trial's own error is reported even if its cause stays unknown.
     .catch(() => {});
   try {

@@ -3,18 +3,18 @@
  * what the leader publishes, so a waiting backlog causes no writes.
  */
 import { formatBytes } from '../../common/index.ts';
-import { estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
-import { CLAIMED_FAULTS, type Fault } from '../../tasks/index.ts';
-import type { Row } from '../database.ts';
+import { type CircuitManifest, estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
+import { CLAIMED_FAULTS, type Fault, type TaskPayload } from '../../tasks/index.ts';
+import { joinSql, raw, type Sql, sql } from '../sql.ts';
 
-/** Returns an SQL condition: the owner in the column `owner` has dedicated workers. */
-export const hasDedicatedWorkers = (owner = 'tasks.owner'): string =>
-  `((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
+/** Returns an SQL condition: `owner` has dedicated workers. */
+export const hasDedicatedWorkers = (owner = sql`tasks.owner`): Sql =>
+  sql`((SELECT dedicated_workers FROM owners WHERE owners.owner = ${owner}) IS TRUE)`;
 
-const hasFailureOf = (fault: Fault): string => `failures @> '{"recent": [{"fault": "${fault}"}]}'`;
+const hasFailureOf = (fault: Fault): Sql => sql`failures @> '{"recent": [{"fault": "${raw(fault)}"}]}'`;
 
 /** An SQL condition: a worker has reported a fault that another must confirm. It is null for a first attempt. */
-export const HAS_REPORTED_FAULT = `(${CLAIMED_FAULTS.map(hasFailureOf).join(' OR ')})`;
+export const HAS_REPORTED_FAULT = sql`(${joinSql(CLAIMED_FAULTS.map(hasFailureOf), ' OR ')})`;
 
 /** Returns the key of the published capacity for a task kind, on the shared workers or on those limited to `owner`. */
 export const capacityKey = (kind: string, owner?: string): string => (owner === undefined ? kind : `${kind}/${owner}`);
@@ -23,18 +23,18 @@ export const capacityKey = (kind: string, owner?: string): string => (owner === 
  * An SQL condition: a leader has confirmed its majority in the last 6 s. It does so once a second, and an election with
  * the default timeouts takes 1 to 2 s, or twice that if the vote is split.
  */
-export const HAS_LEADER = `EXISTS (SELECT FROM cluster_status
+export const HAS_LEADER = sql`EXISTS (SELECT FROM cluster_status
   WHERE updated_at BETWEEN now() - interval '6 s' AND now() + interval '6 s')`;
 
-const IS_LEADER_FULL = `EXISTS (SELECT FROM service_reports
+const IS_LEADER_FULL = sql`EXISTS (SELECT FROM service_reports
   WHERE role = 'coordinator' AND report @> '{"isLeader": true, "isDiskFull": true}' AND updated_at > now() - interval '6 s')`;
 
 /**
  * Returns the SQL for the `waiting` column, which `waitOf` reads. The query must read a relation named `tasks`
- * with `owner`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`, and return `payload`. The column is null unless
+ * with `owner`, `circuit_digest`, `error_code`, `error_message`, `failures` and `not_before`. The column is null unless
  * the SQL condition `isPending` is true.
  */
-export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPending} THEN (
+export const waitingColumn = (isPending: Sql): Sql => sql`CASE WHEN ${isPending} THEN (
   SELECT json_build_object('suspended', suspended_reason, 'cost', cost, 'capacity', (SELECT capacity FROM cluster),
                            'owner', tasks.owner, 'dedicated', ${hasDedicatedWorkers()},
                            'manifest', CASE WHEN cost IS NULL THEN manifest END,
@@ -43,14 +43,34 @@ export const waitingColumn = (isPending: string): string => `CASE WHEN ${isPendi
                            'hasLeader', ${HAS_LEADER} AND NOT ${IS_LEADER_FULL})
   FROM circuit_versions WHERE digest = circuit_digest) END AS waiting`;
 
+interface Waiting {
+  suspended: string | null;
+  /** The circuit's memory needs. If they are not stored, `manifest` is set instead. */
+  cost: { keyBytes: number; proofBytes: number } | null;
+  manifest: CircuitManifest;
+  capacity: Record<string, number> | null;
+  owner: string;
+  dedicated: boolean;
+  lastError: string | null;
+  lastMessage: string | null;
+  isDelayed: boolean | null;
+  hasFault: boolean | null;
+  hasLeader: boolean;
+}
+
 /**
  * A column for a query on `tasks`, which `waitOf` also reads: the download or load for which an assigned task
  * waits, from the leader's report.
  */
-export const PREPARATION_COLUMN = `CASE WHEN status = 'assigned' THEN (
+export const PREPARATION_COLUMN = sql`CASE WHEN status = 'assigned' THEN (
   SELECT report -> 'preparations' FROM service_reports
   WHERE role = 'coordinator' AND updated_at > now() - interval '6 s' AND report @> '{"isLeader": true}'
   ORDER BY updated_at DESC LIMIT 1) -> (worker_id || '/' || encode(circuit_digest, 'hex')) END AS preparation`;
+
+/** A worker's progress in downloading a circuit. Once it has all bytes, it is loading the circuit. */
+export type Preparation = { workerId: string; downloadedBytes: number; totalBytes: number };
+
+export type WaitColumns = { waiting: Waiting | null; preparation: Preparation | null; payload: TaskPayload };
 
 const MIB = 1024 * 1024;
 
@@ -61,7 +81,7 @@ export interface Wait {
 }
 
 /** Returns why the task of `row` has not started, or undefined if it does not wait. */
-export function waitOf({ waiting, preparation, payload }: Row): Wait | undefined {
+export function waitOf({ waiting, preparation, payload }: WaitColumns): Wait | undefined {
   const obstacle = waiting && obstacleOf(waiting, payload.kind);
   if (obstacle) return { reason: obstacle, needsAction: true };
   if (preparation) return { reason: preparationReasonOf(preparation), needsAction: false };
@@ -69,7 +89,7 @@ export function waitOf({ waiting, preparation, payload }: Row): Wait | undefined
 }
 
 /** Explains why no worker can get a pending task. Returns undefined if one can. */
-function obstacleOf(waiting: Row, kind: string): string | undefined {
+function obstacleOf(waiting: Waiting, kind: string): string | undefined {
   const { suspended, cost, capacity, manifest, owner, dedicated } = waiting;
   if (suspended !== null)
     return `the circuit is suspended: ${suspended}; run zkraft circuits resume CIRCUIT or cancel the task`;
@@ -82,16 +102,18 @@ function obstacleOf(waiting: Row, kind: string): string | undefined {
   if (offeredBytes < 0) return 'no worker is available for this kind of task; zkraft status shows the remedy';
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
   if (keyBytes + proofBytes <= offeredBytes) return undefined;
-  return `the circuit needs ${Math.ceil((keyBytes + proofBytes) / MIB)} MiB of memory, but the largest worker offers ${Math.floor(offeredBytes / MIB)} MiB; add a larger worker or raise worker.memory_mb`;
+  const neededMib = Math.ceil((keyBytes + proofBytes) / MIB);
+  const offeredMib = Math.floor(offeredBytes / MIB);
+  return `the circuit needs ${neededMib} MiB of memory, but the largest worker offers ${offeredMib} MiB; add a larger worker or raise worker.memory_mb`;
 }
 
-const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Row): string =>
+const preparationReasonOf = ({ workerId, downloadedBytes, totalBytes }: Preparation): string =>
   downloadedBytes < totalBytes
     ? `worker ${workerId} is downloading the circuit (${formatBytes(downloadedBytes)} of ${formatBytes(totalBytes)})`
     : `worker ${workerId} is loading the circuit (${formatBytes(totalBytes)})`;
 
 /** Explains the wait of a task that some worker can run. */
-function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Row): string {
+function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Waiting): string {
   if (hasFault)
     return `a worker reported a possible fault of the input or the circuit (last error: ${lastError}); the task waits for another worker to confirm it`;
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";

@@ -9,7 +9,7 @@ import { systemCodeOf, toHex } from '../../../common/index.ts';
 import { verifyBlob } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
 import type { Run } from '../../database.ts';
-import { raw } from '../../sql.ts';
+import { raw, sql } from '../../sql.ts';
 import { type Objects, objectOf } from './objects.ts';
 
 /**
@@ -18,11 +18,11 @@ import { type Objects, objectOf } from './objects.ts';
  */
 const CHECK_INTERVAL = { minMs: 300_000, bytesPerMs: 1_000 };
 
-/** Marks the files of the circuits of the tasks `$1` as suspect. The leader must not wait, so locked rows are skipped. */
-export const SUSPECT_FILES_OF_TASKS = `
+/** Marks the files of the circuits of the tasks `ids` as suspect. The leader must not wait, so locked rows are skipped. */
+export const suspectFilesOfTasks = (ids: readonly string[]) => sql`
 UPDATE circuit_files SET is_suspect = true WHERE (version_digest, blob_digest) IN (
   SELECT version_digest, blob_digest FROM circuit_files
-  WHERE version_digest IN (SELECT circuit_digest FROM tasks WHERE id = ANY($1::uuid[])) AND NOT is_suspect
+  WHERE version_digest IN (SELECT circuit_digest FROM tasks WHERE id = ANY(${ids}::uuid[])) AND NOT is_suspect
   FOR NO KEY UPDATE SKIP LOCKED)`;
 
 const CLAIM_CHECK = `
