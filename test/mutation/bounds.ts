@@ -247,9 +247,7 @@ const GATEWAY: readonly Mutant[] = [
   {
     id: 'submission-counts-unbounded',
     description: 'The counts by status have no limit.',
-    edits: [
-      { file: 'src/store/admin/monitoring.ts', find: 'LAST_ID, countMax];', replace: 'LAST_ID, countMax * 1e6];' },
-    ],
+    edits: [{ file: 'src/store/admin/monitoring.ts', find: 'limit: countMax }', replace: 'limit: countMax * 1e6 }' }],
   },
   {
     id: 'health-checks-overlap',

@@ -841,7 +841,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'repeat-not-replicated',
     description: 'A repeated request is acknowledged without waiting for the synchronous standby.',
-    edits: [{ file: 'src/store/database.ts', find: "'SELECT zkraft_await_standby()'", replace: "'SELECT 1'" }],
+    edits: [{ file: 'src/store/database.ts', find: 'SELECT zkraft_await_standby()', replace: 'SELECT 1' }],
   },
   {
     id: 'former-primary-chosen',
@@ -1187,9 +1187,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: 'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND cursor = $3 RETURNING generation',
-        replace:
-          'UPDATE cluster SET cursor = $4 WHERE cluster_id = $1 AND generation = $2 AND $3::bigint >= 0 RETURNING generation',
+        find: ' AND cursor = ${from.cursor} RETURNING generation',
+        replace: ' RETURNING generation',
       },
       {
         file: 'src/store/tasks/scheduling.ts',

@@ -4,6 +4,7 @@ import { Client } from 'pg';
 import { ZkraftError } from '../../src/common/index.ts';
 import type { Database } from '../../src/store/database.ts';
 import type { Store } from '../../src/store/index.ts';
+import { compile, type Sql } from '../../src/store/sql.ts';
 import { InsertBatcher } from '../../src/store/tasks/insert-batcher.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { scaled } from '../support/scale.ts';
@@ -80,8 +81,8 @@ describe('concurrent task inserts', () => {
     t.mock.method(performance, 'now', () => nowMs);
     const seen: number[] = [];
     const unresponsive = {
-      query: async (_: string, __: string, values: readonly unknown[]) => {
-        seen.push((values[0] as unknown[]).length);
+      runner: () => async (statement: Sql) => {
+        seen.push((compile(statement).values[0] as unknown[]).length);
         nowMs += 5_100;
         throw new ZkraftError('database_unavailable', 'the query timed out');
       },
@@ -118,7 +119,7 @@ describe('concurrent task inserts', () => {
 
   it('InsertBatcher accepts a task from each request that a gateway can have in progress', async (t) => {
     t.mock.method(performance, 'now', () => 0);
-    const batcher = new InsertBatcher({ query: async () => [] } as unknown as Database);
+    const batcher = new InsertBatcher({ runner: () => async () => [] } as unknown as Database);
     const task = sampleTask('queued');
     const inserts = Array.from({ length: 2_048 }, async (_, i) => batcher.insert({ id: `${i}`, task, ...encrypted }));
     await assert.doesNotReject(Promise.all(inserts));
