@@ -367,8 +367,7 @@ export class Leader {
   }
 
   /**
-   * Acts on one event of a committed log entry. `entry` has all the events of that entry. The caller is `Replica.#apply` in
-   * src/coordinator/replica.ts.
+   * Acts on one event of a committed log entry. `entry` has all the events of that entry.
    *
    * A case that ends with `break` wakes the projector, which writes the changed tasks to the database.
    */

@@ -90,8 +90,8 @@ export class Replica {
    * Commits a command. Rejects with the Raft log's errors, or with `upgrade_pending` if the command needs a newer state
    * version than the cluster uses.
    *
-   * Once a majority has stored the entry, Raft passes it to `Replica.#apply` in src/coordinator/replica.ts on every
-   * coordinator. The promise resolves after this node has applied it.
+   * Once a majority has stored the entry, Raft passes it to `#apply` on every coordinator. The promise resolves after
+   * this node has applied it.
    */
   async propose(body: CommandBody, options?: ProposalOptions): Promise<Decision> {
     const since = this.#versions.since(body.kind);
@@ -166,7 +166,6 @@ export class Replica {
       this.#logger.debug({ index: entry.index, state_sha256: hash }, 'replicated state hash');
     }
     if (events[0]?.kind === 'assigned') this.#announceCircuit(events[0].lease.taskId);
-    // The leader acts on the events in `Leader.#onEvent` in src/coordinator/leader.ts.
     for (const event of events) {
       for (const listener of this.#listeners) listener(event, entry.index, events);
     }

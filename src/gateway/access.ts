@@ -72,7 +72,7 @@ export interface AccessOptions {
 
 /**
  * Adds authentication, rate limiting and the scope check to every route of `api`. Fastify runs them as an `onRequest`
- * hook. A request that passes continues in the hooks of `addAdmission` in src/gateway/admission.ts.
+ * hook.
  */
 export function addAccessControl(api: HttpServer, options: AccessOptions): void {
   const { authenticator, settings, metrics } = options;
@@ -137,7 +137,6 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     let isInvalidKey = false;
     let identity: Identity | undefined;
     try {
-      // The implementation is `createAuthenticator` in src/gateway/authentication.ts.
       identity = await authenticator.authenticate(singleHeader(request, 'authorization'), () => {
         enforceLimit(request, reply, false, () => takeLookup(address, nowMs));
         isLookedUp = true;

@@ -291,7 +291,7 @@ export const isConnectionInUse = (socket: Socket): boolean =>
  * Applies admission to every route of `api`. Call this function after `addAccessControl`, which identifies the client.
  *
  * Fastify runs the steps in this order: `onRequest`, `readJson`, the route's schema, `preHandler`, the route's handler
- * and `onSend`. For the handler of a Merkle task, see `addMerkleRoute` in src/gateway/tasks/routes.ts.
+ * and `onSend`.
  */
 export function addAdmission(api: HttpServer, resources: Resources, quotas: Quotas, waitMs: number): void {
   const context = { resources, quotas, waitMs, untilAccepted: watchAccepts(api.server) };

@@ -13,9 +13,9 @@ import { type OwnerQuota, storageQuotaExceeded } from '../store/index.ts';
 export interface QuotaOptions {
   /** Maximum pending tasks of an owner that has no limit of its own. */
   readonly max: number;
-  /** Counts an owner's pending tasks, with `TaskStore.countPendingOf` in src/store/tasks/tasks.ts. */
+  /** Counts an owner's pending tasks. */
   readonly count: (owner: string) => Promise<number>;
-  /** Reads an owner's limits and daily usage, with `OwnerStore.quota` in src/store/admin/owners.ts. */
+  /** Reads an owner's limits and daily usage. */
   readonly quota?: (owner: string) => Promise<OwnerQuota | undefined>;
   /** The storage quota, and a function that reads the bytes that count against it. */
   readonly storage?: { readonly bytesMax: number; read(owner: string): Promise<number> } | undefined;

@@ -127,7 +127,6 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   try {
     const context = { settings, threads, kernels, scheduler };
     const tier = module.provesWithKernels ? kernels?.tier : undefined;
-    // For the default backend, this is `create` in src/prover/backends/wasm/backend.ts.
     const backend = await module.create(context);
     return new PooledProver(name, backend, { tier, ...context });
   } catch (error) {
@@ -323,7 +322,6 @@ export class PooledProver implements Prover {
     throwIfAborted(options.signal);
     const { timeoutMs = PROVE_TIMEOUT_MS } = options;
     const shared = await this.#share(circuit, options);
-    // The default backend continues in `WasmBackend.prove` in src/prover/backends/wasm/backend.ts.
     const result = await this.#backend.prove(shared, input, { ...options, timeoutMs });
     return this.#backend.verifiesProofs ? result : await this.#verified(circuit, result, options);
   }
@@ -339,7 +337,6 @@ export class PooledProver implements Prover {
     try {
       const backend = this.#backend;
       invariant(backend.proveBatch !== undefined, 'the backend must support batches');
-      // The default backend continues in `WasmBackend.proveBatch` in src/prover/backends/wasm/backend.ts.
       for await (const item of backend.proveBatch(shared, inputs, options)) {
         if (backend.verifiesProofs || 'error' in item) {
           yield item;

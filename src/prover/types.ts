@@ -286,7 +286,6 @@ export interface ProverUsage {
   readonly idleKeyBytes: number;
 }
 
-// Implemented by `PooledProver` in src/prover/prover.ts.
 /**
  * A Groth16 prover and verifier that computes in worker threads, unless `threads` is 0. Methods report failures as
  * `ZkraftError`. `close` terminates the threads and is idempotent.
@@ -339,7 +338,6 @@ export interface Prover extends AsyncDisposable {
    * The `command` backend cannot tell a violated constraint from a faulty program, and rejects with `witness_or_prover_failed`.
    */
   proveWitness(circuit: CircuitArtifacts, wtns: FileSource, options?: ProveOptions): Promise<ProveResult>;
-  // Implemented by `PooledProver.proveMerkle` in src/prover/prover.ts.
   /**
    * Proves membership of one leaf. `circuit` must be the Merkle circuit of the tree's depth. Rejects with `wrong_path`
    * if the path does not lead to its root, or with `invalid_leaf` if the leaf was removed.
@@ -364,7 +362,6 @@ export interface Prover extends AsyncDisposable {
     inputs: Iterable<CircuitInput>,
     options?: BatchOptions & { readonly boundSignals?: readonly (readonly BoundSignal[])[] },
   ): AsyncIterableIterator<BatchItem>;
-  // Implemented by `PooledProver.proveMerkleBatch` in src/prover/prover.ts.
   /**
    * Creates a membership proof for each item. The `wasm` backend reuses work between the proofs, and saves the most if
    * the items are sorted by leaf index. Each proof has fresh blinding factors.
@@ -400,7 +397,7 @@ export interface Prover extends AsyncDisposable {
   ): Promise<readonly BadProof[]>;
   /**
    * The leader's `verifyBatch`, for at most `BATCH_SLICE` items. A thread decodes them, and repeats its rejections with the
-   * BigInt verifier, which is 50 times slower. Implemented by `PooledProver.verifyPacked` in src/prover/prover.ts.
+   * BigInt verifier, which is 50 times slower.
    * @internal
    */
   verifyPacked(

@@ -78,7 +78,6 @@ export interface ProposalOptions {
   readonly deferrable?: boolean;
 }
 
-/** Implemented by `RaftNode` in src/raft/node/raft-node.ts. */
 export interface ReplicatedLog<Result> {
   /**
    * Restores the newest valid snapshot, replays the committed entries and starts serving. Rejects with `log_corrupt` if

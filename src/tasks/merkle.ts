@@ -88,12 +88,10 @@ export const merkleOperations: TaskOperations<MerklePayload, MerkleDescription> 
     const only = paths.length === 1 ? paths[0] : undefined;
     const onStage = () => onItemStart?.(0);
     if (only === undefined) {
-      // Continues in `PooledProver.proveMerkleBatch` in src/prover/prover.ts.
       yield* prover.proveMerkleBatch(circuit, { paths }, { signal, owner, onItemStart });
       return;
     }
     // Unlike a batch item, a single proof can be split across idle threads.
-    // Continues in `PooledProver.proveMerkle` in src/prover/prover.ts.
     const result = await prover.proveMerkle(circuit, only, { signal, owner, onStage });
     yield { position: 0, result };
   },

@@ -24,10 +24,6 @@ export interface ProvingContext {
   readonly onItemStart?: (position: number) => void;
 }
 
-/**
- * The implementations are `merkleOperations` in src/tasks/merkle.ts, `circuitOperations` in src/tasks/circuit.ts and
- * `transitionOperations` in src/tasks/transition.ts.
- */
 export interface TaskOperations<Payload, Description> {
   /** Returns whether a JSON object is a valid payload of this kind and has no extra fields. Must be deterministic. */
   isPayload(fields: Readonly<Record<string, unknown>>): boolean;

@@ -18,10 +18,7 @@ import type { LeaseTable } from './lease-table.ts';
 
 /** The task streams to all workers. */
 export interface TaskChannel {
-  /**
-   * Sends a message. Returns false if the worker has no stream or the stream's send buffer is full. Implemented by
-   * `TaskStreams.push` in src/coordinator/service/task-streams.ts.
-   */
+  /** Sends a message. Returns false if the worker has no stream or the stream's send buffer is full. */
   push(workerId: string, message: ReceiveTasksResponse): boolean;
   isOpen(workerId: string): boolean;
 }

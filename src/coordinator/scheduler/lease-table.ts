@@ -164,7 +164,7 @@ export class LeaseTable {
       .map((entry) => entry.lease);
   }
 
-  /** Returns the due actions, which `LivenessMonitor.sweep` in src/coordinator/scheduler/liveness.ts carries out. */
+  /** Returns the due actions, which the caller must carry out. */
   sweep(nowMs: number, mayExpire = true): LeaseAction[] {
     const actions: LeaseAction[] = [];
     for (const entry of this.#entries.values()) {

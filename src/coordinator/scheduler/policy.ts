@@ -80,7 +80,6 @@ export interface WorkerView {
 
 type WorkerVersion = Pick<WorkerView, 'protocol' | 'softwareVersion'>;
 
-/** Implemented by `createPolicy` in src/coordinator/scheduler/policy.ts. */
 export interface SchedulingPolicy {
   /**
    * Ranks a task; higher ranks run first. `scanReady` requires that, at equal priority, an older task never ranks lower

@@ -19,7 +19,7 @@ export const PAGE_ROWS_MAX = 256;
 const PAGE_GROWTH = 4;
 
 export interface ReadyScanOptions {
-  /** Reads later pages. The scheduler passes its `ReadyReader` in src/coordinator/scheduler/ready-reader.ts. */
+  /** Reads later pages. */
   readonly store: Pick<SchedulingStore, 'readyTasks'>;
   readonly rank: SchedulingPolicy['rank'];
   readonly nowMs: number;

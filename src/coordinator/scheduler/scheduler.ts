@@ -669,7 +669,7 @@ export class Scheduler {
 
   /**
    * Starts a chunk with the task, or else adds the task to a chunk, or else tries to reserve a worker for it. The
-   * chunks stay in `pass.plan` until `Scheduler.#leasePlan` in src/coordinator/scheduler/scheduler.ts takes them.
+   * chunks stay in `pass.plan` until they are leased.
    */
   #place(row: ReadyTask, circuit: ScheduledVersion, account: Account, pass: Pass): Placement {
     const { policy, fleet, speeds, now } = this.#options;

@@ -31,7 +31,6 @@ export interface Handler<Request, Response> {
   readonly respond: (caller: Caller, request: Request) => Promise<Response>;
 }
 
-/** The handlers are defined by `createWorkerService` in src/coordinator/service/worker-service.ts. */
 export interface ReportHandlers {
   readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
   readonly start: Handler<StartTaskRequest, object>;
@@ -74,7 +73,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
 
   async function complete(caller: Caller, proofs: readonly TaskProof[]): Promise<RejectedProof[]> {
     const taskIds = proofs.map(({ lease }) => lease?.taskId);
-    // The handler authorises the caller, and calls `Reports.complete` in src/coordinator/service/reports.ts.
+    // The handler authorises the caller.
     const rejections = await reports.completion.respond(caller, proofs);
     return [...rejections].map(([taskId, thrown]) => ({
       position: taskIds.indexOf(taskId),

@@ -88,7 +88,6 @@ export class ProofValidator {
     const values = signals.map((signal) => (signal.length === ELEMENT_BYTES ? fromBytesBE(signal) : R));
     const invalid = values.findIndex((value) => value >= R);
     if (invalid !== -1) return { ok: false, reason: `public signal ${invalid} is not a canonical field element` };
-    // For a Merkle task, this is `merkleOperations.matchesSignals` in src/tasks/merkle.ts.
     if (!kindOf(payload).matchesSignals(payload, values, names)) {
       return { ok: false, reason: 'a public signal does not match the task' };
     }

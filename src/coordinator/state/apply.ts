@@ -5,7 +5,7 @@
  * entry (see versions.ts). A valid command whose preconditions do not hold, such as a report on a stale lease, changes
  * no task or worker. `state.nowMs` is the timestamp of the last applied command, so a wrong clock leaves no trace in it.
  *
- * An event has no effect here. `Leader.#onEvent` in src/coordinator/leader.ts acts on it.
+ * An event has no effect here. The leader acts on it.
  */
 
 import { backoffMs } from '../../common/core/index.ts';
@@ -551,7 +551,7 @@ const stale = (state: CoordinatorState, taskId: string): StateEvent => ({
 
 /**
  * Records in the outbox that the log entry at `index` changed a task. Any earlier outbox entry for the task is deleted
- * first, so that the outbox stays in log order. `Projector.#collect` in src/coordinator/projection/projector.ts reads it.
+ * first, so that the outbox stays in log order.
  */
 function touch(state: CoordinatorState, taskId: string, index: number): void {
   state.outbox.delete(taskId);

@@ -10,8 +10,6 @@ export interface LongPollDependencies {
 /**
  * Runs `wait` as one of the client's long polls, outside its slot, and returns its result. If the client disconnects or the
  * server shuts down, aborts the wait and falls back to `current`, the state that the caller read before waiting.
- *
- * For a single task, `wait` calls `TaskStore.waitTerminal` in src/store/tasks/tasks.ts.
  */
 export async function longPoll<T>(
   request: FastifyRequest,

@@ -84,7 +84,7 @@ interface Selected {
 /** The items of a request, with `undefined` for each one that has been rejected. */
 type Selection = readonly (Selected | undefined)[];
 
-/** Where the paths come from. `MerkleRequests.#source` in src/gateway/tasks/merkle-request.ts selects the implementation. */
+/** Where the paths come from. */
 interface Source {
   /** The source's part of `TaskRequest.parsedFields`. */
   readonly parsedFields?: object;
@@ -122,7 +122,6 @@ export class MerkleRequests {
     const source = await this.#source(body, submitter, selection);
     return {
       parsedFields: { external_hash: body.external_hash ?? '0', ...source.parsedFields },
-      // Called by `submit` in src/gateway/tasks/submission.ts.
       resolve: async () => {
         const { paths, ...found } = await source.read();
         const items = await itemChecks.map(selection, async ({ externalHash }, position): Promise<NewBatchItem> => {

@@ -96,11 +96,7 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addDeleteRoute(api, deps);
 }
 
-/**
- * Adds `POST /tasks/merkle`. Before the handler, a request passes the hooks of
- * `addAccessControl` in src/gateway/access.ts and `addAdmission` in src/gateway/admission.ts.
- * The response identifies the task. For the proof, see `addStatusRoute` in src/gateway/tasks/routes.ts.
- */
+/** Adds `POST /tasks/merkle`. The response identifies the task, and does not contain the proof. */
 function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   const requests = new MerkleRequests(deps);
   api.post(

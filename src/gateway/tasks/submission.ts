@@ -29,8 +29,6 @@ export interface TaskRequest {
   /**
    * Reads the stored data that the request refers to, such as a circuit and a tree. This is a separate step, because a
    * retry must find its original task by its hash even if that data is gone.
-   *
-   * For a Merkle task, the implementation is part of `MerkleRequests.parse` in src/gateway/tasks/merkle-request.ts.
    */
   resolve(): Promise<ResolvedRequest>;
   /** For a request with paths, describes the trees of the accepted task, which an earlier request may have created. */

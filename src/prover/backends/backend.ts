@@ -14,10 +14,6 @@ import type { ProofInput } from './proof-steps.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
-/**
- * The default implementation is `WasmBackend` in src/prover/backends/wasm/backend.ts. A backend's module is imported on
- * first use, by `loadBackend` in src/prover/backends/registry.ts.
- */
 export interface Backend {
   /** True if the backend verifies each proof itself. Otherwise the prover verifies each proof in one of its threads. */
   readonly verifiesProofs?: boolean;

@@ -89,7 +89,6 @@ export const commonCalls = (verifier: ThreadVerifier, witnesses: WitnessProvider
    */
   async 'verify-packed'({ verificationKey, items: packed }: BatchCall<PackedClaim>) {
     const items = packed.map(unpack);
-    // With the kernels, this continues in `Verifier.verifyBatch` in src/prover/pairing/verifier.ts.
     const rejected = await verifier.verifyBatch(verificationKey, items);
     return recheck({ verificationKey, items }, rejected).map(serialize);
   },

@@ -41,8 +41,6 @@ export type OnStage = (stage: ProveStage) => void;
  * The verifier of one thread. Its arguments are untrusted JSON values; unacceptable ones cause `vkey_invalid`,
  * `proof_malformed` or `public_signals_malformed`. It accepts a key that allows forgery, so the caller must first check
  * the key with `admitVerificationKey`.
- *
- * With every backend except `snarkjs`, this is a `ProofFinisher` in src/prover/backends/wasm/thread.ts.
  */
 export interface ThreadVerifier {
   /** Prepares to verify with a key. */

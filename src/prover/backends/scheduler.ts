@@ -14,7 +14,7 @@ import { collectGarbage } from '../witness/node-host.ts';
 import { type Arrival, divideThreads, eligible, type Room } from './policy.ts';
 import type { SharedCircuit } from './shared-circuits.ts';
 
-/** The WebAssembly memories of a backend. Implemented by `KernelMemories` in src/prover/backends/wasm/memories.ts. */
+/** The WebAssembly memories of a backend. */
 export interface Memories {
   /** Total size, including the freed ranges. */
   readonly sizeBytes: number;
@@ -32,8 +32,7 @@ export interface JobRequest<Space> {
   readonly threads?: number;
   /**
    * Allocates what one proof needs in the backend's memories. Returns undefined if that does not fit in `room`.
-   * `bytesMax` is the room that the proof would have in an empty prover. The `wasm` backend passes
-   * `KernelMemories.#allocate` in src/prover/backends/wasm/memories.ts.
+   * `bytesMax` is the room that the proof would have in an empty prover.
    */
   readonly allocate: (room: Room, bytesMax: number) => Space | undefined;
 }
@@ -163,7 +162,7 @@ export class Scheduler {
         this.schedule();
       };
       const onAbort = (): void => leave(abortedError());
-      // `Scheduler.#startNext` in src/prover/backends/scheduler.ts calls this function when the job has its reservation.
+      // This function is called when the job has its reservation.
       this.#waiting.set(job, (outcome) => {
         this.#waiting.delete(job);
         clearTimeout(timer);

@@ -33,7 +33,6 @@ export async function handleCall<Calls, C extends Call<Calls>>(
   call: C,
   emit: (event: never) => void = () => {},
 ): Promise<CallResult<Calls, C>> {
-  // The handlers of a proving thread come from `createProvingCalls` in src/prover/proving-thread.ts.
   const handler = handlers[call.kind];
   invariant(typeof handler === 'function', `this thread must have a handler for the call ${String(call.kind)}`);
   return await handler(call, emit);

@@ -39,10 +39,7 @@ export interface Executor<Calls, Event = never> {
   readonly threads: number;
   readonly waiting: number;
   readonly running: number;
-  /**
-   * Runs the handler that `call.kind` names, and returns its result. Rejects with a `ZkraftError`. Unless `threads` is 0,
-   * this is `ThreadPool.run` in src/prover/threads/thread-pool.ts.
-   */
+  /** Runs the handler that `call.kind` names, and returns its result. Rejects with a `ZkraftError`. */
   run<C extends Call<Calls>>(call: C, options: CallOptions<Event>): Promise<CallResult<Calls, C>>;
   /**
    * Makes a value available to the handlers of all threads, and returns its ID. Each thread receives the value about

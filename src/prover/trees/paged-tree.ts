@@ -31,7 +31,7 @@ import type { TreeHasher } from './tree-hasher.ts';
 
 /**
  * A function that loads pages of one tree version. An operation calls the function at most once and requests only pages
- * that exist. For a stored tree, it is `VersionPages.read` in src/store/trees/pages.ts.
+ * that exist.
  */
 export type PageReader = (ids: readonly PageId[]) => Promise<Pages>;
 

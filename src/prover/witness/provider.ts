@@ -68,12 +68,10 @@ export class WitnessProvider {
    */
   createEach(circuit: WitnessCircuit, inputs: readonly CircuitInput[]): (() => Promise<Witness>)[] {
     const { circuitId, wireMap } = circuit;
-    // For a Merkle circuit, this is the field `witnesses` of `merkleFamily` in src/prover/circuits/merkle/family.ts.
     const support = this.#builtIns.supportFor(circuitId) ?? {};
     let prepared: ReturnType<WitnessGenerator['prepare']> | undefined;
     return inputs.map((input, i) => async () => {
       if (wireMap && prepared === undefined) {
-        // For a Merkle circuit, see `createMerkleGenerator` in src/prover/circuits/merkle/witness-generator.ts.
         const generator = await this.#generatorFor(circuit);
         prepared = generator?.prepare(circuitId, wireMap, inputs);
       }

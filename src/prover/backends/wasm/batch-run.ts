@@ -97,7 +97,6 @@ export class BatchRun {
       for (;;) {
         if (this.#failure) throw this.#failure.error;
         if (this.#isAllRead && this.#itemsYielded === this.#itemsRead) return;
-        // `BatchRun.#proveNext` in src/prover/backends/wasm/batch-run.ts proves the items and adds them to `#ready`.
         const item = this.#ready.get(this.#itemsYielded);
         if (item === undefined) {
           await this.#waitForChange();

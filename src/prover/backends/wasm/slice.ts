@@ -59,7 +59,6 @@ export async function proveSlice(
     try {
       const witnessDoneAtMs = performance.now();
       const publicSignals = publicSignalsOf(prepared, witness);
-      // This is `IncrementalProver.prove` in src/prover/backends/wasm/incremental-prover.ts.
       const { proof, sharing } = prover.prove(witness);
       return {
         proof,
