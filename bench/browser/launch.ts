@@ -20,6 +20,8 @@ import { type Site, serveSite } from './server.ts';
 
 export interface Browser {
   readonly name: BrowserName;
+  /** Such as "Firefox". */
+  readonly product: string;
   /** The product and its version, such as "Firefox 153.0". */
   readonly title: string;
   readonly executable: string;
@@ -132,7 +134,8 @@ export async function findBrowser(name: BrowserName, signal: AbortSignal): Promi
     signal.throwIfAborted();
     throw new ZkraftError('bench_failed', `${executable} --version failed`, { remedy: `check that ${title} starts` });
   });
-  return { name, executable, title: [title, ...(/\d+(\.\d+)+/.exec(stdout)?.slice(0, 1) ?? [])].join(' ') };
+  const version = /\d+(\.\d+)+/.exec(stdout)?.[0];
+  return { name, executable, product: title, title: version === undefined ? title : `${title} ${version}` };
 }
 
 /** The response to `start` stays open, so that the server notices if the page's process dies. */

@@ -1,6 +1,7 @@
 /** Turns the samples of `zkraft bench circuits --browser` into a report. */
+import type { Browser } from '../browser/launch.ts';
 import { proofMs, type Timings } from '../browser/timings.ts';
-import { answersOf, summaryOf } from '../harness/comparison.ts';
+import { answersOf, type Measurement, resultOf, summaryOf } from '../harness/comparison.ts';
 import {
   type Answer,
   type Estimate,
@@ -30,7 +31,7 @@ export interface BrowserSample extends Timings {
 
 /** The samples of one circuit in one browser. */
 export interface BrowserRun {
-  readonly browser: string;
+  readonly browser: Pick<Browser, 'product' | 'title'>;
   readonly facts: { readonly circuit: string; readonly constraints: number; readonly zkey_bytes: number };
   /** The samples of each prover and kind are in the order of their rounds. */
   readonly samples: readonly BrowserSample[];
@@ -111,10 +112,11 @@ function memoryAnswers({ title, rows: [first] }: Result): Answer[] {
   return [{ subject: title, figure: `${first?.name} adds ${formatEstimate('_mb', addedMb)}${comparison}` }];
 }
 
-function tablesOf(measures: readonly Measure[], { browser, facts, samples }: BrowserRun): Result[] {
-  const tableOf = (measure: string, title: string, rows: Row[]): Result => ({
-    title: `${title} of ${facts.circuit} in ${browser.split(' ')[0]}`,
-    params: { measure, ...facts, browser },
+function tablesOf(measures: readonly Measure[], { browser, facts, samples }: BrowserRun): Measurement[] {
+  const tableOf = (measure: string, title: string, rows: Row[]): Measurement => ({
+    measure: title,
+    place: `${facts.circuit} in ${browser.product}`,
+    params: { measure, ...facts, browser: browser.title },
     rows,
   });
   const times = measures.filter((measure) => measure !== 'memory');
@@ -125,8 +127,9 @@ function tablesOf(measures: readonly Measure[], { browser, facts, samples }: Bro
 }
 
 export function browserFindings(measures: readonly Measure[], runs: readonly BrowserRun[]): Findings {
-  const results = runs.flatMap((run) => tablesOf(measures, run));
-  const summary = summaryOf(results);
+  const measurements = runs.flatMap((run) => tablesOf(measures, run));
+  const results = measurements.map(resultOf);
+  const summary = summaryOf(measurements);
   return {
     answers: results.flatMap((result) => [...answersOf(result), ...memoryAnswers(result)]),
     results: summary.rows.length > 0 ? [summary, ...results] : results,

@@ -47,7 +47,7 @@ export async function circuitsInBrowsers(
       });
       const plan = { browser, kinds, hasLater: measures.includes('later'), timeoutMs: timeLimitMs(facts.zkey_bytes) };
       const samples = await takeSamples(plan, paths, options, partOf(circuit.part, i, browsers.length));
-      runs.push({ browser: browser.title, facts, samples });
+      runs.push({ browser, facts, samples });
       await context.save(browserFindings(measures, runs));
     }
   }

@@ -1,8 +1,8 @@
 /** Turns the samples of `zkraft bench circuits` into results, one for each circuit and measure. */
 import type { KernelChoice } from '../../src/prover/internal.ts';
-import { answersOf, summaryOf } from '../harness/comparison.ts';
+import { answersOf, type Measurement, resultOf, summaryOf } from '../harness/comparison.ts';
 import { peakOtherLoad } from '../harness/machine.ts';
-import type { Findings, Result } from '../harness/report.ts';
+import type { Findings } from '../harness/report.ts';
 import { median, type Sample, significant, timingOf } from '../harness/statistics.ts';
 
 /** The measures. All rows of a measure do the same work. */
@@ -60,7 +60,7 @@ export interface CircuitSamples {
   readonly samples: readonly CircuitSample[];
 }
 
-export function circuitResult({ run, samples: all }: CircuitSamples, measure: Measure): Result {
+export function measurementOf({ run, samples: all }: CircuitSamples, measure: Measure): Measurement {
   const samples = all.filter((sample) => sample.measure === measure);
   const samplesOf = (prover: ProverName) => samples.filter((sample) => sample.prover === prover);
   const ours = samplesOf('zkraft');
@@ -79,7 +79,7 @@ export function circuitResult({ run, samples: all }: CircuitSamples, measure: Me
     const isRepeated = prover !== 'zkraft' && own[0].name === ours[0]?.name;
     return { name: isRepeated ? `${own[0].name} again` : own[0].name, baseline, figures };
   });
-  return { title: `${MEASURES[measure].title} of ${run.circuit}`, params: { measure, ...run }, rows };
+  return { measure: MEASURES[measure].title, place: run.circuit, params: { measure, ...run }, rows };
 }
 
 export function circuitFindings(
@@ -87,11 +87,12 @@ export function circuitFindings(
   measures: readonly Measure[],
   circuits: readonly CircuitSamples[],
 ): Findings {
-  const results = circuits.flatMap((circuit) => measures.map((measure) => circuitResult(circuit, measure)));
+  const measurements = circuits.flatMap((circuit) => measures.map((measure) => measurementOf(circuit, measure)));
+  const results = measurements.map(resultOf);
   return {
     node,
     answers: results.flatMap(answersOf),
-    results: [summaryOf(results), ...results],
+    results: [summaryOf(measurements), ...results],
     notes: [...measures.map((measure) => MEASURES[measure].note), "Only zkraft's times include verifying the proof."],
     otherLoadPercent: peakOtherLoad(circuits.flatMap(({ samples }) => samples)),
   };

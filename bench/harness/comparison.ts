@@ -21,25 +21,34 @@ export function answersOf({ title: subject, rows: [first, ...others] }: Result):
   return figures.map((figure) => ({ subject, figure }));
 }
 
-/** Returns the times of results with titles of the form "MEASURE of PLACE", in a row for each place and prover. */
-export function summaryOf(results: readonly Result[]): Result {
-  const parts = results.map(({ title, rows }) => ({ rows, words: title.split(' of ') }));
-  const places = [...new Set(parts.map(({ words }) => words.slice(1).join(' of ')))];
+/** A table of a comparison, before it has a title. */
+export interface Measurement extends Omit<Result, 'title'> {
+  /** What was measured, such as "first call". */
+  readonly measure: string;
+  /** The circuit, followed by the browser if there is one. */
+  readonly place: string;
+}
+
+export const resultOf = ({ measure, place, ...table }: Measurement): Result => ({
+  title: `${measure} of ${place}`,
+  ...table,
+});
+
+/** Returns the times, in a row for each place and prover, and a column for each measure. */
+export function summaryOf(measurements: readonly Measurement[]): Result {
+  const places = [...new Set(measurements.map(({ place }) => place))];
   const summary = new Map<string, Row>();
-  for (const {
-    rows,
-    words: [measure = '', ...place],
-  } of parts) {
+  for (const { measure, place, rows } of measurements) {
     for (const { name, baseline = false, figures } of rows) {
       const time = estimateIn(figures, 'wall_ms');
       if (time === undefined) continue;
-      const label = places.length > 1 ? `${place.join(' of ')}, ${name}` : name;
+      const label = places.length > 1 ? `${place}, ${name}` : name;
       const row = summary.get(label) ?? { name: label, baseline, figures: {} };
       Object.assign(row.figures, figuresOf(`${measure.replaceAll(' ', '_')}_ms`, time));
       summary.set(label, row);
     }
   }
-  const { constraints, threads } = (places.length === 1 && results[0]?.params) || {};
+  const { constraints, threads } = (places.length === 1 && measurements[0]?.params) || {};
   const params = { ...(constraints && { constraints }), ...(threads && { threads }) };
   return { title: places.length > 1 ? 'times' : `times for ${places[0]}`, params, rows: [...summary.values()] };
 }

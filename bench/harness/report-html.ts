@@ -5,6 +5,7 @@
  */
 import {
   type Answer,
+  type Caution,
   cautionsOf,
   columnsOf,
   dateText,
@@ -108,8 +109,8 @@ const FIRST_ANSWERS = 4;
 
 const html = (text: string): string => text.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`);
 
-const cautionHtml = (text: string): string =>
-  `<p class="caution${text.startsWith('FAILED') ? ' failure' : ''}">${html(text)}</p>`;
+const cautionHtml = ({ text, isFailure }: Caution): string =>
+  `<p class="caution${isFailure ? ' failure' : ''}">${html(text)}</p>`;
 
 const answerHtml = ({ subject, figure, simulated }: Answer): string =>
   `<div><dt>${html(headingOf(subject, simulated))}</dt><dd>${html(figure)}</dd></div>`;

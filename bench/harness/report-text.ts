@@ -40,7 +40,7 @@ export function reportLines(report: Report, details = false): string[] {
       ...paragraphs(answers.map(({ subject, simulated, figure }) => `${headingOf(subject, simulated)}: ${figure}`)),
       // The command is not wrapped, so that it can be copied.
       ...(command === undefined ? [] : [`Recommended: ${command}`]),
-      ...paragraphs(cautionsOf(report)),
+      ...paragraphs(cautionsOf(report).map(({ text }) => text)),
     ],
     ...shown.map(resultLines),
     paragraphs([

@@ -124,11 +124,16 @@ export const capitalized = (text: string): string => text.replace(/^./, (letter)
 export const headingOf = (title: string, simulated = false): string =>
   `${capitalized(title)}${simulated ? ' [simulated]' : ''}`;
 
+export interface Caution {
+  readonly text: string;
+  readonly isFailure?: boolean;
+}
+
 /** Returns what a reader must know before using the figures. */
-export const cautionsOf = ({ simulated, warnings = [], failures = [] }: Findings): string[] => [
-  ...(simulated === undefined ? [] : [`Simulated: ${simulated}`]),
-  ...warnings.map((warning) => `Warning: ${warning}`),
-  ...failures.map((failure) => `FAILED: ${failure}`),
+export const cautionsOf = ({ simulated, warnings = [], failures = [] }: Findings): Caution[] => [
+  ...(simulated === undefined ? [] : [{ text: `Simulated: ${simulated}` }]),
+  ...warnings.map((warning) => ({ text: `Warning: ${warning}` })),
+  ...failures.map((failure) => ({ text: `FAILED: ${failure}`, isFailure: true })),
 ];
 
 export const formatNumber = (value: number): string =>

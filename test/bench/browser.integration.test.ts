@@ -24,7 +24,7 @@ const SAMPLES = [1 / 1.1, 1, 1.1].flatMap((factor) => [
 ]);
 const MEASURES = ['later', 'first', 'warmed', 'memory'] as const;
 const runOf = (circuit: string, browser: string, samples = SAMPLES) => ({
-  browser: `${browser} 1.0`,
+  browser: { product: browser, title: `${browser} 1.0` },
   facts: { circuit, constraints: 1, zkey_bytes: 1 },
   samples,
 });

@@ -4,10 +4,11 @@ import { measuresOf, warmUp } from '../../bench/circuits/measure.ts';
 import {
   type CircuitSample,
   circuitFindings,
-  circuitResult,
   type Measure,
+  measurementOf,
   type ProverName,
 } from '../../bench/circuits/report.ts';
+import { resultOf } from '../../bench/harness/comparison.ts';
 import { runMeasured } from '../../bench/harness/external-process.ts';
 import { parseFlags } from '../../bench/harness/flags.ts';
 import { type Report, reportLines } from '../../bench/index.ts';
@@ -58,16 +59,14 @@ describe('circuits reports', () => {
     sample('zkraft', 'task', 30),
     sample('snarkjs', 'task', 300),
   ];
+  const escapedRun = { circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 };
   const reportOf = (taken: readonly CircuitSample[]): Report => ({
     bench: 'circuits',
     machine: { cpu: 'CPU', cores: 2, memory_gb: 8, platform: 'linux-x64' },
     node: '20.19.0',
     answers: [],
     results: (['first', 'wtns', 'task'] as const).map((measure) =>
-      circuitResult(
-        { run: { circuit: 'a<b', constraints: 2_000, zkey_bytes: 1, threads: 2 }, samples: taken },
-        measure,
-      ),
+      resultOf(measurementOf({ run: escapedRun, samples: taken }, measure)),
     ),
     notes: [],
   });
