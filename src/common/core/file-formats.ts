@@ -29,11 +29,15 @@ const NEW_KEY =
 const ORIGINAL_KEY = 'use the .zkey file from which it was converted, if there is one';
 const WRONG_OPTION = 'check which file you pass for each option';
 
-/** Formats by their first bytes, read as Latin-1. The first match applies. */
-const SIGNATURES: readonly (readonly [signature: string | RegExp, description: string])[] = [
-  // snarkjs writes the protocol at the end of these keys, but their section counts are distinctive.
+/** The .zkey files of other protocols. snarkjs writes the protocol at their end, but their section counts are distinctive. */
+const OTHER_PROTOCOLS = [
   ['zkey\x01\0\0\0\x0e\0\0\0', `a PLONK key; ${NEW_KEY}`],
   ['zkey\x01\0\0\0\x11\0\0\0', `an FFLONK key; ${NEW_KEY}`],
+] as const;
+
+/** Formats by their first bytes, read as Latin-1. The first match applies. */
+const SIGNATURES: readonly (readonly [signature: string | RegExp, description: string])[] = [
+  ...OTHER_PROTOCOLS,
   ['zkey', `a proving key (.zkey); ${WRONG_OPTION}`],
   ['r1cs', `a constraint system (.r1cs); ${WRONG_OPTION}`],
   ['ptau', `a powers-of-tau file (.ptau); ${WRONG_OPTION}`],
@@ -86,8 +90,6 @@ export function wrongFormat(kind: CircuitFileKind, subject: string, description:
 
 /** Throws the code for an invalid file of this kind, such as `zkey_invalid`, if `head` shows another format. */
 export function checkFormat(kind: CircuitFileKind, head: Uint8Array): void {
-  const description = describeFormat(head);
-  if (kindOfFile(head) !== kind || description?.endsWith(NEW_KEY)) {
-    throw wrongFormat(kind, `the ${kind} file`, description);
-  }
+  const isOtherProtocol = OTHER_PROTOCOLS.some(([signature]) => textOf(head).startsWith(signature));
+  if (kindOfFile(head) !== kind || isOtherProtocol) throw wrongFormat(kind, `the ${kind} file`, describeFormat(head));
 }
