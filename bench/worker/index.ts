@@ -62,7 +62,7 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   };
   const findings = (): Findings => {
     const setups = [standard, ...plan.setups.slice(1).filter((setup) => !failed.has(setup))] as const;
-    const isGpuEmulated = isEmulated(plan.device);
+    const { isGpuEmulated } = plan;
     return completed(workerFindings(circuits, { setups, cores, flags: publicFlags, isGpuEmulated }));
   };
 
@@ -149,8 +149,6 @@ async function whyNotAvx2(choice: KernelChoice): Promise<string | undefined> {
   }
 }
 
-const isEmulated = (device = ''): boolean => device.endsWith(', software');
-
 /**
  * Returns the setups to measure, notes that say what is left out, and the GPU's name if a setup uses it. The first setup
  * is a worker's default, with `threads` threads, and each other changes one setting. Throws `usage` or
@@ -161,7 +159,7 @@ export function planSetups(
   options: Partial<Pick<Options<'worker'>, 'backends' | 'threads'>>,
   threads: number,
   hasAvx2: boolean,
-): { setups: [Setup, ...Setup[]]; notes: string[]; device: string | undefined } {
+): { setups: [Setup, ...Setup[]]; notes: string[]; device: string | undefined; isGpuEmulated: boolean } {
   const standard = { name: 'the default', backend: 'wasm', threads };
   const native = hasAvx2 && ({ kernel: 'avx2' } as const);
   const setups: [Setup, ...Setup[]] = [standard];
@@ -174,7 +172,8 @@ export function planSetups(
   const selected = options.backends && names(described.map(({ name }) => name))(options.backends, 'backends');
   const notes: string[] = [];
   let device: string | undefined;
-  for (const { name: backend, available, detail, code, device: adapter = 'unknown' } of described) {
+  let isGpuEmulated = false;
+  for (const { name: backend, available, detail, code, device: adapter = 'unknown', isSoftware = false } of described) {
     // snarkjs is a slow reference, which `bench circuits` compares.
     const isWanted = selected ? selected.includes(backend) : backend !== 'snarkjs';
     if (backend === standard.backend || !isWanted) continue;
@@ -186,15 +185,16 @@ export function planSetups(
     } else if (backend !== 'webgpu') {
       setups.push({ ...standard, name: `backend ${backend}`, backend });
       if (backend === 'command') notes.push("The memory of backend command excludes the program's.");
-    } else if (!selected && isEmulated(adapter)) {
+    } else if (!selected && isSoftware) {
       notes.push(
         'Backend webgpu is left out, because its adapter only emulates a GPU. To measure it, add --backends webgpu.',
       );
     } else {
       device = adapter;
+      isGpuEmulated = isSoftware;
       const shared = { ...standard, ...native, backend, name: 'GPU and CPU' };
       setups.push({ ...shared, name: 'GPU alone', forceGpu: true }, shared);
     }
   }
-  return { setups, notes, device };
+  return { setups, notes, device, isGpuEmulated };
 }

@@ -79,9 +79,8 @@ export async function launchWorker(
   checkListener(config, joined !== undefined);
   const access = joined === undefined ? accessLoader(config) : () => joined.access();
   const dir = await workerDirectory(config);
-  const { device } = dependencies.prover;
-  if (device?.endsWith(', software'))
-    dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
+  const { device, isSoftware } = dependencies.prover;
+  if (isSoftware) dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
   if (config.get('zkp.kernel') === 'avx2' && dependencies.prover.kernel === undefined)
     dependencies.logger.warn(`zkp.kernel is avx2, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =

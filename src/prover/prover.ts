@@ -204,6 +204,10 @@ export class PooledProver implements Prover {
     return this.#backend.device;
   }
 
+  get isSoftware(): boolean | undefined {
+    return this.#backend.isSoftware;
+  }
+
   get gpuFailure(): string | undefined {
     return this.#backend.gpuFailure;
   }

@@ -307,6 +307,8 @@ export interface Prover extends AsyncDisposable {
    * @experimental
    */
   readonly device?: string | undefined;
+  /** @internal Whether `device` only emulates a GPU on the CPU. */
+  readonly isSoftware?: boolean | undefined;
   /** The kernel tier that computes the proofs on the CPU. Undefined for the `snarkjs` and `command` backends. */
   readonly kernel?: 'avx2' | 'fma2' | 'int2' | undefined;
   /** @internal Why the threads prove without the GPU: its process has died and not worked since, or it miscalculated. */

@@ -12,7 +12,7 @@ function plan(gpu: string, options: Parameters<typeof planSetups>[1] = {}, threa
     { name: 'wasm', available: true, detail: '' },
     gpu.includes('died')
       ? ({ name: 'webgpu', available: false, detail: '', code: 'prover_crashed' } as const)
-      : ({ name: 'webgpu', available: true, detail: '', device: gpu } as const),
+      : ({ name: 'webgpu', available: true, detail: '', device: gpu, isSoftware: gpu === 'llvmpipe' } as const),
     { name: 'snarkjs', available: true, detail: '' },
     { name: 'command', available: false, detail: 'set zkp.command' },
   ] as const;
@@ -26,7 +26,7 @@ it('the default is compared with AVX2, half of the threads and a hardware GPU', 
       .join('; ');
   for (const gpu of ['Radeon', 'the GPU process died: SIGSEGV'])
     assert.equal(names(gpu), 'the default; AVX2; 4 threads; GPU alone; GPU and CPU');
-  const software = 'llvmpipe, software';
+  const software = 'llvmpipe';
   assert.equal(names(software, {}, 1), 'the default; AVX2');
   assert.equal(
     names(software, { backends: 'wasm,webgpu,snarkjs', threads: [2, 8, 16] }),

@@ -1,5 +1,6 @@
 /** Runs `zkraft info --gpu-test` on each available GPU adapter. Software adapters take tens of seconds to compile the shaders. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { describe } from 'node:test';
 import { planSetups } from '../../bench/worker/index.ts';
 import { start, zkraft } from '../support/cli.ts';
@@ -32,7 +33,11 @@ describe('zkraft info', () => {
     };
     assert.ok(adapters.length > 0 && chosen.products_per_second > 10_000);
     if (adapter.name !== 'host') assert.equal(chosen.software, true);
-    const { setups } = planSetups(json().backends as Parameters<typeof planSetups>[0], {}, 1, false);
+    const script = `import { describeBackends } from '${new URL('../../src/prover/internal.js', import.meta.url)}';
+      process.stdout.write(JSON.stringify(await describeBackends()));`;
+    const env = { ...process.env, ...adapter.env };
+    const described = execFileSync(process.execPath, ['--input-type=module', '-e', script], { env, encoding: 'utf8' });
+    const { setups } = planSetups(JSON.parse(described), {}, 1, false);
     assert.equal(
       setups.some(({ backend }) => backend === 'webgpu'),
       !chosen.software,

@@ -63,7 +63,7 @@ export const info = defineCommand(
         node: process.version,
         machine,
         curve: config.get('zkp.curve'),
-        backends,
+        backends: backends.map(({ isSoftware: _, ...shown }) => shown),
         gpu: gpu?.json,
         postgres,
         data_dir: dataDir,

@@ -19,6 +19,8 @@ export interface Backend {
   readonly verifiesProofs?: boolean;
   /** See `Prover.device`. */
   readonly device?: string | undefined;
+  /** See `Prover.isSoftware`. */
+  readonly isSoftware?: boolean | undefined;
   /** See `Prover.gpuFailure`. */
   readonly gpuFailure?: string | undefined;
   /** See `ProverUsage.busyThreads`. Default: the number of the prover's threads that are running a call. */
@@ -50,8 +52,8 @@ export interface BackendModule<Calls = unknown> {
   readonly usesKernels?: boolean;
   /** Whether the kernels compute the proofs. Only then is the native tier loaded on request. Default: false. */
   readonly provesWithKernels?: boolean;
-  /** Returns a one-line description (for a GPU, its name), or rejects with the reason why the backend cannot run on this machine. */
-  describe(settings: ProverSettings): Promise<string>;
+  /** Returns a one-line description and the GPU, if any, or rejects with the reason why the backend cannot run here. */
+  describe(settings: ProverSettings): Promise<{ detail: string } & Pick<Backend, 'device' | 'isSoftware'>>;
   /** Rejects with `backend_unavailable` if the backend cannot run on this machine. */
   readonly create: (context: BackendContext<Calls>) => Promise<Backend>;
 }

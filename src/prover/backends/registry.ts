@@ -4,7 +4,7 @@
  * The modules load on first use, so that the settings table and the command line can import the names cheaply.
  */
 import { type ErrorCode, messageOf, ZkraftError } from '../../common/core/index.ts';
-import type { BackendModule, ProverSettings } from './backend.ts';
+import type { Backend, BackendModule, ProverSettings } from './backend.ts';
 import type { ThreadCalls } from './thread-calls.ts';
 
 /** The name of a backend. `webgpu` is experimental. */
@@ -36,13 +36,11 @@ export async function loadBackend(
   throw new ZkraftError('backend_unavailable', text, { field: 'backend' });
 }
 
-export interface BackendDescription {
+export interface BackendDescription extends Pick<Backend, 'device' | 'isSoftware'> {
   readonly name: BackendName;
   readonly available: boolean;
   /** Human-readable description of the backend, or the reason why it is unavailable. */
   readonly detail: string;
-  /** The name of the GPU, if the backend uses one. */
-  readonly device?: string;
   /** The error code of the reason why the backend is unavailable. */
   readonly code?: ErrorCode;
 }
@@ -53,9 +51,7 @@ export function describeBackends(settings: ProverSettings = {}): Promise<readonl
     BACKEND_NAMES.map(async (name) => {
       const { module } = await loadBackend(name);
       try {
-        const detail = await module.describe(settings);
-        if (name !== 'webgpu') return { name, available: true, detail };
-        return { name, available: true, detail: `${detail}; used only on request`, device: detail };
+        return { name, available: true, ...(await module.describe(settings)) };
       } catch (error) {
         return { name, available: false, detail: messageOf(error), code: ZkraftError.from(error).code };
       }

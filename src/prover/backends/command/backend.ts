@@ -65,7 +65,7 @@ type Context = BackendContext<ReturnType<typeof commandCalls>>;
 type RunOptions = ProveOptions & { readonly signal: AbortSignal };
 type Command = readonly [program: string, ...args: string[]];
 
-export const describe = async (settings: ProverSettings): Promise<string> => `runs ${resolveCommand(settings)[0]}`;
+export const describe = async (settings: ProverSettings) => ({ detail: `runs ${resolveCommand(settings)[0]}` });
 
 export async function create(context: Context): Promise<Backend> {
   await removeAbandonedDirectories();

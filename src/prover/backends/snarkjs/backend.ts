@@ -7,7 +7,7 @@ import { findSnarkjs } from './locate.ts';
 
 export const usesKernels = false;
 
-export const describe = async (): Promise<string> => 'reference backend using snarkjs (GPL-3.0)';
+export const describe = async () => ({ detail: 'reference backend using snarkjs (GPL-3.0)' });
 
 export async function create({
   threads,

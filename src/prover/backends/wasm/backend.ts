@@ -39,10 +39,10 @@ export { batchAreaBytes } from './incremental-prover.ts';
 
 export const provesWithKernels = true;
 
-export async function describe(settings: ProverSettings): Promise<string> {
+export async function describe(settings: ProverSettings) {
   const { tier, reasons } = await selectProvingKernels(settings.kernel);
   const hint = tier !== 'avx2' && canUseAvx2() ? ['avx2: faster, on request (zkp.kernel)'] : [];
-  return `kernels ${tier}: ${[...reasons, ...hint].join('; ')}`;
+  return { detail: `kernels ${tier}: ${[...reasons, ...hint].join('; ')}` };
 }
 
 export async function create({

@@ -27,9 +27,9 @@ import { type QueueContext, SharedQueue } from './shared-queue.ts';
 
 export const provesWithKernels = true;
 
-export async function describe(settings: ProverSettings): Promise<string> {
+export async function describe(settings: ProverSettings) {
   await using gpu = await openGpu(settings);
-  return String(gpu.device);
+  return { detail: `${gpu.device}; used only on request`, device: gpu.device, isSoftware: gpu.isSoftware };
 }
 
 export async function create(context: BackendContext<AssistedCalls>): Promise<Backend> {
@@ -83,6 +83,10 @@ export class WebGpuBackend implements Backend {
 
   get device(): string | undefined {
     return this.#gpu.name;
+  }
+
+  get isSoftware(): boolean | undefined {
+    return this.#gpu.isSoftware;
   }
 
   get gpuFailure(): string | undefined {

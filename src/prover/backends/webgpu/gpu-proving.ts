@@ -29,6 +29,7 @@ const PRIORITY = { isUrgent: true, overtakeMs: 2_000 };
 /** The GPU as the backend uses it. It runs its calls in order, and receives one while it runs another. */
 export interface MsmDevice {
   readonly name: string | undefined;
+  readonly isSoftware?: boolean | undefined;
   /** See `GpuHost.failure`. */
   readonly failure?: string | undefined;
   /** Loads a validated key, unless the GPU holds it. The GPU may evict other keys. */
@@ -131,6 +132,7 @@ const MSM_LAYOUT = [
 /** Returns the device of a GPU process. */
 export const deviceOf = (gpu: GpuHost): MsmDevice => ({
   name: gpu.device,
+  isSoftware: gpu.isSoftware,
   get failure() {
     return gpu.failure;
   },

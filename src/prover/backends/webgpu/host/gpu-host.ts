@@ -112,6 +112,10 @@ export class GpuHost<Calls extends CallShapes<Calls> = GpuCalls> implements Asyn
     return this.#report && adapterName(this.#report);
   }
 
+  get isSoftware(): boolean | undefined {
+    return this.#report?.software;
+  }
+
   /** Why the child process died or failed to start, unless a call has succeeded since. */
   get failure(): string | undefined {
     return this.#backoff?.reason.problem;
