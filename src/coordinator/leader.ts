@@ -77,6 +77,21 @@ type Completion = Extract<StateEvent, { kind: 'completed' }>;
 
 const isCompletion = (event: StateEvent): event is Completion => event.kind === 'completed';
 
+const LEAVES_TASKS_UNCHANGED: ReadonlySet<StateEvent['kind']> = new Set([
+  'worker_refused',
+  'worker_revoked',
+  'worker_resized',
+  'projected',
+  'version_raised',
+]);
+
+/** The projector writes changed tasks to the database. The assignments or completions of one entry wake it only once. */
+function wakesProjector(event: StateEvent, entry: readonly StateEvent[]): boolean {
+  if (event.kind === 'assigned') return event === entry.at(-1);
+  if (event.kind === 'completed') return event === entry.find(isCompletion);
+  return !LEAVES_TASKS_UNCHANGED.has(event.kind);
+}
+
 export class Leader {
   readonly heartbeats: HeartbeatTable;
   readonly leases: LeaseTable;
@@ -366,11 +381,7 @@ export class Leader {
     else for (const owner of owners) this.scheduler.inserted(owner);
   }
 
-  /**
-   * Acts on one event of a committed log entry. `entry` has all the events of that entry.
-   *
-   * A case that ends with `break` wakes the projector, which writes the changed tasks to the database.
-   */
+  /** Acts on one event of a committed log entry. `entry` has all the events of that entry. */
   #onEvent(event: StateEvent, entry: readonly StateEvent[]): void {
     const { replica, streams, metrics, logger, now } = this.#options;
     if ('workerId' in event) this.fleet.touch(event.workerId);
@@ -398,10 +409,10 @@ export class Leader {
           { worker_id: event.workerId },
           'registration rejected: the worker ID is registered with a different key',
         );
-        return;
+        break;
       case 'worker_revoked':
         this.heartbeats.forget(event.workerId);
-        return;
+        break;
       case 'worker_removed': {
         this.heartbeats.forget(event.workerId);
         this.fleet.forget(event.workerId);
@@ -418,7 +429,7 @@ export class Leader {
       }
       case 'worker_resized':
         this.scheduler.wake();
-        return;
+        break;
       case 'worker_changed':
         logger[event.to === 'quarantined' ? 'warn' : 'info'](
           { worker_id: event.workerId, to: event.to },
@@ -440,7 +451,7 @@ export class Leader {
         this.progress.recordAssignment(event.lease);
         // The leases of one entry form one assignment.
         const isLastLease = event === entry.at(-1);
-        if (!isLastLease) return;
+        if (!isLastLease) break;
         this.speeds.leased(event.lease, now());
         this.deliveries.send(event.lease);
         break;
@@ -452,8 +463,7 @@ export class Leader {
       // Proposed by `Reports.#commit` in src/coordinator/service/reports.ts.
       case 'completed': {
         const isFirstCompletion = event === entry.find(isCompletion);
-        if (!isFirstCompletion) return;
-        this.#onCompleted(entry.filter(isCompletion));
+        if (isFirstCompletion) this.#onCompleted(entry.filter(isCompletion));
         break;
       }
       case 'lease_ended': {
@@ -506,17 +516,15 @@ export class Leader {
         }
         // Evicting results may have brought the replicated state back under its limits.
         if (this.scheduler.isThrottled) this.scheduler.wake();
-        return;
+        break;
       case 'version_raised':
         logger.info(
           { state_version: event.to },
           'raised the format version of the replicated state: all coordinators support the new version',
         );
-        return;
-      default:
         break;
     }
-    this.#database.projector.wake();
+    if (wakesProjector(event, entry)) this.#database.projector.wake();
   }
 
   /** A retry stays in the replicated state until the database shows it as pending, and cannot be leased until then. */
