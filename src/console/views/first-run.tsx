@@ -21,10 +21,11 @@ component main = Cost();' > cost.circom`,
 export function FirstRun() {
   const { can, health } = useAccess();
   const circuits = useCircuits().data;
+  const usable = (circuits ?? []).filter(({ circuit_type: type, status }) => type === 'merkle' && status === 'ready');
+  const depths = usable.flatMap(({ depth }) => depth ?? []).sort((a, b) => a - b);
   // A network that generates keys on first use has the default depth, although it lists no circuit yet.
-  const [depth = health?.generates_keys ? 8 : undefined] = (circuits ?? [])
-    .flatMap(({ circuit_type: type, status, depth }) => (type === 'merkle' && status === 'ready' && depth) || [])
-    .sort((a, b) => a - b);
+  const defaultDepth = health?.generates_keys ? 8 : undefined;
+  const depth = depths[0] ?? defaultDepth;
   const lacks = (code: string) => health?.problems.some((found) => found.code === code && found.severity === 'error');
   function state(isMissing: boolean | undefined) {
     if (isMissing === undefined || !health?.healthy || lacks('database_unavailable'))
