@@ -47,9 +47,10 @@ export async function findPgTool(name: PgToolName, query: PgToolQuery): Promise<
   if (suitable !== undefined) return suitable;
   const others = [...new Set(found.map(({ path, version }) => `${path} is version ${version}`))].join(', ');
   const where = binDir === undefined ? 'on this machine' : `in ${binDir}`;
+  const instead = others === '' ? `none was found ${where}` : others;
   throw new ZkraftError(
     'postgres_missing',
-    `${name} ${majorMin} or newer is required because ${because}; ${others === '' ? `none was found ${where}` : others}. ` +
+    `${name} ${majorMin} or newer is required because ${because}; ${instead}. ` +
       `Install the package postgresql-client-${majorMin}, or specify the directory of the executables with --pg-bin`,
     { field: 'pg-bin' },
   );

@@ -148,9 +148,12 @@ export function formatUptime(seconds: number): string {
 export const describeBackend = (backends: readonly string[], kernel: string | undefined): string =>
   `${backends.join(', ')}${kernel ? ` (${kernel})` : ''}`;
 
+const describeCpus = ({ cpus, cpu_percent: percent }: Pick<WorkerFigures, 'cpus' | 'cpu_percent'>): string =>
+  percent === undefined ? `${cpus}` : `${cpus}; got ${percent}% of the CPU time that it needed`;
+
 /** Formats a worker's figures by label. `memoryBytes` is the memory that the worker offers. */
 export const describeFigures = (figures: Omit<WorkerFigures, 'notes'>, memoryBytes: number) => ({
-  CPUs: `${figures.cpus}${figures.cpu_percent === undefined ? '' : `; got ${figures.cpu_percent}% of the CPU time that it needed`}`,
+  CPUs: describeCpus(figures),
   Threads: `${figures.busy_threads} of ${figures.threads} busy`,
   Proofs: `${figures.proofs_completed.toLocaleString('en')} completed, ${figures.proofs_failed.toLocaleString('en')} failed`,
   Rate: `${figures.proofs_per_minute.toLocaleString('en')} proofs/min`,

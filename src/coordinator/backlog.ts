@@ -39,8 +39,9 @@ export class Backlog {
     if (this.isEmpty) return workerAdvice('No tasks are waiting.');
     const needs = (owners ?? [SHARED]).flatMap((pool) => this.#bytesMin.get(pool) ?? []);
     if (needs.length === 0) {
+      const which = owners ? "the worker's invitation does not name" : 'use only their dedicated workers';
       return workerAdvice(
-        `The waiting tasks belong to owners that ${owners ? "the worker's invitation does not name" : 'use only their dedicated workers'}.`,
+        `The waiting tasks belong to owners that ${which}.`,
         'If the worker should serve them, join again with an invitation that names them.',
       );
     }

@@ -368,16 +368,15 @@ export class StatusPublisher {
     const end = state.ends.get(workerId);
     const lastKnown = worker ?? end;
     const condition = this.conditionOf(workerId);
+    const ejections = breaker.ejectionsOf(workerId).map(({ scope, remainingMs }) => {
+      const circuits = scope && ` from the circuits of owner ${scope}`;
+      const remaining = formatMs(1_000 * Math.ceil(remainingMs / 1_000));
+      return remainingMs > 0 && `ejected after repeated failures${circuits}, for another ${remaining}`;
+    });
     const reasons = [
       quarantined && 'quarantined',
       drained && 'drained',
-      ...breaker
-        .ejectionsOf(workerId)
-        .map(
-          ({ scope, remainingMs }) =>
-            remainingMs > 0 &&
-            `ejected after repeated failures${scope && ` from the circuits of owner ${scope}`}, for another ${formatMs(1_000 * Math.ceil(remainingMs / 1_000))}`,
-        ),
+      ...ejections,
       (end ? end.hasFailedTest : this.backendProblems.of(workerId) === 'test_failed')
         ? 'its backend failed a test proof'
         : worker?.draining && 'stopping',

@@ -105,9 +105,10 @@ export async function openStoreWithKeyFile(dir: string, options: StoreOptions): 
   try {
     const absent = (await store.encryption.status()).find((key) => !key.configured);
     if (absent !== undefined) {
+      const problem = exists ? 'does not contain that key' : 'is missing';
       throw new ZkraftError(
         exists ? 'encryption_key_wrong' : 'encryption_key_missing',
-        `the database in ${dir} requires the master key with ID ${absent.id}, but ${file} ${exists ? 'does not contain that key' : 'is missing'}`,
+        `the database in ${dir} requires the master key with ID ${absent.id}, but ${file} ${problem}`,
         { remedy: `restore the file from your copy, or move ${dir} aside to start without the stored trees and tasks` },
       );
     }

@@ -65,7 +65,8 @@ export class OnDemandKeys implements KeyProvider {
   async #setUp(circuitId: string): Promise<void> {
     const { signal } = this.#closing;
     const onProgress = (_stage: string, fraction: number): void => {
-      this.#progress = `generating the development keys of ${circuitId} for their first use (${Math.floor(100 * fraction)}%)`;
+      const percent = Math.floor(100 * fraction);
+      this.#progress = `generating the development keys of ${circuitId} for their first use (${percent}%)`;
     };
     try {
       signal.throwIfAborted();

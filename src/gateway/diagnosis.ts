@@ -223,11 +223,13 @@ function diskProblem({ status, hasLeader }: HealthFacts, live: readonly ServiceF
   if (full.length === 0) return undefined;
   const { tolerated } = describeMembers({ members }, live);
   const isStopped = tolerated < 0 || full.some(({ isLeader }) => isLeader);
+  const names = listOf(full.map(({ name }) => name).sort());
+  const effect = isStopped ? 'Tasks wait.' : toleranceText(tolerated);
   return {
     code: 'disk_full',
     severity: isStopped ? 'error' : 'warning',
     summary: "A coordinator's disk is full",
-    detail: `The Raft directory of ${listOf(full.map(({ name }) => name).sort())} has less than 512 MiB free. ${isStopped ? 'Tasks wait.' : toleranceText(tolerated)}`,
+    detail: `The Raft directory of ${names} has less than 512 MiB free. ${effect}`,
     remedy:
       'Free space on the disk of coordinator.raft.raft_dir, or enlarge it, but delete nothing in that directory. The coordinator resumes by itself.',
   };
@@ -265,11 +267,13 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
     if (role === 'voter' || isJoining) listed.delete(name);
   }
   if (listed.size > 0) {
+    const names = listOf([...listed].sort());
+    const cause = exitText(exitedOf([...listed], services));
     problems.push({
       code: 'coordinator_not_voter',
       severity: 'warning',
       summary: 'A configured coordinator is not a voter',
-      detail: `The voters do not include ${listOf([...listed].sort())}, which coordinator.raft.peers lists. ${exitText(exitedOf([...listed], services))}${tolerance}`,
+      detail: `The voters do not include ${names}, which coordinator.raft.peers lists. ${cause}${tolerance}`,
       remedy: `Start that coordinator and open its Raft port; the log of the leader, ${status.leader}, says why it cannot join. If you have removed it on purpose, take it out of the other coordinators' settings, and restart them.`,
     });
   }
@@ -277,11 +281,12 @@ function memberProblems(status: PublishedStatus, services: readonly ServiceFacts
     Math.min(status.steady_ms, reportOf(name, services)?.ageMs ?? Number.POSITIVE_INFINITY);
   const silent = members.filter(({ name, is_active }) => is_active && silentMs(name) >= UNREPORTED_MS);
   if (silent.length > 0) {
+    const names = listOf(silent.map(({ name }) => name));
     problems.push({
       code: 'coordinator_no_database',
       severity: 'warning',
       summary: 'A coordinator does not write to the database',
-      detail: `The cluster is in contact with ${listOf(silent.map(({ name }) => name))}, but the database has no recent report from there. A leader without the database schedules no tasks.`,
+      detail: `The cluster is in contact with ${names}, but the database has no recent report from there. A leader without the database schedules no tasks.`,
       remedy: 'Check the database settings of that coordinator, and its connection to PostgreSQL.',
     });
   }
@@ -304,6 +309,7 @@ function leaderProblem(
   // A leader keeps its followers while it cannot reach the database.
   const leader = failing?.name ?? silent.find((name) => running.some((report) => report.leader === name));
   if (leader !== undefined) {
+    const hint = failing ? '' : ' If you stop it, the others elect a new leader.';
     return {
       code: 'coordinator_no_database',
       severity: 'error',
@@ -311,7 +317,7 @@ function leaderProblem(
       detail: failing
         ? `The leader, ${leader}, reports: ${failing.error}. Tasks wait.`
         : `The other coordinators follow ${leader}, but the database has no recent report from it. Tasks wait.`,
-      remedy: `Read the log of ${leader}, and check its database settings and its connection to PostgreSQL.${failing ? '' : ' If you stop it, the others elect a new leader.'}`,
+      remedy: `Read the log of ${leader}, and check its database settings and its connection to PostgreSQL.${hint}`,
     };
   }
   // Before the first election, the coordinators are known only from their exits.
@@ -328,7 +334,8 @@ function leaderProblem(
   const damaged = damagedOf(exited);
   const mendable = exited.filter((one) => !damaged.includes(one));
   const startable = silent.filter((voter) => !damaged.some(({ name }) => name === voter));
-  const start = `Start ${voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(startable)}. If they run, their logs say why they cannot use the database, which may belong to another cluster.`;
+  const names = voters.length === 0 ? 'a majority of the coordinators, including the first' : listOf(startable);
+  const start = `Start ${names}. If they run, their logs say why they cannot use the database, which may belong to another cluster.`;
   return {
     ...base,
     detail:
@@ -441,10 +448,11 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
     command: `zkraft admin workers release ${held.worker_id}`,
   };
   const reasons = connected.flatMap(({ worker_id: id, unschedulable_reason: why }) => (why ? `${id} (${why})` : []));
+  const target = leader?.address ?? 'the leader';
   const detail =
     reasons.length > 0
       ? `Connected: ${listOf(reasons)}.`
-      : `No worker is connected. If workers are running, read their logs, and check that they can reach ${leader?.address ?? 'the leader'}.`;
+      : `No worker is connected. If workers are running, read their logs, and check that they can reach ${target}.`;
   const problem = { code: 'no_worker', severity: 'warning', detail, ...(release ?? add) } as const;
   const none = { code: 'no_worker', severity: 'error', summary: 'No worker is available' } as const;
   if (capacity.length === 0) return { ...(backendProblem(status, 'test_failed') ?? problem), ...none };
@@ -585,10 +593,11 @@ function progressProblems(symptoms: Symptoms): Problem[] {
     });
   }
   if (unschedulable.length > 0) {
-    const needs = unschedulable.map(
-      ({ circuit, needed_bytes: bytes }) =>
-        `${circuitText(circuit)} (${bytes === null ? 'no worker serves that owner' : `no worker offers the ${Math.ceil(bytes / 2 ** 20)} MiB of memory that they need`})`,
-    );
+    const needs = unschedulable.map(({ circuit, needed_bytes: bytes }) => {
+      if (bytes === null) return `${circuitText(circuit)} (no worker serves that owner)`;
+      const mib = Math.ceil(bytes / 2 ** 20);
+      return `${circuitText(circuit)} (no worker offers the ${mib} MiB of memory that they need)`;
+    });
     problems.push({
       code: 'tasks_unschedulable',
       severity: 'warning',
@@ -601,9 +610,10 @@ function progressProblems(symptoms: Symptoms): Problem[] {
 }
 
 function attemptProblem({ failures, code, circuit, task_id, worker_id }: FailedAttempts) {
+  const meaning = isErrorCode(code) ? ` ${ERROR_TABLE[code].text}` : '';
   return {
     code: 'attempts_failing',
-    detail: `${plural(failures, 'attempt')} failed, with no proof since. The last was of task ${task_id}, for ${circuitText(circuit)}, on ${worker_id}, with ${code}.${isErrorCode(code) ? ` ${ERROR_TABLE[code].text}` : ''}`,
+    detail: `${plural(failures, 'attempt')} failed, with no proof since. The last was of task ${task_id}, for ${circuitText(circuit)}, on ${worker_id}, with ${code}.${meaning}`,
     remedy: `Read the logs of ${worker_id} and of the leader. After the repair, requeue the failed tasks with zkraft admin tasks requeue --since TIME. The next proof of that circuit clears this message. This command, on a host with the database settings, shows the full error.`,
     command: `zkraft admin tasks show ${task_id}`,
   } as const;
@@ -653,11 +663,12 @@ function invitationProblem({ status }: HealthFacts): Problem | undefined {
 function masterKeyProblem(live: readonly ServiceFacts[], { keyError }: GatewayFacts): Problem | undefined {
   const lacking = live.filter(({ lacksMasterKey }) => lacksMasterKey);
   if (keyError === undefined && lacking.length === 0) return undefined;
+  const names = [...(keyError ? ['this gateway'] : []), ...lacking.map(nameOf)];
   return {
     code: 'no_master_key',
     severity: keyError !== undefined || lacking.some(({ isLeader }) => isLeader) ? 'error' : 'warning',
     summary: 'A service lacks a master key',
-    detail: `Private inputs cannot be decrypted by ${listOf([...(keyError ? ['this gateway'] : []), ...lacking.map(nameOf)])}.`,
+    detail: `Private inputs cannot be decrypted by ${listOf(names)}.`,
     remedy: "Put all of the database's master keys into encryption.key there, and restart the service.",
   };
 }
@@ -788,12 +799,13 @@ function expiryOf(all: readonly { name: string; expiresAtMs: number }[], nowMs: 
   if (due[0] === undefined) return undefined;
   const { name, expiresAtMs } = due[0];
   const hasExpired = expiresAtMs <= nowMs;
+  const expiry = `${hasExpired ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`;
   const others = due.length > 1 ? ` Also due within 30 days: ${listOf(due.slice(1).map((one) => one.name))}.` : '';
   return {
     code: hasExpired ? 'certificate_expired' : 'certificate_expiring',
     severity: 'warning',
     summary: `${subject} ${hasExpired ? 'has expired' : 'expires soon'}`,
-    detail: `${sentence(`${name} ${hasExpired ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}, after which new connections fail`)}${others}`,
+    detail: sentence(`${name} ${expiry}, after which new connections fail`) + others,
   } as const;
 }
 
@@ -802,6 +814,7 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
   if (skewed[0] === undefined) return undefined;
   const { skewMs: firstMs } = skewed[0];
   const offset = (ms: number): string => `${formatMs(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'}`;
+  const clocks = skewed.map((service) => `${nameOf(service)} is ${offset(service.skewMs)} the database's`);
   const isDatabase = live.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - firstMs) <= SKEW_MS_MAX / 2);
   return {
     code: 'clock_skew',
@@ -809,7 +822,7 @@ function clockProblem(live: readonly ServiceFacts[]): Problem | undefined {
     summary: 'A clock is wrong',
     detail: isDatabase
       ? `The clock of the database is ${offset(-firstMs)} the clocks of all services.`
-      : `The clock of ${listOf(skewed.map((service) => `${nameOf(service)} is ${offset(service.skewMs)} the database's`))}.`,
+      : `The clock of ${listOf(clocks)}.`,
     remedy: 'Synchronize the clock of that host. With systemd, run this command there as root.',
     command: 'timedatectl set-ntp true',
   };

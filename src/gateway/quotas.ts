@@ -183,9 +183,10 @@ export class QuotaAccount {
       );
     }
     if (pending + tasks > pendingMax) {
+      const remedy = tasks > pendingMax ? 'ask the operator to raise the limit' : 'retry later';
       throw new ZkraftError(
         'backlog_full',
-        `this request would exceed your pending task limit: it adds ${tasks}, you have about ${pending} pending tasks, and the limit is ${pendingMax} (server.pending_tasks_max, or zkraft admin owners set); ${tasks > pendingMax ? 'ask the operator to raise the limit' : 'retry later'}`,
+        `this request would exceed your pending task limit: it adds ${tasks}, you have about ${pending} pending tasks, and the limit is ${pendingMax} (server.pending_tasks_max, or zkraft admin owners set); ${remedy}`,
       );
     }
     if (daily + this.#reserved.tasks + tasks > dailyMax) throw reservedByOthers('daily');

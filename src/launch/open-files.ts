@@ -53,7 +53,8 @@ export function fitConnections(
   }
   const connections = Math.max(CONNECTIONS_MIN, Math.floor((limit - reserved) / services.length));
   const subject = services.map(({ name }) => `the ${name}`).join(' and ');
-  const message = `the limit of ${limit} open files leaves room for ${connections} connections${services.length > 1 ? ' each' : ''} for ${subject}`;
+  const each = services.length > 1 ? ' each' : '';
+  const message = `the limit of ${limit} open files leaves room for ${connections} connections${each} for ${subject}`;
   const fields = { open_files_max: limit, open_files_reserved: reserved };
   if (connections < CONNECTIONS_ENOUGH) logger.warn(fields, `${message}; ${remedy}`);
   else if (Number.isFinite(limit)) logger.info(fields, message);

@@ -58,10 +58,13 @@ export const FLAG_WORDING: Wording = {
 };
 
 /** Returns the options that create a tree of this shape. */
-export const shapeFlags = ({ kind, depth, zeroValue }: Shape, { option } = FLAG_WORDING): string =>
-  kind === 'lean'
-    ? `${option('kind')} lean`
-    : `${kind === 'sparse' ? `${option('kind')} sparse ` : ''}${option('depth')} ${depth}${zeroValue ? ` ${option('zero-value')} ${zeroValue}` : ''}`;
+export function shapeFlags({ kind, depth, zeroValue }: Shape, { option } = FLAG_WORDING): string {
+  if (kind === 'lean') return `${option('kind')} lean`;
+  const flags = kind === 'sparse' ? [`${option('kind')} sparse`] : [];
+  flags.push(`${option('depth')} ${depth}`);
+  if (zeroValue) flags.push(`${option('zero-value')} ${zeroValue}`);
+  return flags.join(' ');
+}
 
 /** Throws `wrong_tree_kind`, naming `field`, unless a tree of this shape holds the `contents` that a request is about. */
 export function checkTreeKind({ kind }: Shape, contents: 'entries' | 'leaves', field: string = contents): void {

@@ -297,7 +297,8 @@ function elementReader(
       const column = hasSeveralColumns ? `column ${selector} of ` : '';
       const summary = hasSeveralColumns ? `; ${table.summary}` : '';
       const remedy = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
-      const message = `${column}${field} (${table.locate(row)})${diagnose(value) ?? `${(error as Error).message}${textAdvice(value)}`}${summary}${remedy}`;
+      const problem = diagnose(value) ?? `${(error as Error).message}${textAdvice(value)}`;
+      const message = `${column}${field} (${table.locate(row)})${problem}${summary}${remedy}`;
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });
     }
   };
@@ -460,7 +461,9 @@ class OrderGuard {
     if (suspect === undefined) return;
     const { option, pass } = this.#wording;
     const label = columnLabel(this.#table, suspect.name);
-    const flags = `${option('index-column')} ${label.includes(' ') ? `"${label}"` : label}${suspect.min === 1 ? ` ${option('first-index')} 1` : ''}`;
+    const quoted = label.includes(' ') ? `"${label}"` : label;
+    const firstIndex = suspect.min === 1 ? ` ${option('first-index')} 1` : '';
+    const flags = `${option('index-column')} ${quoted}${firstIndex}`;
     const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; ${pass} ${flags} to order the leaves by it, or ${option('file-order')} to keep the order of the file; ${this.#table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'index-column' });
   }

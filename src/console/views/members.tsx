@@ -8,8 +8,10 @@ const POSITIONS_SHOWN = 10;
 /** Splits a row that was typed, or pasted from a file or a spreadsheet. An empty value stays, so that it is rejected. */
 export const parseRow = (text: string): string[] => text.trim().split(/\s*,\s*|\s+/);
 
-export const rowHint = ({ row_length: length }: Tree): string =>
-  `A row has the ${length === null ? 'values' : plural(length, 'value')} whose hash is the leaf, in the order of the import and separated by commas.`;
+export function rowHint({ row_length: length }: Tree): string {
+  const values = length === null ? 'values' : plural(length, 'value');
+  return `A row has the ${values} whose hash is the leaf, in the order of the import and separated by commas.`;
+}
 
 /** Formats positions as `index 4`, or as `3 positions: 4, 7, 9`. A long list is cut. */
 export function formatPositions(indices: readonly number[]): string {

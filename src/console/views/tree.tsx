@@ -145,6 +145,7 @@ function BatchForm(tree: Tree) {
     ? { key: 'Key' }
     : { index: 'Index', ...(canRead && { leaf: 'Value', row: 'Row' }) };
   const leafColumns = canRead ? 'one of leaf, leaf_index and row (a JSON array)' : 'leaf_index';
+  const otherColumns = isSparse ? `key. ${PUBLIC_KEY_NOTE}` : `${leafColumns}.`;
   return (
     <Form submitLabel="Submit batch" onSubmit={prove}>
       <Select
@@ -187,7 +188,7 @@ function BatchForm(tree: Tree) {
       {by === 'file' ? (
         <FileDrop
           prompt="Drop or choose a file of items"
-          hint={`${limit} rows of CSV or JSON, with the columns external_hash and ${isSparse ? `key. ${PUBLIC_KEY_NOTE}` : `${leafColumns}.`}`}
+          hint={`${limit} rows of CSV or JSON, with the columns external_hash and ${otherColumns}`}
           file={file}
           onFile={setFile}
         />

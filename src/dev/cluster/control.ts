@@ -173,7 +173,8 @@ function describeActivity(kind: RecordedProcess['kind'], body: Fields): string {
     const workers = (body.workers ?? {}) as Fields;
     const capacity = (body.capacity ?? {}) as Fields;
     const leases = raft.is_leader === true ? `, ${capacity.used} of ${capacity.total} slots in use` : '';
-    return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${plural(Number(workers.total), 'worker')}${leases}`;
+    const workerCount = plural(Number(workers.total), 'worker');
+    return `${raft.state}, term ${raft.term}, applied ${raft.applied_index}, ${workerCount}${leases}`;
   }
   if (kind === 'worker')
     return `${body.state}, ${body.running} of ${body.slots} slots in use, coordinator ${body.coordinator ?? 'none'}`;

@@ -257,11 +257,11 @@ function environmentWithoutSettings(): NodeJS.ProcessEnv {
  *
  * See also src/launch/gc-tuning.ts.
  */
-export const memoryTuning = (kind: string): NodeJS.ProcessEnv => ({
-  MALLOC_ARENA_MAX: process.env.MALLOC_ARENA_MAX ?? '2',
-  NODE_OPTIONS:
-    `--max-semi-space-size=${kind === 'coordinator' ? 16 : 4} --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`.trim(),
-});
+export function memoryTuning(kind: string): NodeJS.ProcessEnv {
+  const semiSpaceMib = kind === 'coordinator' ? 16 : 4;
+  const options = `--max-semi-space-size=${semiSpaceMib} --v8-pool-size=1 ${process.env.NODE_OPTIONS ?? ''}`;
+  return { MALLOC_ARENA_MAX: process.env.MALLOC_ARENA_MAX ?? '2', NODE_OPTIONS: options.trim() };
+}
 
 const logFile = (dir: string, name: string): string => join(dir, 'logs', `${name}.log`);
 

@@ -65,9 +65,10 @@ export function findBinaries(query: BinaryQuery): Binaries {
       { field: 'data_dir' },
     );
   }
+  const reasons = tried.length === 0 ? '' : ` (${tried.join('; ')})`;
   throw new ZkraftError(
     'postgres_missing',
-    `this command needs a PostgreSQL server, and no usable binaries were found: ${installServer()}, or ${USE_ANOTHER_DATABASE}${tried.length === 0 ? '' : ` (${tried.join('; ')})`}`,
+    `this command needs a PostgreSQL server, and no usable binaries were found: ${installServer()}, or ${USE_ANOTHER_DATABASE}${reasons}`,
   );
 }
 
@@ -92,7 +93,8 @@ function probe(bin: string, account: Account): Binaries | string {
     return { bin, version: version[0].replace('PostgreSQL) ', ''), major: Number(version[1]) };
   } catch (error) {
     const stderr = (error as { stderr?: string }).stderr?.trim().split('\n')[0];
-    return `cannot run the executables in ${bin} as user ${account.name}: ${stderr || ((error as NodeJS.ErrnoException).code ?? 'it failed')}`;
+    const reason = stderr || ((error as NodeJS.ErrnoException).code ?? 'it failed');
+    return `cannot run the executables in ${bin} as user ${account.name}: ${reason}`;
   }
 }
 

@@ -98,11 +98,10 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       );
     }
     if (files.wasm === undefined && (input ?? names) !== undefined) {
-      throw invalid(
-        input ? 'sample_input' : 'public_inputs',
-        'needs the witness calculator',
-        `add --wasm (files.wasm), or ${input ? 'give --sample-wtns (sample_witness) instead' : 'omit it, because a witness binds all public signals'}`,
-      );
+      const [field, alternative] = input
+        ? ['sample_input', 'give --sample-wtns (sample_witness) instead']
+        : ['public_inputs', 'omit it, because a witness binds all public signals'];
+      throw invalid(field, 'needs the witness calculator', `add --wasm (files.wasm), or ${alternative}`);
     }
     if (witness !== undefined) {
       if (files.wasm !== undefined) {
@@ -135,7 +134,8 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
     const { wasm, r1cs } = manifest.files;
     if (r1cs === undefined) {
       const message = `${circuitId} was registered without an r1cs file, so a new key cannot be verified`;
-      const remedy = `register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasm ? ' --wasm FILE' : ''}`;
+      const wasmFlag = wasm ? ' --wasm FILE' : '';
+      const remedy = `register the new key with zkraft circuits add ${circuitId} --zkey FILE${wasmFlag}`;
       throw new ZkraftError('invalid_request', message, { field: 'id', remedy });
     }
     const signals = [manifest.publicSignals, manifest.publicInputs, manifest.privateInputs];

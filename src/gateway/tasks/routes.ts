@@ -287,7 +287,8 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
 function messageFor(row: SubmittedTask | BatchRow, created: boolean): string {
   if (!created) return `an identical task already exists and is ${row.status}`;
   if (!('size' in row)) return 'the task is queued';
-  return `${row.size} ${row.size === 1 ? 'item is' : 'items are'} queued for proving; read the proofs at /api/v1/tasks/${row.id}/results`;
+  const subject = row.size === 1 ? 'item is' : 'items are';
+  return `${row.size} ${subject} queued for proving; read the proofs at /api/v1/tasks/${row.id}/results`;
 }
 
 /**

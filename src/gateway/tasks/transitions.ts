@@ -141,7 +141,8 @@ export class Transitions {
       const versions = await trees.versions(owner, current.id, to - from, to + 1);
       const gap = versions.find(({ change }) => change.type === 'rollback' || change.type === 'truncate');
       if (gap !== undefined) {
-        const message = `version ${gap.version} is a ${gap.change.type === 'rollback' ? 'rollback' : 'truncation'}, which a transition cannot span`;
+        const change = gap.change.type === 'rollback' ? 'rollback' : 'truncation';
+        const message = `version ${gap.version} is a ${change}, which a transition cannot span`;
         const remedy = 'prove the ranges before and after it separately';
         throw new ZkraftError('invalid_request', message, { field: 'from_version', remedy });
       }

@@ -113,8 +113,9 @@ export async function changeEntries(
 
   function collision(...entries: SparseNode[]): ZkraftError {
     const [last = 0, other] = positionsOf(entries).reverse();
+    const otherKey = other === undefined ? 'a key in the tree' : keyField(other);
     const text =
-      `${keyField(last)} and ${other === undefined ? 'a key in the tree' : keyField(other)} are equal in their low ${depth - 1} bits, ` +
+      `${keyField(last)} and ${otherKey} are equal in their low ${depth - 1} bits, ` +
       `so a tree of depth ${depth} cannot hold both`;
     const remedy = 'use depth 161 for 160-bit keys, or depth 254 and hashes as keys';
     return new ZkraftError('key_collision', text, {

@@ -123,9 +123,10 @@ function locateDeclarations(declarations: readonly string[], inputs: readonly In
       ? input.position === position && input.length === length
       : position + length <= inputsStart || position >= inputsEnd;
     if (!fits || !(length > 0) || located.has(name)) {
+      const file = inputs.length > 0 ? 'witness calculator' : 'key';
       throw new ZkraftError(
         'invalid_request',
-        `the .sym file (signal_declarations) does not match the ${inputs.length > 0 ? 'witness calculator' : 'key'} at ${declaration}`,
+        `the .sym file (signal_declarations) does not match the ${file} at ${declaration}`,
         { field: 'signal_declarations', remedy: 'use files from one compilation' },
       );
     }

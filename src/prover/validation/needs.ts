@@ -58,14 +58,12 @@ export function circuitNeeds(key: ZkeyFile, calculator?: CalculatorSize): Circui
   const limits = { tableBytesMax: TABLE_BYTES_MAX, memoryBytesMax: ADDRESS_SPACE_BYTES, isLoadOnly: true };
   if (domainSize > DOMAIN_SIZE_MAX) {
     const bytes = plannedBytes(planKey(sizes, key, { tableBytesMax: 0, memoryBytesMax: Number.POSITIVE_INFINITY }));
-    throw new ZkraftError(
-      'circuit_too_large',
-      `the circuit has a domain of 2^${Math.log2(domainSize)}, for which a proof needs about ${formatBytes(bytes)}, but a network supports a domain of 2^${Math.log2(DOMAIN_SIZE_MAX)} and a prover has ${formatBytes(2 ** 32)}`,
-      {
-        field: 'zkey',
-        remedy: `reduce the circuit to fewer than ${DOMAIN_SIZE_MAX} constraints (circom --O2 removes the linear ones), or split it`,
-      },
-    );
+    const needed = `a domain of 2^${Math.log2(domainSize)}, for which a proof needs about ${formatBytes(bytes)}`;
+    const supported = `a domain of 2^${Math.log2(DOMAIN_SIZE_MAX)} and a prover has ${formatBytes(2 ** 32)}`;
+    throw new ZkraftError('circuit_too_large', `the circuit has ${needed}, but a network supports ${supported}`, {
+      field: 'zkey',
+      remedy: `reduce the circuit to fewer than ${DOMAIN_SIZE_MAX} constraints (circom --O2 removes the linear ones), or split it`,
+    });
   }
   const plan = planKey(sizes, key, limits);
   const streamed = planKey(sizes, plan.key, { ...limits, tableBytesMax: 0 });
@@ -108,9 +106,10 @@ export function requireValidationMemory(
   memoryBytesMax: number,
 ): number {
   if (hasSample && !fitsWebAssembly) {
+    const needed = formatBytes(plannedBytes(plan));
     throw new ZkraftError(
       'circuit_too_large',
-      `one proof needs about ${formatBytes(plannedBytes(plan))} of prover memory, but WebAssembly can address only ${formatBytes(2 ** 32)}`,
+      `one proof needs about ${needed} of prover memory, but WebAssembly can address only ${formatBytes(2 ** 32)}`,
       {
         field: 'zkey',
         remedy:
@@ -126,12 +125,13 @@ export function requireValidationMemory(
     ...(hasPtau && withPtau > memoryBytesMax ? ['the ptau file'] : []),
   ];
   const omission = withoutSample <= memoryBytesMax ? `, or omit ${optional.join(' and ')}` : '';
+  const roundedBytes = 2 ** 20 * Math.ceil(bytes / 2 ** 20);
   throw new ZkraftError(
     'circuit_too_large',
     `validating the circuit needs about ${formatBytes(bytes)} of memory, but the gateway allows ${formatBytes(memoryBytesMax)}`,
     {
       field: 'circuits.validation_memory_bytes_max',
-      remedy: `set circuits.validation_memory_bytes_max to at least ${2 ** 20 * Math.ceil(bytes / 2 ** 20)} on a gateway that has this memory${omission}`,
+      remedy: `set circuits.validation_memory_bytes_max to at least ${roundedBytes} on a gateway that has this memory${omission}`,
     },
   );
 }

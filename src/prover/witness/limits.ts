@@ -30,16 +30,15 @@ export const isLargeCalculator = (wasmBytes: number): boolean => withCodeBytes(0
 /** Estimates the memory of a calculator. It also stores the signals that circom eliminated, often more than the wires. */
 export const estimateWitnessBytes = (wires: number, wasmBytes: number): number => 4 * 2 ** 20 + wasmBytes + 320 * wires;
 
-export const memoryExceeded = (memoryBytes: number, neededBytes?: number): ZkraftError =>
-  new ZkraftError(
-    'witness_memory_exceeded',
-    `the witness calculator needs ${neededBytes ? `${neededBytes} bytes, ` : ''}more than its limit of ${memoryBytes} bytes of memory`,
-    {
-      field: 'wasm',
-      remedy:
-        'check the circuit, or register it with this input as the sample and enough circuits.validation_memory_bytes_max',
-    },
-  );
+export function memoryExceeded(memoryBytes: number, neededBytes?: number): ZkraftError {
+  const needed = neededBytes ? `${neededBytes} bytes, ` : '';
+  const message = `the witness calculator needs ${needed}more than its limit of ${memoryBytes} bytes of memory`;
+  return new ZkraftError('witness_memory_exceeded', message, {
+    field: 'wasm',
+    remedy:
+      'check the circuit, or register it with this input as the sample and enough circuits.validation_memory_bytes_max',
+  });
+}
 
 /** Returns the memory that a calculator declares, which holds all of its signals, or 0 if the file is malformed. */
 export function calculatorMemoryBytes(wasm: Uint8Array): number {

@@ -43,9 +43,10 @@ export async function transferLeadership<Result>(
   } finally {
     driver.holdProposals(false);
   }
+  const standing = driver.isLeader ? 'still' : 'no longer';
   throw new ZkraftError(
     'transfer_failed',
-    `${nameOf(to)} did not become leader in time (election timeout ${timeoutMs} ms); this node is ${driver.isLeader ? 'still' : 'no longer'} the leader. Try again`,
+    `${nameOf(to)} did not become leader in time (election timeout ${timeoutMs} ms); this node is ${standing} the leader. Try again`,
   );
 }
 

@@ -226,8 +226,9 @@ export class WasmHost {
   #startLoading({ digest, owner, key, verificationKey }: KeyRequest, runner: PrepareRunner, keyBytes?: number): Entry {
     const plan = { ...this.plan(key), ...(keyBytes && { keyBytes }) };
     if (key.isFolded && !plan.key.isFolded) {
+      const capacityMib = Math.floor(this.capacityBytes / 2 ** 20);
       this.#options.onWarning?.(
-        `the key's folded points do not fit in the prover's memory of ${Math.floor(this.capacityBytes / 2 ** 20)} MiB, so proofs use its standard sections and are slower`,
+        `the key's folded points do not fit in the prover's memory of ${capacityMib} MiB, so proofs use its standard sections and are slower`,
       );
     }
     const users = new Set<User>();

@@ -133,5 +133,6 @@ export function transitionCalldata(link: TransitionLink, proof: ProofLike): `0x$
     return `0x${selectorOf(APPEND)}${words([...head, parsed.start, arrayAt, ...points, count, ...leaves])}`;
   }
   const offsets = [arrayAt, arrayAt + 32 * (1 + count)];
-  return `0x${selectorOf(UPDATE)}${words([...head, ...offsets, ...points, count, ...parsed.indices, count, ...leaves])}`;
+  const arrays = [count, ...parsed.indices, count, ...leaves];
+  return `0x${selectorOf(UPDATE)}${words([...head, ...offsets, ...points, ...arrays])}`;
 }

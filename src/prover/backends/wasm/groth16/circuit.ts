@@ -217,9 +217,10 @@ export function planKey(kernels: KernelSizes, key: ZkeyFile, limits: MemoryLimit
   // Folded points need a fourth vector in each proof, and a table of that size in the key.
   if (key.isFolded) return planKey(kernels, { ...key, isFolded: false }, limits);
   if (limits.isLoadOnly && bytes - streamed.proof.bytes <= limits.memoryBytesMax) return streamed;
+  const neededMib = Math.ceil(bytes / 2 ** 20);
   throw new ZkraftError(
     'circuit_too_large',
-    `the circuit (${wires} wires, domain size ${domainSize}) needs about ${Math.ceil(bytes / 2 ** 20)} MiB of prover memory with the ${kernels.name} kernels, ` +
+    `the circuit (${wires} wires, domain size ${domainSize}) needs about ${neededMib} MiB of prover memory with the ${kernels.name} kernels, ` +
       `but the limit is ${Math.floor(limits.memoryBytesMax / 2 ** 20)} MiB`,
     {
       field: 'zkey',

@@ -31,7 +31,8 @@ function load(): typeof import('webgpu') {
     const isInstalled =
       (cause as NodeJS.ErrnoException).code !== 'MODULE_NOT_FOUND' || messageOf(cause).includes('dawn.node');
     const [reason] = messageOf(cause).split('\n');
-    const text = `the webgpu package ${isInstalled ? `cannot be loaded on this system ("${reason}")` : 'is not installed'}`;
+    const problem = isInstalled ? `cannot be loaded on this system ("${reason}")` : 'is not installed';
+    const text = `the webgpu package ${problem}`;
     const remedy = `${isInstalled ? 'use the worker-gpu image' : 'run npm install webgpu'} or use the wasm backend`;
     throw new ZkraftError('backend_unavailable', text, { field: 'backend', cause, remedy });
   }

@@ -180,8 +180,9 @@ function hiddenDriver(facts: GpuFacts): Cause | undefined {
   const mayOmitDriver = devices.length > 0 || manifestsOf(facts).length === 0;
   const variables = [...filters, ...(mayOmitDriver ? driverLists(facts) : [])];
   if (variables.length === 0) return undefined;
+  const settings = variables.map((name) => `${name}=${facts.env[name]}`).join(' and ');
   return {
-    problem: `no Vulkan driver for a card is left by ${variables.map((name) => `${name}=${facts.env[name]}`).join(' and ')}`,
+    problem: `no Vulkan driver for a card is left by ${settings}`,
     remedy: `run "unset ${variables.join(' ')}"`,
   };
 }
@@ -210,7 +211,8 @@ function rejectedAdapter(facts: GpuFacts): Cause | undefined {
   const reasons = captures(facts.log, /^Warning: (.*)\r?\n - While /gm);
   if (reasons.length === 0) return undefined;
   const names = rejectedNames(facts);
-  const problem = `Dawn, the WebGPU library, found and rejected ${names.join(' and ') || 'an adapter'} ("${reasons.join('", "')}")`;
+  const adapters = names.join(' and ') || 'an adapter';
+  const problem = `Dawn, the WebGPU library, found and rejected ${adapters} ("${reasons.join('", "')}")`;
   const isOnlySoftware = names.length > 0 && !names.some(isCard);
   if (!isOnlySoftware) return { problem, remedy: `update the card's driver${newerMesa(facts)}` };
   const card = noCard(facts);

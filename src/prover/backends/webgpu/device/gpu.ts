@@ -124,7 +124,8 @@ export class Gpu {
       await this.#submit([{ kernel, buffers, threads: 1, ...(shader.numbers.length > 0 && { numbers: [] }) }]);
       return kernel;
     } catch (cause) {
-      const problem = `the GPU (${this.report.device || this.report.vendor}) cannot compile the shader ${shader.name} ("${messageOf(cause)}")`;
+      const name = this.report.device || this.report.vendor;
+      const problem = `the GPU (${name}) cannot compile the shader ${shader.name} ("${messageOf(cause)}")`;
       const remedy = 'update its driver or use the wasm backend';
       throw new ZkraftError('backend_unavailable', problem, { field: 'backend', cause, remedy });
     } finally {

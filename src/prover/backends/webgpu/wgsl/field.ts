@@ -58,12 +58,13 @@ export function fieldSource(field: FieldName, bits: LimbBits): string {
     `${field}_mul(${value}, ${name(constant)})`;
   // With 32-bit limbs, shaders use the same Montgomery factor as a zkey, so `enter` and `leave` need no multiplication.
   const same = factor === STORED;
+  const anyLimb = each(form.count, (i) => `r.l${i}`, ' | ');
   return `${declared.join('\n')}
 ${productSource(`${field}_mul`, field, bits, 1)}
 ${sum(field, form, p)}
 ${difference(field, form, p)}
 ${reduction(field, form, p)}
-fn ${field}_is_zero(a: F) -> bool { let r = ${field}_reduce(a); return (${each(form.count, (i) => `r.l${i}`, ' | ')}) == 0u; }
+fn ${field}_is_zero(a: F) -> bool { let r = ${field}_reduce(a); return (${anyLimb}) == 0u; }
 fn ${field}_enter(w: Words) -> F { return ${same ? 'unpack(w)' : converted('unpack(w)', 'ENTER')}; }
 fn ${field}_leave(a: F) -> Words { return pack(${field}_reduce(${same ? 'a' : converted('a', 'LEAVE')})); }
 fn ${field}_from_plain(w: Words) -> F { return ${converted('unpack(w)', 'FROM_PLAIN')}; }
@@ -190,19 +191,25 @@ function productOfWords(form: LimbForm, p: bigint, terms: number): string {
  * Generates WGSL that declares the limbs d0, d1, ... of a - b, and sets `borrow` to 1 if b > a. `a(i)` and
  * `b(i)` return the expressions for limb i of the operands.
  */
-const subtracted = ({ bits, count }: LimbForm, a: (i: number) => string, b: (i: number) => string): string =>
-  bits === 13
-    ? `var borrow = 0u; ${each(count, (i) => `let s${i} = ${a(i)} - ${b(i)} - borrow; let d${i} = s${i} & 0x1fffu; borrow = s${i} >> 31u;`, ' ')}`
-    : `var borrow = 0u; ${each(count, (i) => `let s${i} = ${a(i)} - ${b(i)}; let d${i} = s${i} - borrow; borrow = u32(${a(i)} < ${b(i)}) | u32(s${i} < borrow);`, ' ')}`;
+function subtracted({ bits, count }: LimbForm, a: (i: number) => string, b: (i: number) => string): string {
+  const smallLimb = (i: number) =>
+    `let s${i} = ${a(i)} - ${b(i)} - borrow; let d${i} = s${i} & 0x1fffu; borrow = s${i} >> 31u;`;
+  const word = (i: number) =>
+    `let s${i} = ${a(i)} - ${b(i)}; let d${i} = s${i} - borrow; ` +
+    `borrow = u32(${a(i)} < ${b(i)}) | u32(s${i} < borrow);`;
+  return `var borrow = 0u; ${each(count, bits === 13 ? smallLimb : word, ' ')}`;
+}
 
 /**
  * Generates WGSL that declares the limbs r0, r1, ... of a + b, discarding the final carry. `a(i)` and `b(i)` return the
  * expressions for limb i of the operands.
  */
-export const added = (form: LimbForm, a: (i: number) => string, b: (i: number) => string): string =>
-  form.bits === 13
-    ? carried(form, (i) => `${a(i)} + ${b(i)}`)
-    : `var c = 0u; ${each(form.count, (i) => `let u${i} = ${a(i)} + ${b(i)}; let r${i} = u${i} + c; c = u32(u${i} < ${b(i)}) | u32(r${i} < c);`, ' ')}`;
+export function added(form: LimbForm, a: (i: number) => string, b: (i: number) => string): string {
+  if (form.bits === 13) return carried(form, (i) => `${a(i)} + ${b(i)}`);
+  const word = (i: number) =>
+    `let u${i} = ${a(i)} + ${b(i)}; let r${i} = u${i} + c; c = u32(u${i} < ${b(i)}) | u32(r${i} < c);`;
+  return `var c = 0u; ${each(form.count, word, ' ')}`;
+}
 
 /** Generates WGSL that returns x - limit if x >= limit, and x otherwise. `value(i)` gives limb i of x. */
 export function conditionalSubtract(form: LimbForm, value: (i: number) => string, limit: bigint): string {

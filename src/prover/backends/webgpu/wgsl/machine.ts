@@ -51,8 +51,11 @@ export function machineSource({ registers, programs, jumps, load, store }: Machi
     code.push(...lines.map((line) => instruction(registers, jumps, begun, line)));
     return `const ${name} = ${start}u;`;
   });
+  const label = (i: number): string => (i === 0 ? 'default' : `case ${i}u`);
+  const cases = (statement: (register: string) => string): string =>
+    each(registers.length, (i) => `        ${label(i)}: { ${statement(`r.${registers[i]}`)}; }`, '\n');
   const chosen = (name: string, shift: number): string => `switch ((code >> ${shift}u) & 15u) {
-${each(registers.length, (i) => `        ${i === 0 ? 'default' : `case ${i}u`}: { ${name} = r.${registers[i]}; }`, '\n')}
+${cases((register) => `${name} = ${register}`)}
       }`;
   const has = (flags: number): string => `(code & ${hex(flags)}) != 0u`;
   return `${starts.join('\n')}
@@ -92,7 +95,7 @@ fn run(program: u32, registers: Registers, at: vec4u) -> Registers {
     }
     if (${has(FLAGS.store)}) { store(at, (code >> ${TARGET}u) & 15u, value); } else {
       switch ((code >> ${TARGET}u) & 15u) {
-${each(registers.length, (i) => `        ${i === 0 ? 'default' : `case ${i}u`}: { r.${registers[i]} = value; }`, '\n')}
+${cases((register) => `${register} = value`)}
       }
     }
 ${Object.values(jumps)

@@ -47,6 +47,12 @@ function smallLimbs(form: LimbForm): string {
     if (i > j) return undefined;
     return i === j ? `x${i} * x${i}` : `x${i} * d${j}`;
   };
+  // The reduction adds q * p. A column's own limb of q is not yet known when the column is summed.
+  const multiple = (i: number, j: number) => (j === 0 ? undefined : `q${i} * ${hex(modulus[j] as number)}`);
+  const cancelColumn = (k: number): string => `c += ${terms(k, multiple)};
+  let q${k} = (c * ${hex(negativeInverse(R, 13))}) & 0x1fffu; c = (c + q${k} * ${hex(modulus[0] as number)}) >> 13u;`;
+  const resultLimb = (k: number): string => `c += ${terms(count + k, multiple)};
+  let r${k} = c & 0x1fffu; c >>= 13u;`;
   const maskedLimbs = each(count, (i) => `let x${i} = a.l${i} & 0x1fffu;`, ' ');
   return `fn fr_sum_of(a: F, b: F) -> Sum {
   return Sum(${each(count, () => '0u', ', ')}, ${each(count, (i) => `a.l${i} + b.l${i}`, ', ')});
@@ -65,22 +71,8 @@ fn fr_sum_carry(s: Sum) -> Sum {
 }
 fn fr_sum_reduce(s: Sum) -> F {
   var c = 0u;
-  ${each(
-    count,
-    (
-      k,
-    ) => `c += ${[`s.c${k}`, ...Array.from({ length: k }, (_, i) => `q${i} * ${hex(modulus[k - i] as number)}`)].join(' + ')};
-  let q${k} = (c * ${hex(negativeInverse(R, 13))}) & 0x1fffu; c = (c + q${k} * ${hex(modulus[0] as number)}) >> 13u;`,
-    '\n  ',
-  )}
-  ${each(
-    count,
-    (
-      k,
-    ) => `c += ${[`s.c${count + k}`, ...Array.from({ length: count - 1 - k }, (_, i) => `q${k + 1 + i} * ${hex(modulus[count - 1 - i] as number)}`)].join(' + ')};
-  let r${k} = c & 0x1fffu; c >>= 13u;`,
-    '\n  ',
-  )}
+  ${each(count, cancelColumn, '\n  ')}
+  ${each(count, resultLimb, '\n  ')}
   return F(${each(count, (j) => `r${j}`, ', ')});
 }
 `;
@@ -93,10 +85,15 @@ fn fr_sum_reduce(s: Sum) -> F {
 function words(form: LimbForm): string {
   const { count } = form;
   const modulus = limbsOf(form, R);
+  const step = (k: number, factor: string, limb: string): string =>
+    `x = wide(${factor}, ${limb}, t${k}, x.high); t${k} = x.low;`;
   const row = (i: number, factor: string, limb: (j: number) => string): string =>
-    `x = Wide(0u, 0u); ${each(count, (j) => `x = wide(${factor}, ${limb(j)}, t${i + j}, x.high); t${i + j} = x.low;`, ' ')}
+    `x = Wide(0u, 0u); ${each(count, (j) => step(i + j, factor, limb(j)), ' ')}
   high = x.high + over; over = u32(high < over); t${i + count} += high; over += u32(t${i + count} < high);`;
-  const prologue = `var x = Wide(0u, 0u); var high = 0u; var over = 0u; ${each(2 * count, (k) => `var t${k} = s.c${k};`, ' ')}`;
+  const cancelWord = (i: number): string => `q = t${i} * ${hex(negativeInverse(R, 32))};
+  ${row(i, 'q', (j) => hex(modulus[j] as number))}`;
+  const accumulator = each(2 * count, (k) => `var t${k} = s.c${k};`, ' ');
+  const prologue = `var x = Wide(0u, 0u); var high = 0u; var over = 0u; ${accumulator}`;
   return `fn fr_sum_of(a: F, b: F) -> Sum {
   ${added(
     form,
@@ -119,7 +116,7 @@ ${conditionalSubtract(form, (i) => `a.l${i}`, 2n * R)}}
 fn fr_sum_settle(a: F) -> F { return fr_less_2p(fr_less_3p(a)); }
 fn fr_sum_reduce(s: Sum) -> F {
   ${prologue} var q = 0u;
-  ${each(count, (i) => `q = t${i} * ${hex(negativeInverse(R, 32))};\n  ${row(i, 'q', (j) => hex(modulus[j] as number))}`, '\n  ')}
+  ${each(count, cancelWord, '\n  ')}
   return F(${each(count, (j) => `t${count + j}`, ', ')});
 }
 `;
