@@ -1187,8 +1187,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: ' AND cursor = ${from.cursor} RETURNING generation',
-        replace: ' RETURNING generation',
+        find: ' AND cursor = ',
+        replace: ' AND 0::bigint <= ',
       },
       {
         file: 'src/store/tasks/scheduling.ts',

@@ -456,7 +456,8 @@ SELECT ${HAS_LEADER} AS "hasLeader", EXISTS (TABLE usable) AS "hasCircuit", ${SE
   CASE WHEN ${HAS_LEADER} THEN false ELSE EXISTS (
     SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 s') END AS "awaitsStandby",
   ARRAY(SELECT jsonb_object_keys(capacity) FROM cluster) AS capacity,
-  ${arrayOf(circuits)} AS circuits, ${arrayOf(damagedFiles(withDetail))} AS "damagedFiles", ${arrayOf(treeShapes)} AS "treeShapes"`;
+  ${arrayOf(circuits)} AS circuits, ${arrayOf(damagedFiles(withDetail))} AS "damagedFiles",
+  ${arrayOf(treeShapes)} AS "treeShapes"`;
 }
 
 /** Monitoring queries. An undefined `owner` selects the whole network. */
