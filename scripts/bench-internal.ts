@@ -1,9 +1,9 @@
 /** `npm run bench:internal`: runs a benchmark of `bench/internal`, with the flags and reports of `zkraft bench`. */
 import yargs from 'yargs/yargs';
 import { INTERNAL_BENCHMARKS } from '../bench/internal/index.ts';
-import { selectCommand } from '../src/cli/command.ts';
 import { commandOf } from '../src/cli/commands/bench.ts';
-import { runAsProcess } from '../src/cli/run.ts';
+import { selectCommand } from '../src/cli/framework/command.ts';
+import { runAsProcess } from '../src/cli/framework/run.ts';
 
 const args = process.argv.slice(2);
 if (args[0] === 'cluster' && !args.includes('--help')) {

@@ -1,5 +1,5 @@
 /** Generates the command reference from the CLI's help output. */
-import { commandName, standardArguments } from '../../src/cli/parser.ts';
+import { commandName, standardArguments } from '../../src/cli/framework/parser.ts';
 import { COMMAND_SECTIONS, program } from '../../src/cli/program.ts';
 import { fenced, link, page } from './page.ts';
 import { type Entry, SharedEntries } from './shared-entries.ts';

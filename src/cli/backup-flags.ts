@@ -3,9 +3,9 @@ import type { Argv } from 'yargs';
 import { ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import type { LocalNetwork } from '../dev/local-network.ts';
+import { settingsFlags, settingsOf, stringOption, usageError } from './framework/options.ts';
+import type { Terminal } from './framework/terminal.ts';
 import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
-import { settingsFlags, settingsOf, stringOption, usageError } from './options.ts';
-import type { Terminal } from './terminal.ts';
 
 export type BackupPart = 'database' | 'raft';
 

@@ -15,10 +15,10 @@ import {
   writeOutputs,
   ZkraftError,
 } from '../common/index.ts';
-import { jsonText, makeOutDirectory } from './inputs.ts';
-import { stringOption, usageError } from './options.ts';
-import type { CommandContext } from './run.ts';
-import type { Terminal } from './terminal.ts';
+import { jsonText, makeOutDirectory } from './framework/inputs.ts';
+import { stringOption, usageError } from './framework/options.ts';
+import type { CommandContext } from './framework/run.ts';
+import type { Terminal } from './framework/terminal.ts';
 
 const levelOption = (describe: string, ...conflicts: string[]) =>
   ({ type: 'boolean', describe, conflicts, implies: 'circom' }) as const;

@@ -3,10 +3,10 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { FollowOptions, FollowProgress, Mapping } from '../client/node.ts';
 import { messageOf, parseDurationMs, plural } from '../common/index.ts';
+import { argument, requiredOption, stringOption, usageError } from './framework/options.ts';
+import { runAsService } from './framework/run.ts';
+import type { Progress, Terminal } from './framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from './gateway-calls.ts';
-import { argument, requiredOption, stringOption, usageError } from './options.ts';
-import { runAsService } from './run.ts';
-import type { Progress, Terminal } from './terminal.ts';
 
 /** Minimum time between two lines of progress. */
 const REPORT_MS = 5_000;

@@ -2,11 +2,11 @@
 import type { Argv, CommandModule } from 'yargs';
 import type { Client } from '../client/index.ts';
 import { ZkraftError } from '../common/index.ts';
-import { type CommandBody, defineCommand } from './command.ts';
+import { type CommandBody, defineCommand } from './framework/command.ts';
+import { JSON_OPTION, usageError } from './framework/options.ts';
+import type { CommandContext } from './framework/run.ts';
+import { ERASE_LINE } from './framework/terminal.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
-import { JSON_OPTION, usageError } from './options.ts';
-import type { CommandContext } from './run.ts';
-import { ERASE_LINE } from './terminal.ts';
 
 export interface GatewayArgs extends NetworkArgs {
   readonly json: boolean;

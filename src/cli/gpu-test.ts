@@ -1,6 +1,6 @@
 /** `zkraft info --gpu-test`: lists this machine's GPUs, and tests the arithmetic of the selected one. */
 import type { GpuSurvey } from '../prover/internal.ts';
-import type { CommandContext } from './run.ts';
+import type { CommandContext } from './framework/run.ts';
 
 /**
  * Measures the GPU that `adapter` selects, and runs known-answer tests on it. Returns the report as JSON and as

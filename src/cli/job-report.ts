@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import type { FailedRow, JobSummary } from '../client/node.ts';
 import { plural, setupLabel } from '../common/index.ts';
 import { DEVELOPMENT_KEYS, warnOfPtau } from './circom-build.ts';
-import type { Terminal } from './terminal.ts';
+import type { Terminal } from './framework/terminal.ts';
 
 /** Maximum number of failed rows that are printed while a job runs. */
 const WARNED_ROWS_MAX = 10;

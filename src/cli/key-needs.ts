@@ -1,8 +1,8 @@
 /** `zkraft info FILE.zkey`: says how much memory and disk a circuit needs, from its key's header and its calculator. */
 import { formatBytes, plural, ZkraftError } from '../common/index.ts';
+import type { CommandContext } from './framework/run.ts';
+import { facts } from './framework/terminal.ts';
 import { plainPath } from './key-files.ts';
-import type { CommandContext } from './run.ts';
-import { facts } from './terminal.ts';
 
 /** Size of a prepared powers-of-tau file for each row of its domain: 12 points in G1 and 3 in G2. */
 const PTAU_ROW_BYTES = 12 * 64 + 3 * 128;

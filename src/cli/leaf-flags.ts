@@ -12,9 +12,9 @@ import {
   parseElement,
   ROW_FORMATS,
 } from '../common/index.ts';
-import { parseIndex } from './inputs.ts';
-import { stringOption, usageError } from './options.ts';
-import type { Terminal } from './terminal.ts';
+import { parseIndex } from './framework/inputs.ts';
+import { stringOption, usageError } from './framework/options.ts';
+import type { Terminal } from './framework/terminal.ts';
 
 /** The sample file that the examples in the help cite, relative to the root of the package. */
 const SAMPLE_LEAVES = 'examples/leaves.json';

@@ -12,14 +12,14 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/internal.ts';
-import { defineCommand } from './command.ts';
+import { defineCommand } from './framework/command.ts';
+import { checkOut, jsonText, parseDepth, readBytes, readJson } from './framework/inputs.ts';
+import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from './framework/options.ts';
+import type { CommandContext } from './framework/run.ts';
 import { integerFlag } from './gateway-calls.ts';
-import { checkOut, jsonText, parseDepth, readBytes, readJson } from './inputs.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
 import { localArtifacts, proverConfig } from './local-prover.ts';
 import { buildTree, type LocalTreeArgs } from './local-trees.ts';
-import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from './options.ts';
-import type { CommandContext } from './run.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;

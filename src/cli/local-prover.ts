@@ -1,9 +1,9 @@
 /** The prover's configuration and key store for the commands that prove without a network. */
 import { resolve } from 'node:path';
 import type { ArtifactStore, BackendChoice, ProverConfig } from '../prover/internal.ts';
-import { parseThreads } from './inputs.ts';
-import { settingsOf } from './options.ts';
-import type { Terminal } from './terminal.ts';
+import { parseThreads } from './framework/inputs.ts';
+import { settingsOf } from './framework/options.ts';
+import type { Terminal } from './framework/terminal.ts';
 
 export function proverConfig(
   argv: { readonly backend?: BackendChoice | undefined; readonly threads?: string | number | undefined },

@@ -12,7 +12,9 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/internal.ts';
-import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from './inputs.ts';
+import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from './framework/inputs.ts';
+import { keyOption, stringOption, usageError } from './framework/options.ts';
+import type { CommandContext } from './framework/run.ts';
 import {
   ENTRY_FLAGS,
   entryFileOf,
@@ -23,8 +25,6 @@ import {
   leafFlags,
   resultingRootOf,
 } from './leaf-flags.ts';
-import { keyOption, stringOption, usageError } from './options.ts';
-import type { CommandContext } from './run.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
   readonly kind?: Shape['kind'];

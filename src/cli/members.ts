@@ -4,8 +4,8 @@
  */
 import type { ChangeOptions, Tree } from '../client/index.ts';
 import { checkRowLength, plural, ZkraftError } from '../common/index.ts';
+import { readMember } from './framework/inputs.ts';
 import type { GatewayContext } from './gateway-calls.ts';
-import { readMember } from './inputs.ts';
 
 /** One request costs about as much as downloading this many leaves. */
 const LEAVES_PER_REQUEST = 1024;

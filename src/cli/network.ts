@@ -26,10 +26,10 @@ import {
   readLocalNetwork,
 } from '../dev/local-network.ts';
 import { storedKind } from '../dev/postgres/layout.ts';
+import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './framework/options.ts';
+import type { Terminal } from './framework/terminal.ts';
 import { isWorkerDirectory, readLocalWorker } from './local-worker.ts';
-import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './options.ts';
 import { readLogin } from './saved-login.ts';
-import type { Terminal } from './terminal.ts';
 
 export interface NetworkArgs {
   readonly url?: string | undefined;

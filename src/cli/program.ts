@@ -20,9 +20,9 @@ import { trees } from './commands/trees.ts';
 import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
+import { type CommandSections, createParser, parse } from './framework/parser.ts';
+import { runAsProcess } from './framework/run.ts';
 import { resetAnnouncement } from './network.ts';
-import { type CommandSections, createParser, parse } from './parser.ts';
-import { runAsProcess } from './run.ts';
 
 /** All top-level commands. */
 export const COMMAND_SECTIONS: CommandSections = {

@@ -14,10 +14,10 @@ import type {
 } from '../client/index.ts';
 import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../common/index.ts';
 import type { ProofVerifier } from '../prover/verifier/node.ts';
+import { jsonText, makeOutDirectory } from './framework/inputs.ts';
+import { usageError } from './framework/options.ts';
 import type { GatewayContext } from './gateway-calls.ts';
-import { jsonText, makeOutDirectory } from './inputs.ts';
 import { CHAIN_OUTPUT } from './local-chains.ts';
-import { usageError } from './options.ts';
 import { PROOF_INFO } from './saved-proofs.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */

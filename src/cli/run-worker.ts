@@ -3,9 +3,9 @@ import { resolve } from 'node:path';
 import { type Logger, VERSION, type WorkerHealth, ZkraftError } from '../common/index.ts';
 import type { Config } from '../config/index.ts';
 import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
+import { extendShutdown } from './framework/run.ts';
+import type { Terminal } from './framework/terminal.ts';
 import { RunRecord } from './local-worker.ts';
-import { extendShutdown } from './run.ts';
-import type { Terminal } from './terminal.ts';
 import {
   closingLines,
   eventLines,

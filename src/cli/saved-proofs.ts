@@ -17,7 +17,7 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import type { IntegerLike, ProofLike } from '../prover/internal.ts';
-import { readJson } from './inputs.ts';
+import { readJson } from './framework/inputs.ts';
 
 /** A saved proof, which is not validated. */
 export interface SavedProof {

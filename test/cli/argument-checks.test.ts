@@ -1,7 +1,7 @@
 /** Command lines that must not run a command with other arguments than they appear to have. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { selectCommand } from '../../src/cli/command.ts';
+import { selectCommand } from '../../src/cli/framework/command.ts';
 import { program } from '../../src/cli/program.ts';
 
 /** Parses a command line without running it. Two quotes stand for an empty word. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandPaths, helpText } from '../../scripts/docs/commands.ts';
-import { standardArguments } from '../../src/cli/parser.ts';
+import { standardArguments } from '../../src/cli/framework/parser.ts';
 import { COMMAND_SECTIONS } from '../../src/cli/program.ts';
 import { TUNING_NOTES } from '../../src/common/index.ts';
 import { flagOf, SETTING_KEYS } from '../../src/config/index.ts';

@@ -1,8 +1,8 @@
 /** What a command prints without a terminal while it waits for a batch. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Terminal } from '../../src/cli/framework/terminal.ts';
 import { ProofCollector } from '../../src/cli/proof-collector.ts';
-import { Terminal } from '../../src/cli/terminal.ts';
 import { type Batch, createClient } from '../../src/client/index.ts';
 
 const status = (completed: number, fields: object) =>

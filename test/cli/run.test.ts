@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-const RUN_MODULE = new URL('../../src/cli/run.js', import.meta.url);
+const RUN_MODULE = new URL('../../src/cli/framework/run.js', import.meta.url);
 /** An output size that exceeds the pipe buffer. */
 const OUTPUT_BYTES = 1_000_000;
 /**

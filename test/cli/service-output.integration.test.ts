@@ -13,7 +13,7 @@ const hasScript = /util-linux/.test(String(spawnSync('script', ['--version']).st
 /** A service that records its progress in files. On SIGUSR2, it prints more than any buffer holds. */
 const service = (output: string): string => `
   import { writeFileSync } from 'node:fs';
-  import { runAsProcess, runAsService, stopped } from '${new URL('../../src/cli/run.js', import.meta.url)}';
+  import { runAsProcess, runAsService, stopped } from '${new URL('../../src/cli/framework/run.js', import.meta.url)}';
   import { createLogger } from '${new URL('../../src/common/logging/index.js', import.meta.url)}';
   await runAsProcess(async (signal) => {
     runAsService();

@@ -1,8 +1,8 @@
 /** Tests the text of `zkraft status`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Terminal } from '../../src/cli/framework/terminal.ts';
 import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
-import { Terminal } from '../../src/cli/terminal.ts';
 import { statusLineParts } from '../../src/cli/worker-view.ts';
 import type { ClusterWorker, Problem } from '../../src/client/index.ts';
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
-import { report } from '../../src/cli/run.ts';
-import { ProgressMeter, Terminal } from '../../src/cli/terminal.ts';
+import { report } from '../../src/cli/framework/run.ts';
+import { ProgressMeter, Terminal } from '../../src/cli/framework/terminal.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 
 test('a count shows the rate and the time remaining, without the work of an earlier run', () => {
@@ -51,7 +51,7 @@ test('a note erases the bar first, and an error removes a bar that the command d
 });
 
 test('no bar is drawn once an event has gone into a pipe, whose reader may print it on the same terminal', () => {
-  const script = `import { Terminal } from '${new URL('../../src/cli/terminal.js', import.meta.url)}';
+  const script = `import { Terminal } from '${new URL('../../src/cli/framework/terminal.js', import.meta.url)}';
     const terminal = new Terminal(false, { stdout: process.stdout, stderr: { isTTY: true } });
     terminal.event({}, [terminal.hasBars]);
     terminal.event({}, [terminal.hasBars]);`;

@@ -1,7 +1,7 @@
 /** Tests when `zkraft admin workers drain --wait` returns, against scripted responses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Terminal } from '../../src/cli/terminal.ts';
+import { Terminal } from '../../src/cli/framework/terminal.ts';
 import { drainAndWait } from '../../src/cli/worker-drain.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 

@@ -3,12 +3,12 @@ import { resolve } from 'node:path';
 import type { CommandModule } from 'yargs';
 import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timingPage } from '../../../bench/index.ts';
 import { diskFailure, writeOutputs, ZkraftError } from '../../common/index.ts';
-import { defineCommand } from '../command.ts';
+import { defineCommand } from '../framework/command.ts';
+import { checkOut, jsonText, makeOutDirectory } from '../framework/inputs.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
+import { cliCommand } from '../framework/process-info.ts';
+import { type CommandContext, stopped } from '../framework/run.ts';
 import { connect } from '../gateway-calls.ts';
-import { checkOut, jsonText, makeOutDirectory } from '../inputs.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { cliCommand } from '../process-info.ts';
-import { type CommandContext, stopped } from '../run.ts';
 
 interface Args {
   readonly [flag: string]: unknown;

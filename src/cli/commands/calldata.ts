@@ -1,8 +1,8 @@
 /** `zkraft calldata`: formats proofs as the arguments of a Solidity verifier. */
 import { type Calldata, type CalldataJson, calldataToJson, formatCalldata, toCalldata } from '../../common/index.ts';
-import { defineCommand } from '../command.ts';
+import { defineCommand } from '../framework/command.ts';
+import { stringOption, usageError } from '../framework/options.ts';
 import { connect, gatewayFlags } from '../gateway-calls.ts';
-import { stringOption, usageError } from '../options.ts';
 import { PATHS_ARGUMENT, printable, SavedProofs } from '../saved-proofs.ts';
 
 export const calldata = defineCommand(

@@ -21,12 +21,12 @@ import type {
   Transcript,
 } from '../../prover/internal.ts';
 import { warnOfPtau } from '../circom-build.ts';
-import { defineCommand, parentCommand } from '../command.ts';
-import { parseThreads } from '../inputs.ts';
+import { defineCommand, parentCommand } from '../framework/command.ts';
+import { parseThreads } from '../framework/inputs.ts';
+import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../framework/options.ts';
+import type { CommandContext } from '../framework/run.ts';
+import type { Progress } from '../framework/terminal.ts';
 import { checkNewKey, plainPath, runOnKey, THREADS_OPTION } from '../key-files.ts';
-import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../options.ts';
-import type { CommandContext } from '../run.ts';
-import type { Progress } from '../terminal.ts';
 
 const loadProver = () => import('../../prover/internal.ts');
 

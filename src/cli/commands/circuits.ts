@@ -24,13 +24,13 @@ import {
   publicInputNames,
   warnOfPtau,
 } from '../circom-build.ts';
-import { parentCommand } from '../command.ts';
 import { registerFolded } from '../folding.ts';
+import { parentCommand } from '../framework/command.ts';
+import { readBytes, readJson } from '../framework/inputs.ts';
+import { argument, requiredOption, stringOption, usageError } from '../framework/options.ts';
+import { facts, type Progress, type Terminal, table } from '../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
-import { readBytes, readJson } from '../inputs.ts';
-import { argument, requiredOption, stringOption, usageError } from '../options.ts';
 import { checkRegistration, type LocalCircuit } from '../registration-checks.ts';
-import { facts, type Progress, type Terminal, table } from '../terminal.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
 

@@ -7,14 +7,14 @@ import { plural, ZkraftError } from '../../common/index.ts';
 import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
-import { defineCommand, parentCommand } from '../command.ts';
-import { defineService } from '../exit-log.ts';
-import { parseDepths } from '../inputs.ts';
+import { defineCommand, parentCommand } from '../framework/command.ts';
+import { defineService } from '../framework/exit-log.ts';
+import { parseDepths } from '../framework/inputs.ts';
+import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../framework/options.ts';
+import { cliCommand } from '../framework/process-info.ts';
+import { runAsService, stopped } from '../framework/run.ts';
+import { table } from '../framework/terminal.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
-import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../options.ts';
-import { cliCommand } from '../process-info.ts';
-import { runAsService, stopped } from '../run.ts';
-import { table } from '../terminal.ts';
 
 const common = <T>(yargs: Argv<T>) =>
   yargs

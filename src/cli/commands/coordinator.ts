@@ -1,6 +1,6 @@
 /** `zkraft coordinator`: runs a coordinator, which leases tasks to workers and verifies their proofs. */
 import { serviceExitOf } from '../../common/index.ts';
-import { serviceCommand } from '../service-command.ts';
+import { serviceCommand } from '../framework/service-command.ts';
 
 export const coordinator = serviceCommand({
   name: 'coordinator',

@@ -4,11 +4,11 @@ import { resolve } from 'node:path';
 import { shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
-import { defineService } from '../exit-log.ts';
-import { parseDepths, parseThreads } from '../inputs.ts';
+import { defineService } from '../framework/exit-log.ts';
+import { parseDepths, parseThreads } from '../framework/inputs.ts';
+import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
+import { runAsService, stopped } from '../framework/run.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
-import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../options.ts';
-import { runAsService, stopped } from '../run.ts';
 
 const SECTIONS = [
   'data',

@@ -1,6 +1,6 @@
 /** `zkraft gateway`: runs the HTTP gateway against an existing PostgreSQL database. */
 import { serviceExitOf } from '../../common/index.ts';
-import { serviceCommand } from '../service-command.ts';
+import { serviceCommand } from '../framework/service-command.ts';
 
 export const gateway = serviceCommand({
   name: 'gateway',

@@ -3,11 +3,11 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
 import { plural, setupLabel, setupStatusOf, VERSION } from '../../common/index.ts';
-import { defineCommand } from '../command.ts';
+import { defineCommand } from '../framework/command.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { testGpu } from '../gpu-test.ts';
 import { describeKey } from '../key-needs.ts';
 import { localArtifacts } from '../local-prover.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../options.ts';
 
 export const info = defineCommand(
   'info [zkey]',

@@ -3,11 +3,11 @@ import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { Identity } from '../../client/index.ts';
 import { certificateFault, isLoopback, tryReadFile, ZkraftError } from '../../common/index.ts';
-import { defineCommand } from '../command.ts';
+import { defineCommand } from '../framework/command.ts';
+import { JSON_OPTION, stringOption, usageError } from '../framework/options.ts';
+import type { CommandContext } from '../framework/run.ts';
 import { clientOf } from '../gateway-calls.ts';
 import { type GatewayAddress, splitUrls } from '../network.ts';
-import { JSON_OPTION, stringOption, usageError } from '../options.ts';
-import type { CommandContext } from '../run.ts';
 import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
 
 /** Time for which a login waits for each gateway of a list. */

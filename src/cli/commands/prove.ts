@@ -36,7 +36,7 @@ import type {
   ProveTimings,
   SparsePath,
 } from '../../prover/internal.ts';
-import { type ArgsOf, defineCommand } from '../command.ts';
+import { type ArgsOf, defineCommand } from '../framework/command.ts';
 import {
   isInput,
   jsonText,
@@ -47,12 +47,7 @@ import {
   readJson,
   readKey,
   readMember,
-} from '../inputs.ts';
-import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
-import { plainPath } from '../key-files.ts';
-import { entryFlags, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
-import { localArtifacts, proverConfig } from '../local-prover.ts';
-import { buildSparseTree, leafFinder, provableTree } from '../local-trees.ts';
+} from '../framework/inputs.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,
@@ -63,8 +58,13 @@ import {
   settingsFlags,
   stringOption,
   usageError,
-} from '../options.ts';
-import type { CommandContext } from '../run.ts';
+} from '../framework/options.ts';
+import type { CommandContext } from '../framework/run.ts';
+import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
+import { plainPath } from '../key-files.ts';
+import { entryFlags, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
+import { localArtifacts, proverConfig } from '../local-prover.ts';
+import { buildSparseTree, leafFinder, provableTree } from '../local-trees.ts';
 import { PROOF_INFO } from '../saved-proofs.ts';
 
 const proveFlags = (yargs: Argv<object>) =>

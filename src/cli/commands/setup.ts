@@ -4,16 +4,16 @@ import { existsSync } from 'node:fs';
 import { checkOutputs, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
 import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
-import { defineCommand } from '../command.ts';
 import { foldFile } from '../folding.ts';
+import { defineCommand } from '../framework/command.ts';
+import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../framework/inputs.ts';
+import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../framework/options.ts';
+import type { CommandContext } from '../framework/run.ts';
 import { connectUnlessDirect } from '../gateway-calls.ts';
-import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../inputs.ts';
 import { THREADS_OPTION } from '../key-files.ts';
 import type { NetworkKeys } from '../key-publishing.ts';
 import { artifactsDir, localArtifacts } from '../local-prover.ts';
 import { type NetworkArgs, networkFlags } from '../network.ts';
-import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../options.ts';
-import type { CommandContext } from '../run.ts';
 import { withStore } from './admin/database.ts';
 
 /** The largest file that Node.js reads at once. */

@@ -9,13 +9,13 @@ import {
   parseDurationMs,
   ZkraftError,
 } from '../../common/index.ts';
-import { defineCommand } from '../command.ts';
+import { defineCommand } from '../framework/command.ts';
+import { stringOption } from '../framework/options.ts';
+import type { Terminal } from '../framework/terminal.ts';
 import { clientOf, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
 import { readLocalWorker } from '../local-worker.ts';
 import { clusterControl, findGateway, findWorker, type NetworkArgs } from '../network.ts';
-import { stringOption } from '../options.ts';
 import { type NetworkStatus, statusLines } from '../status-view.ts';
-import type { Terminal } from '../terminal.ts';
 import { conditionLines, healthLines } from '../worker-view.ts';
 
 /** The leader publishes its status once a second, so a shorter interval would show nothing new. */

@@ -9,14 +9,14 @@ import type {
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { AbortScope, checkOutputs, parseDurationMs, parseElement, ZkraftError } from '../../common/index.ts';
-import type { ArgsOf } from '../command.ts';
+import type { ArgsOf } from '../framework/command.ts';
+import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../framework/inputs.ts';
+import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../inputs.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
 import { leafFileOf, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
 import { provableTree } from '../local-trees.ts';
 import { withMember } from '../members.ts';
-import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
 
 const INLINE_LEAVES_MAX = 1000;

@@ -1,10 +1,10 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
 import type { Argv } from 'yargs';
 import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
-import { parentCommand } from '../command.ts';
+import { parentCommand } from '../framework/command.ts';
+import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../framework/options.ts';
+import { facts, table } from '../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../options.ts';
-import { facts, table } from '../terminal.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);

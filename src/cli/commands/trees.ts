@@ -26,9 +26,8 @@ import {
   type Wording,
   ZkraftError,
 } from '../../common/index.ts';
-import { defineCommand, parentCommand } from '../command.ts';
 import { follow } from '../follow-command.ts';
-import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { defineCommand, parentCommand } from '../framework/command.ts';
 import {
   checkOut,
   parseDepth,
@@ -40,7 +39,20 @@ import {
   readMember,
   readStdin,
   writeLines,
-} from '../inputs.ts';
+} from '../framework/inputs.ts';
+import {
+  argument,
+  keyOption,
+  METADATA_OPTION,
+  metadataOf,
+  PAGE_OPTIONS,
+  requiredOption,
+  rowOption,
+  stringOption,
+  usageError,
+} from '../framework/options.ts';
+import { type Progress, type Terminal, table } from '../framework/terminal.ts';
+import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
 import {
@@ -57,19 +69,7 @@ import {
   shapeOf,
 } from '../local-trees.ts';
 import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../members.ts';
-import {
-  argument,
-  keyOption,
-  METADATA_OPTION,
-  metadataOf,
-  PAGE_OPTIONS,
-  requiredOption,
-  rowOption,
-  stringOption,
-  usageError,
-} from '../options.ts';
 import { ProofCollector } from '../proof-collector.ts';
-import { type Progress, type Terminal, table } from '../terminal.ts';
 
 const UPDATES_MAX = 4096;
 

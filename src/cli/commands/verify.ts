@@ -2,9 +2,15 @@
 import { parseElement, plural, ZkraftError } from '../../common/index.ts';
 import type { VerificationKeyLike } from '../../prover/internal.ts';
 import type { ProofVerifier } from '../../prover/verifier/node.ts';
-import { defineCommand } from '../command.ts';
-import { readJson } from '../inputs.ts';
-import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, JSON_OPTION, stringOption, usageError } from '../options.ts';
+import { defineCommand } from '../framework/command.ts';
+import { readJson } from '../framework/inputs.ts';
+import {
+  ALLOW_INSECURE_KEY_OPTION,
+  INSECURE_KEY_WARNING,
+  JSON_OPTION,
+  stringOption,
+  usageError,
+} from '../framework/options.ts';
 import { PATHS_ARGUMENT, printable, readSavedKey, type SavedProof, SavedProofs } from '../saved-proofs.ts';
 
 const BATCH_PROOFS = 64;

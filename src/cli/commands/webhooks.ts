@@ -4,11 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
-import { parentCommand } from '../command.ts';
+import { parentCommand } from '../framework/command.ts';
+import { readBytes } from '../framework/inputs.ts';
+import { argument, PAGE_OPTIONS, stringOption, usageError } from '../framework/options.ts';
+import { facts, type Terminal, table } from '../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
-import { readBytes } from '../inputs.ts';
-import { argument, PAGE_OPTIONS, stringOption, usageError } from '../options.ts';
-import { facts, type Terminal, table } from '../terminal.ts';
 import { eventTypesOf } from './tasks.ts';
 
 const TEST_POLL_MS = 250;

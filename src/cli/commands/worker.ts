@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../common/index.ts';
 import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
-import { parseThreads } from '../inputs.ts';
-import { stringOption, usageError } from '../options.ts';
+import { parseThreads } from '../framework/inputs.ts';
+import { stringOption, usageError } from '../framework/options.ts';
+import { serviceCommand } from '../framework/service-command.ts';
 import { runWorker } from '../run-worker.ts';
-import { serviceCommand } from '../service-command.ts';
 
 export const worker = serviceCommand({
   name: 'worker',

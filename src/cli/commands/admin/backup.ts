@@ -3,9 +3,9 @@
 import { formatBytes, plural } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
 import { partFlags, withTarget } from '../../backup-flags.ts';
-import { defineCommand } from '../../command.ts';
-import { requiredOption, usageError } from '../../options.ts';
-import { facts } from '../../terminal.ts';
+import { defineCommand } from '../../framework/command.ts';
+import { requiredOption, usageError } from '../../framework/options.ts';
+import { facts } from '../../framework/terminal.ts';
 
 export const backup = defineCommand(
   'backup',

@@ -3,8 +3,8 @@ import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
-import { defineCommand, parentCommand } from '../../command.ts';
-import { JSON_OPTION, stringOption } from '../../options.ts';
+import { defineCommand, parentCommand } from '../../framework/command.ts';
+import { JSON_OPTION, stringOption } from '../../framework/options.ts';
 
 interface Args {
   readonly dir: string;

@@ -1,9 +1,9 @@
 /** Shared flags and setup for the commands that use the database directly. */
 import type { Argv } from 'yargs';
 import type { Store } from '../../../store/index.ts';
+import { JSON_OPTION, settingsFlags } from '../../framework/options.ts';
+import type { Terminal } from '../../framework/terminal.ts';
 import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../network.ts';
-import { JSON_OPTION, settingsFlags } from '../../options.ts';
-import type { Terminal } from '../../terminal.ts';
 
 /** Adds `--dir`, `--json` and the flags of the settings in `sections`. */
 export const databaseFlags = <T>(yargs: Argv<T>, sections: readonly string[] = ['database']) =>

@@ -1,9 +1,9 @@
 /** `zkraft admin encryption`: manages the master keys that protect leaves and private inputs in the database. */
 import type { Store } from '../../../store/index.ts';
-import { defineCommand } from '../../command.ts';
-import { checkOut } from '../../inputs.ts';
-import { stringOption, usageError } from '../../options.ts';
-import { type Terminal, table } from '../../terminal.ts';
+import { defineCommand } from '../../framework/command.ts';
+import { checkOut } from '../../framework/inputs.ts';
+import { stringOption, usageError } from '../../framework/options.ts';
+import { type Terminal, table } from '../../framework/terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
 
 export const encryption = defineCommand(

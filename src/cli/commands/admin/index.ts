@@ -1,6 +1,6 @@
 /** `zkraft admin`: the commands that administer a network. */
 
-import { parentCommand } from '../../command.ts';
+import { parentCommand } from '../../framework/command.ts';
 import { backup } from './backup.ts';
 import { certs } from './certs.ts';
 import { encryption } from './encryption.ts';

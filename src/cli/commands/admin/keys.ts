@@ -6,11 +6,11 @@ import type { Arguments, Argv, CommandModule } from 'yargs';
 import type { ApiKey, NewApiKey, Scope } from '../../../client/index.ts';
 import { parseDurationMs } from '../../../common/index.ts';
 import type { Store } from '../../../store/index.ts';
-import { defineCommand, parentCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../framework/command.ts';
+import { argument, requiredOption, settingsFlags, stringOption } from '../../framework/options.ts';
+import { auditIdentity } from '../../framework/process-info.ts';
+import { type Terminal, table } from '../../framework/terminal.ts';
 import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
-import { argument, requiredOption, settingsFlags, stringOption } from '../../options.ts';
-import { auditIdentity } from '../../process-info.ts';
-import { type Terminal, table } from '../../terminal.ts';
 import { withStore } from './database.ts';
 
 const PAGE_KEYS = 1_000;

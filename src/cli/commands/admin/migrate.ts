@@ -1,6 +1,6 @@
 /** `zkraft admin migrate`: manages the database schema. */
 
-import { defineCommand } from '../../command.ts';
+import { defineCommand } from '../../framework/command.ts';
 import { withDatabaseSettings } from '../../network.ts';
 import { databaseFlags } from './database.ts';
 

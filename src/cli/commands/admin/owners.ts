@@ -2,10 +2,10 @@
 import type { Argv } from 'yargs';
 import type { OwnerUsage } from '../../../client/index.ts';
 import { formatBytes, formatMs } from '../../../common/index.ts';
-import { parentCommand } from '../../command.ts';
+import { parentCommand } from '../../framework/command.ts';
+import { argument, stringOption, usageError } from '../../framework/options.ts';
+import { table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { argument, stringOption, usageError } from '../../options.ts';
-import { table } from '../../terminal.ts';
 
 const PAGE_OWNERS = 100;
 const USAGE_COLUMNS = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING TIME', 'TASKS', 'LOGS', 'TREES', 'FILES'];

@@ -3,11 +3,11 @@
 import type { Argv } from 'yargs';
 import { formatMs, plural, ZkraftError } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
-import { defineCommand, parentCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../framework/command.ts';
+import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../framework/options.ts';
+import { table } from '../../framework/terminal.ts';
 import { clusterControl, directSettings, dirFlag, findLocalNetwork, type NetworkArgs } from '../../network.ts';
-import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../options.ts';
 import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
-import { table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
 
 interface Args extends NetworkArgs {

@@ -1,9 +1,9 @@
 /** The work of `zkraft admin tasks requeue`: reads `--since`, runs the steps with progress, and totals their outcomes. */
 import { parseDurationMs, plural, type ZkraftError } from '../../../common/index.ts';
 import type { RequeueSelection, Store } from '../../../store/index.ts';
-import { usageError } from '../../options.ts';
-import { auditIdentity } from '../../process-info.ts';
-import type { CommandContext } from '../../run.ts';
+import { usageError } from '../../framework/options.ts';
+import { auditIdentity } from '../../framework/process-info.ts';
+import type { CommandContext } from '../../framework/run.ts';
 
 const TIME = /^(\d{4}-\d\d-\d\d)([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d))?$/;
 /** Without a terminal, progress is a line for every so many tasks. */

@@ -2,8 +2,8 @@
 import { ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
 import { partFlags, withTarget } from '../../backup-flags.ts';
-import { defineCommand } from '../../command.ts';
-import { requiredOption, stringOption } from '../../options.ts';
+import { defineCommand } from '../../framework/command.ts';
+import { requiredOption, stringOption } from '../../framework/options.ts';
 
 export const restore = defineCommand(
   'restore',

@@ -2,11 +2,11 @@
 import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
-import { defineCommand, parentCommand } from '../../command.ts';
+import { defineCommand, parentCommand } from '../../framework/command.ts';
+import { argument, stringOption, usageError } from '../../framework/options.ts';
+import { auditIdentity } from '../../framework/process-info.ts';
+import { facts, table } from '../../framework/terminal.ts';
 import { withDatabaseSettings } from '../../network.ts';
-import { argument, stringOption, usageError } from '../../options.ts';
-import { auditIdentity } from '../../process-info.ts';
-import { facts, table } from '../../terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
 import { parseSince, requeueAll, totalsJson, totalsLines } from './requeue.ts';
 

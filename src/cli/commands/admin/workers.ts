@@ -14,12 +14,12 @@ import {
   writeOutputs,
   ZkraftError,
 } from '../../../common/index.ts';
-import { parentCommand } from '../../command.ts';
+import { parentCommand } from '../../framework/command.ts';
+import { checkOut } from '../../framework/inputs.ts';
+import { argument, stringOption, usageError } from '../../framework/options.ts';
+import { table } from '../../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { checkOut } from '../../inputs.ts';
-import { argument, stringOption, usageError } from '../../options.ts';
 import { fleetNoteLines } from '../../status-view.ts';
-import { table } from '../../terminal.ts';
 import { drainAndWait } from '../../worker-drain.ts';
 import { listWorkers, withWorkerId } from '../../worker-ids.ts';
 import { conditionLines, factLines, noteLines } from '../../worker-view.ts';

@@ -19,5 +19,5 @@ function accountName(): string {
 
 /** Returns the command that starts another `zkraft` process. */
 export function cliCommand(): { readonly command: string; readonly args: readonly string[] } {
-  return { command: process.execPath, args: [fileURLToPath(new URL('./main.js', import.meta.url))] };
+  return { command: process.execPath, args: [fileURLToPath(new URL('../main.js', import.meta.url))] };
 }

@@ -4,7 +4,7 @@
  * else than the user asked for, and exit with 0. The parsed values no longer show these mistakes, so the checks read the words.
  */
 import type { Argv } from 'yargs';
-import { flagOf, SETTING_KEYS, SETTINGS } from '../config/index.ts';
+import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/index.ts';
 import { usageError } from './options.ts';
 
 /**

@@ -1,6 +1,6 @@
 /** Options shared by commands, including the flags derived from the settings table. */
 import type { Argv } from 'yargs';
-import { ZkraftError } from '../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import {
   type Config,
   flagOf,
@@ -10,8 +10,8 @@ import {
   type Setting,
   type SettingKey,
   sectionOf,
-} from '../config/index.ts';
-import type { ServiceCommand } from '../launch/check-settings.ts';
+} from '../../config/index.ts';
+import type { ServiceCommand } from '../../launch/check-settings.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Returns the error for a wrong combination or value of flags. `field` names the flag at fault. */
@@ -102,7 +102,7 @@ export function settingsOf(argv: object, env: NodeJS.ProcessEnv = process.env): 
 
 /** Implements `--print-config` and returns the exit code. Rejects if start-up would reject the settings. */
 export async function printConfig(command: ServiceCommand, config: Config, terminal: Terminal): Promise<number> {
-  const { checkSettings } = await import('../launch/check-settings.ts');
+  const { checkSettings } = await import('../../launch/check-settings.ts');
   checkSettings(command, config);
   terminal.result(config.toJSON(), [config.toYaml().trimEnd()]);
   return 0;

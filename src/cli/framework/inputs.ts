@@ -21,7 +21,7 @@ import {
   THREADS_MAX,
   writeOutputs,
   ZkraftError,
-} from '../common/index.ts';
+} from '../../common/index.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Terminal } from './terminal.ts';

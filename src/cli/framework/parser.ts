@@ -3,7 +3,7 @@
 import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
-import { VERSION, ZkraftError } from '../common/index.ts';
+import { VERSION, ZkraftError } from '../../common/index.ts';
 import { checkArguments } from './argument-checks.ts';
 import { type ParentCommand, selectCommand } from './command.ts';
 import { usageError } from './options.ts';

@@ -3,10 +3,10 @@
  * termination signal arrives or the service stops by itself. The command then closes the service's resources.
  */
 import type { Argv, CommandModule } from 'yargs';
-import type { Logger } from '../common/index.ts';
-import type { Config, SettingKey } from '../config/index.ts';
-import type { ServiceCommand } from '../launch/check-settings.ts';
-import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
+import type { Logger } from '../../common/index.ts';
+import type { Config, SettingKey } from '../../config/index.ts';
+import type { ServiceCommand } from '../../launch/check-settings.ts';
+import type { RunningService, ServiceStack } from '../../launch/lifecycle.ts';
 import { defineService } from './exit-log.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf } from './options.ts';
 import { runAsService, stopped } from './run.ts';
@@ -58,7 +58,7 @@ export function serviceCommand(definition: {
       const config = settingsOf({ ...argv, ...(await definition.settingsFrom?.(argv)) });
       if (argv['print-config'] === true) return await printConfig(definition.name, config, terminal);
       runAsService();
-      const { logFormatOf } = await import('../common/logging/index.ts');
+      const { logFormatOf } = await import('../../common/logging/index.ts');
       const logging = {
         level: config.get('logging.level'),
         format: config.get('logging.format'),
@@ -68,7 +68,7 @@ export function serviceCommand(definition: {
       // Log collectors merge standard output and standard error, so neither may contain plain text beside JSON logs.
       const hasJsonLogs = logFormatOf(logging) === 'json' && ['stdout', 'stderr'].includes(logging.output);
       const events = hasJsonLogs ? new Terminal(true) : terminal;
-      const { ServiceStack } = await import('../launch/lifecycle.ts');
+      const { ServiceStack } = await import('../../launch/lifecycle.ts');
       const services = new ServiceStack(logger);
       log.onFailure((error) => {
         // A signal that interrupts the start is an ordinary stop.

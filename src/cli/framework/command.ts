@@ -1,6 +1,6 @@
 /** Defines commands, with or without subcommands, for yargs. */
 import type { Arguments, Argv, CommandModule } from 'yargs';
-import { ZkraftError } from '../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import { JSON_OPTION } from './options.ts';
 import { type CommandContext, type Parsed, report } from './run.ts';
 import { Terminal } from './terminal.ts';

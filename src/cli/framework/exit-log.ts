@@ -1,7 +1,7 @@
 /** Puts the error with which a long-running command exits into that command's log, once, whatever its cause. */
 import type { Argv, CommandModule } from 'yargs';
-import { type Logger, messageOf, ZkraftError } from '../common/index.ts';
-import type { LoggingOptions } from '../common/logging/index.ts';
+import { type Logger, messageOf, ZkraftError } from '../../common/index.ts';
+import type { LoggingOptions } from '../../common/logging/index.ts';
 import { type CommandBody, defineCommand } from './command.ts';
 import { type CommandContext, report } from './run.ts';
 import type { Terminal } from './terminal.ts';
@@ -31,7 +31,7 @@ export function defineService<Args extends { readonly json: boolean }>(
 }
 
 async function withExitLog(terminal: Terminal, body: (log: ExitLog) => Promise<number>): Promise<number> {
-  const { createLogger, logFormatOf } = await import('../common/logging/index.ts');
+  const { createLogger, logFormatOf } = await import('../../common/logging/index.ts');
   let options: LoggingOptions = { level: 'fatal', format: terminal.json ? 'json' : 'console', output: 'stderr' };
   let logger: Logger | undefined;
   let failure: ZkraftError | undefined;

@@ -7,7 +7,7 @@
  */
 import { fstatSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { fill, SOCKET_STAT, wrapText } from '../common/index.ts';
+import { fill, SOCKET_STAT, wrapText } from '../../common/index.ts';
 
 export interface Progress {
   /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */

@@ -4,8 +4,8 @@
  */
 import { closeSync, fstatSync, openSync } from 'node:fs';
 import { isatty } from 'node:tty';
-import { SOCKET_STAT, ZkraftError } from '../common/index.ts';
-import { boundStandardStreams, reopenLogFiles } from '../common/logging/outputs.ts';
+import { SOCKET_STAT, ZkraftError } from '../../common/index.ts';
+import { boundStandardStreams, reopenLogFiles } from '../../common/logging/outputs.ts';
 import type { Terminal } from './terminal.ts';
 
 export interface CommandContext {
