@@ -21,7 +21,7 @@ const SEALED =
 
 /** The types whose JSON one release writes and another reads, by their modules in `src`. */
 const STORED = {
-  'cli/saved-login': ['Login'],
+  'cli/shared/network/saved-login': ['Login'],
   'common/join-token': ['JoinToken'],
   'common/service-exit': ['ServiceExit'],
   'prover/artifacts/types': ['CircuitCost', 'CircuitManifest'],

@@ -5,7 +5,7 @@ import type { Config } from '../config/index.ts';
 import type { LocalNetwork } from '../dev/local-network.ts';
 import { settingsFlags, settingsOf, stringOption, usageError } from './framework/options.ts';
 import type { Terminal } from './framework/terminal.ts';
-import { dirFlag, type NetworkArgs, withDatabaseSettings } from './network.ts';
+import { dirFlag, type NetworkArgs, withDatabaseSettings } from './shared/network/network.ts';
 
 export type BackupPart = 'database' | 'raft';
 

@@ -6,7 +6,7 @@ import { messageOf, parseDurationMs, plural } from '../common/index.ts';
 import { argument, requiredOption, stringOption, usageError } from './framework/options.ts';
 import { runAsService } from './framework/run.ts';
 import type { Progress, Terminal } from './framework/terminal.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from './gateway-calls.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from './shared/network/gateway-calls.ts';
 
 /** Minimum time between two lines of progress. */
 const REPORT_MS = 5_000;

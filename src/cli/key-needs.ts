@@ -2,7 +2,7 @@
 import { formatBytes, plural, ZkraftError } from '../common/index.ts';
 import type { CommandContext } from './framework/run.ts';
 import { facts } from './framework/terminal.ts';
-import { plainPath } from './key-files.ts';
+import { plainPath } from './shared/keys/key-files.ts';
 
 /** Size of a prepared powers-of-tau file for each row of its domain: 12 points in G1 and 3 in G2. */
 const PTAU_ROW_BYTES = 12 * 64 + 3 * 128;

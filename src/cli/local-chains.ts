@@ -16,10 +16,10 @@ import { defineCommand } from './framework/command.ts';
 import { checkOut, jsonText, parseDepth, readBytes, readJson } from './framework/inputs.ts';
 import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from './framework/options.ts';
 import type { CommandContext } from './framework/run.ts';
-import { integerFlag } from './gateway-calls.ts';
-import { LEAF_FLAGS, leafFlags, leafPathOf } from './leaf-flags.ts';
-import { localArtifacts, proverConfig } from './local-prover.ts';
-import { buildTree, type LocalTreeArgs } from './local-trees.ts';
+import { integerFlag } from './shared/network/gateway-calls.ts';
+import { localArtifacts, proverConfig } from './shared/proofs/local-prover.ts';
+import { LEAF_FLAGS, leafFlags, leafPathOf } from './shared/trees/leaf-files.ts';
+import { buildTree, type LocalTreeArgs } from './shared/trees/local-trees.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;

@@ -22,7 +22,7 @@ import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker.ts';
 import { type CommandSections, createParser, parse } from './framework/parser.ts';
 import { runAsProcess } from './framework/run.ts';
-import { resetAnnouncement } from './network.ts';
+import { resetAnnouncement } from './shared/network/network.ts';
 
 /** All top-level commands. */
 export const COMMAND_SECTIONS: CommandSections = {

@@ -1,8 +1,8 @@
 /** Finds the mistakes in a registration that `circuits add` and `circuits set-key` can report before they hash or upload a key. */
 import type { Circuit, NewCircuit } from '../client/index.ts';
 import { formatBytes, isPackedKind, readDeclarations } from '../common/index.ts';
-import type { GatewayContext } from './gateway-calls.ts';
-import { plainPath } from './key-files.ts';
+import { plainPath } from './shared/keys/key-files.ts';
+import type { GatewayContext } from './shared/network/gateway-calls.ts';
 
 const FILES = ['wasm', 'r1cs', 'zkey', 'ptau'] as const;
 
@@ -35,7 +35,7 @@ export async function checkRegistration(
   const sizes = Object.entries(paths).map(([name, path]) => [name, { bytes: openFile(path, name).length || 1 }]);
   const limits = await client.checkRegistration({ ...request, files: Object.fromEntries(sizes) }, { signal });
 
-  const { readManifest } = await import('./key-publishing.ts');
+  const { readManifest } = await import('./shared/keys/key-publishing.ts');
   const manifest =
     base && (await readManifest(client.circuitFile(circuitId, 'manifest', base.circuit_version, { signal })));
   const declarations = sym === undefined ? given.signal_declarations : await readSym(sym, paths.wasm === undefined);

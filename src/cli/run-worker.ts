@@ -5,7 +5,7 @@ import type { Config } from '../config/index.ts';
 import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
 import { extendShutdown } from './framework/run.ts';
 import type { Terminal } from './framework/terminal.ts';
-import { RunRecord } from './local-worker.ts';
+import { RunRecord } from './shared/network/local-worker.ts';
 import {
   closingLines,
   eventLines,
@@ -15,7 +15,7 @@ import {
   noteLines,
   offerLines,
   statusLineParts,
-} from './worker-view.ts';
+} from './shared/network/worker-view.ts';
 
 export async function runWorker(
   config: Config,

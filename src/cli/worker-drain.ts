@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { WorkerDetails } from '../client/index.ts';
 import { AbortScope, type ErrorCode, plural, ZkraftError } from '../common/index.ts';
-import type { GatewayContext } from './gateway-calls.ts';
+import type { GatewayContext } from './shared/network/gateway-calls.ts';
 
 const POLL_MS = 1_000;
 const ELECTION_ERRORS: readonly ErrorCode[] = ['no_leader', 'outcome_unknown'];

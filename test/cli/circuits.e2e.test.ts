@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { ProofCollector } from '../../src/cli/proof-collector.ts';
+import { ProofCollector } from '../../src/cli/shared/proofs/proof-collector.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
 import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/internal.ts';

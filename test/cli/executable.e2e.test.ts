@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
-import { readLocalWorker } from '../../src/cli/local-worker.ts';
+import { readLocalWorker } from '../../src/cli/shared/network/local-worker.ts';
 import { MAIN, succeeded, zkraft } from '../support/cli.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

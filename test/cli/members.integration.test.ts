@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { changeLeaves } from '../../src/cli/members.ts';
+import { changeLeaves } from '../../src/cli/shared/trees/members.ts';
 import { type Client, createClient } from '../../src/client/node.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
 import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { ProofCollector } from '../../src/cli/proof-collector.ts';
+import { ProofCollector } from '../../src/cli/shared/proofs/proof-collector.ts';
 import { type Batch, createClient } from '../../src/client/index.ts';
 
 const status = (completed: number, fields: object) =>

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { type NetworkStatus, statusLines } from '../../src/cli/status-view.ts';
-import { statusLineParts } from '../../src/cli/worker-view.ts';
+import { type NetworkStatus, statusLines } from '../../src/cli/shared/network/status-view.ts';
+import { statusLineParts } from '../../src/cli/shared/network/worker-view.ts';
 import type { ClusterWorker, Problem } from '../../src/client/index.ts';
 
 const TOTAL = {

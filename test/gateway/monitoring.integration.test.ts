@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client as Pg } from 'pg';
-import { statusLines } from '../../src/cli/status-view.ts';
+import { statusLines } from '../../src/cli/shared/network/status-view.ts';
 import {
   type Client,
   createClient,

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { readLocalWorker } from '../../src/cli/local-worker.ts';
+import { readLocalWorker } from '../../src/cli/shared/network/local-worker.ts';
 import { createClient } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { start, startService, zkraft } from '../support/cli.ts';

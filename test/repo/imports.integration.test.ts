@@ -234,7 +234,12 @@ describe('imports', () => {
     );
     assert.deepEqual(
       importers.map(({ path }) => path),
-      ['src/cli/commands/cluster.ts', 'src/cli/commands/dev.ts', 'src/cli/commands/info.ts', 'src/cli/network.ts'],
+      [
+        'src/cli/commands/cluster.ts',
+        'src/cli/commands/dev.ts',
+        'src/cli/commands/info.ts',
+        'src/cli/shared/network/network.ts',
+      ],
     );
   });
 

@@ -1,7 +1,7 @@
 /** When a worker tests its backend, and what it reports meanwhile, over gRPC with a fake prover and a fake clock. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { healthLines } from '../../src/cli/worker-view.ts';
+import { healthLines } from '../../src/cli/shared/network/worker-view.ts';
 import { type ErrorCode, untilAborted, ZkraftError } from '../../src/common/index.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { assignmentFor, fakeProver, fakeStatement, gate } from '../support/worker-fixtures.ts';

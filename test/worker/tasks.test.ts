@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { closingLines, healthLines } from '../../src/cli/worker-view.ts';
+import { closingLines, healthLines } from '../../src/cli/shared/network/worker-view.ts';
 import { toBytesBE, ZkraftError } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import type { Lease } from '../../src/common/rpc/index.ts';

@@ -8,7 +8,7 @@ import { checkOut, jsonText, makeOutDirectory } from '../framework/inputs.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { cliCommand } from '../framework/process-info.ts';
 import { type CommandContext, stopped } from '../framework/run.ts';
-import { connect } from '../gateway-calls.ts';
+import { connect } from '../shared/network/gateway-calls.ts';
 
 interface Args {
   readonly [flag: string]: unknown;

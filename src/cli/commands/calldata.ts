@@ -2,8 +2,8 @@
 import { type Calldata, type CalldataJson, calldataToJson, formatCalldata, toCalldata } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
 import { stringOption, usageError } from '../framework/options.ts';
-import { connect, gatewayFlags } from '../gateway-calls.ts';
-import { PATHS_ARGUMENT, printable, SavedProofs } from '../saved-proofs.ts';
+import { connect, gatewayFlags } from '../shared/network/gateway-calls.ts';
+import { PATHS_ARGUMENT, printable, SavedProofs } from '../shared/proofs/saved-proofs.ts';
 
 export const calldata = defineCommand(
   'calldata [paths..]',

@@ -20,13 +20,13 @@ import type {
   PtauIdentity,
   Transcript,
 } from '../../prover/internal.ts';
-import { warnOfPtau } from '../circom-build.ts';
 import { defineCommand, parentCommand } from '../framework/command.ts';
 import { parseThreads } from '../framework/inputs.ts';
 import { argument, JSON_OPTION, requiredOption, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
 import type { Progress } from '../framework/terminal.ts';
-import { checkNewKey, plainPath, runOnKey, THREADS_OPTION } from '../key-files.ts';
+import { warnOfPtau } from '../shared/keys/circom-build.ts';
+import { checkNewKey, plainPath, runOnKey, THREADS_OPTION } from '../shared/keys/key-files.ts';
 
 const loadProver = () => import('../../prover/internal.ts');
 

@@ -16,6 +16,11 @@ import {
   systemCodeOf,
   ZkraftError,
 } from '../../common/index.ts';
+import { parentCommand } from '../framework/command.ts';
+import { readBytes, readJson } from '../framework/inputs.ts';
+import { argument, requiredOption, stringOption, usageError } from '../framework/options.ts';
+import { facts, type Progress, type Terminal, table } from '../framework/terminal.ts';
+import { checkRegistration, type LocalCircuit } from '../registration-checks.ts';
 import {
   CIRCOM_OPTIONS,
   type CircomArgs,
@@ -23,14 +28,9 @@ import {
   DEVELOPMENT_KEYS,
   publicInputNames,
   warnOfPtau,
-} from '../circom-build.ts';
-import { registerFolded } from '../folding.ts';
-import { parentCommand } from '../framework/command.ts';
-import { readBytes, readJson } from '../framework/inputs.ts';
-import { argument, requiredOption, stringOption, usageError } from '../framework/options.ts';
-import { facts, type Progress, type Terminal, table } from '../framework/terminal.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
-import { checkRegistration, type LocalCircuit } from '../registration-checks.ts';
+} from '../shared/keys/circom-build.ts';
+import { registerFolded } from '../shared/keys/folding.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../shared/network/gateway-calls.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
 

@@ -14,7 +14,7 @@ import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../framework
 import { cliCommand } from '../framework/process-info.ts';
 import { runAsService, stopped } from '../framework/run.ts';
 import { table } from '../framework/terminal.ts';
-import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
+import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const common = <T>(yargs: Argv<T>) =>
   yargs

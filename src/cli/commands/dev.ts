@@ -8,7 +8,7 @@ import { defineService } from '../framework/exit-log.ts';
 import { parseDepths, parseThreads } from '../framework/inputs.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { runAsService, stopped } from '../framework/run.ts';
-import { outsideDataNote, ROOT_DATABASE_NOTE } from '../local-data.ts';
+import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const SECTIONS = [
   'data',

@@ -7,7 +7,7 @@ import { defineCommand } from '../framework/command.ts';
 import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { testGpu } from '../gpu-test.ts';
 import { describeKey } from '../key-needs.ts';
-import { localArtifacts } from '../local-prover.ts';
+import { localArtifacts } from '../shared/proofs/local-prover.ts';
 
 export const info = defineCommand(
   'info [zkey]',

@@ -6,9 +6,9 @@ import { certificateFault, isLoopback, tryReadFile, ZkraftError } from '../../co
 import { defineCommand } from '../framework/command.ts';
 import { JSON_OPTION, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
-import { clientOf } from '../gateway-calls.ts';
-import { type GatewayAddress, splitUrls } from '../network.ts';
-import { forgetLogin, loginFile, saveLogin } from '../saved-login.ts';
+import { clientOf } from '../shared/network/gateway-calls.ts';
+import { type GatewayAddress, splitUrls } from '../shared/network/network.ts';
+import { forgetLogin, loginFile, saveLogin } from '../shared/network/saved-login.ts';
 
 /** Time for which a login waits for each gateway of a list. */
 const CHECK_MS = 5_000;

@@ -60,12 +60,12 @@ import {
   usageError,
 } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
-import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
-import { plainPath } from '../key-files.ts';
-import { entryFlags, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
-import { localArtifacts, proverConfig } from '../local-prover.ts';
-import { buildSparseTree, leafFinder, provableTree } from '../local-trees.ts';
-import { PROOF_INFO } from '../saved-proofs.ts';
+import { plainPath } from '../shared/keys/key-files.ts';
+import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
+import { localArtifacts, proverConfig } from '../shared/proofs/local-prover.ts';
+import { PROOF_INFO } from '../shared/proofs/saved-proofs.ts';
+import { entryFlags, leafFlags, memberColumnsOf } from '../shared/trees/leaf-files.ts';
+import { buildSparseTree, leafFinder, provableTree } from '../shared/trees/local-trees.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
   entryFlags(

@@ -3,17 +3,17 @@
 import { existsSync } from 'node:fs';
 import { checkOutputs, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
-import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../circom-build.ts';
-import { foldFile } from '../folding.ts';
 import { defineCommand } from '../framework/command.ts';
 import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../framework/inputs.ts';
 import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
-import { connectUnlessDirect } from '../gateway-calls.ts';
-import { THREADS_OPTION } from '../key-files.ts';
-import type { NetworkKeys } from '../key-publishing.ts';
-import { artifactsDir, localArtifacts } from '../local-prover.ts';
-import { type NetworkArgs, networkFlags } from '../network.ts';
+import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../shared/keys/circom-build.ts';
+import { foldFile } from '../shared/keys/folding.ts';
+import { THREADS_OPTION } from '../shared/keys/key-files.ts';
+import type { NetworkKeys } from '../shared/keys/key-publishing.ts';
+import { connectUnlessDirect } from '../shared/network/gateway-calls.ts';
+import { type NetworkArgs, networkFlags } from '../shared/network/network.ts';
+import { artifactsDir, localArtifacts } from '../shared/proofs/local-prover.ts';
 import { withStore } from './admin/database.ts';
 
 /** The largest file that Node.js reads at once. */
@@ -102,7 +102,7 @@ export const setup = defineCommand(
     const setUp = (network?: NetworkKeys) =>
       setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
     if (!argv.publish) return await setUp();
-    const { databaseKeys, gatewayKeys } = await import('../key-publishing.ts');
+    const { databaseKeys, gatewayKeys } = await import('../shared/keys/key-publishing.ts');
     const client = await connectUnlessDirect(argv);
     return client === undefined
       ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))

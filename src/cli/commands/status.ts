@@ -12,11 +12,11 @@ import {
 import { defineCommand } from '../framework/command.ts';
 import { stringOption } from '../framework/options.ts';
 import type { Terminal } from '../framework/terminal.ts';
-import { clientOf, type GatewayContext, gatewayFlags } from '../gateway-calls.ts';
-import { readLocalWorker } from '../local-worker.ts';
-import { clusterControl, findGateway, findWorker, type NetworkArgs } from '../network.ts';
-import { type NetworkStatus, statusLines } from '../status-view.ts';
-import { conditionLines, healthLines } from '../worker-view.ts';
+import { clientOf, type GatewayContext, gatewayFlags } from '../shared/network/gateway-calls.ts';
+import { readLocalWorker } from '../shared/network/local-worker.ts';
+import { clusterControl, findGateway, findWorker, type NetworkArgs } from '../shared/network/network.ts';
+import { type NetworkStatus, statusLines } from '../shared/network/status-view.ts';
+import { conditionLines, healthLines } from '../shared/network/worker-view.ts';
 
 /** The leader publishes its status once a second, so a shorter interval would show nothing new. */
 const INTERVAL_MS = { min: 1_000, max: 3_600_000 };

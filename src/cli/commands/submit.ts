@@ -12,12 +12,12 @@ import { AbortScope, checkOutputs, parseDurationMs, parseElement, ZkraftError } 
 import type { ArgsOf } from '../framework/command.ts';
 import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../framework/inputs.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { failedRowPrinter, RESTART_OPTION, reportJob } from '../job-report.ts';
-import { leafFileOf, leafFlags, memberColumnsOf } from '../leaf-flags.ts';
-import { provableTree } from '../local-trees.ts';
-import { withMember } from '../members.ts';
-import { ProofCollector } from '../proof-collector.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
+import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
+import { ProofCollector } from '../shared/proofs/proof-collector.ts';
+import { leafFileOf, leafFlags, memberColumnsOf } from '../shared/trees/leaf-files.ts';
+import { provableTree } from '../shared/trees/local-trees.ts';
+import { withMember } from '../shared/trees/members.ts';
 
 const INLINE_LEAVES_MAX = 1000;
 

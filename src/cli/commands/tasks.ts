@@ -4,7 +4,7 @@ import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts'
 import { parentCommand } from '../framework/command.ts';
 import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../framework/options.ts';
 import { facts, table } from '../framework/terminal.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);

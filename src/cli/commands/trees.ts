@@ -52,9 +52,16 @@ import {
   usageError,
 } from '../framework/options.ts';
 import { type Progress, type Terminal, table } from '../framework/terminal.ts';
-import { connect, type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../gateway-calls.ts';
-import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../leaf-flags.ts';
 import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
+import {
+  connect,
+  type GatewayContext,
+  gatewayCommand,
+  gatewayFlags,
+  integerFlag,
+} from '../shared/network/gateway-calls.ts';
+import { ProofCollector } from '../shared/proofs/proof-collector.ts';
+import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../shared/trees/leaf-files.ts';
 import {
   LOCAL_TREE_FLAGS,
   localTreeFlags,
@@ -67,9 +74,8 @@ import {
   printRoot,
   ROOT_OUTPUT,
   shapeOf,
-} from '../local-trees.ts';
-import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../members.ts';
-import { ProofCollector } from '../proof-collector.ts';
+} from '../shared/trees/local-trees.ts';
+import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../shared/trees/members.ts';
 
 const UPDATES_MAX = 4096;
 

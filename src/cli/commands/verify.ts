@@ -11,7 +11,13 @@ import {
   stringOption,
   usageError,
 } from '../framework/options.ts';
-import { PATHS_ARGUMENT, printable, readSavedKey, type SavedProof, SavedProofs } from '../saved-proofs.ts';
+import {
+  PATHS_ARGUMENT,
+  printable,
+  readSavedKey,
+  type SavedProof,
+  SavedProofs,
+} from '../shared/proofs/saved-proofs.ts';
 
 const BATCH_PROOFS = 64;
 const ROOTS_SHOWN_MAX = 100;

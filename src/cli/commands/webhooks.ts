@@ -8,7 +8,7 @@ import { parentCommand } from '../framework/command.ts';
 import { readBytes } from '../framework/inputs.ts';
 import { argument, PAGE_OPTIONS, stringOption, usageError } from '../framework/options.ts';
 import { facts, type Terminal, table } from '../framework/terminal.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags } from '../gateway-calls.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../shared/network/gateway-calls.ts';
 import { eventTypesOf } from './tasks.ts';
 
 const TEST_POLL_MS = 250;

@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileS
 import { join } from 'node:path';
 import { after, afterEach, before, it } from 'node:test';
 import { snarkjsCli } from '../../../bench/prover/snarkjs-curve.ts';
-import { readLocalWorker } from '../../../src/cli/local-worker.ts';
+import { readLocalWorker } from '../../../src/cli/shared/network/local-worker.ts';
 import { encodeJoinToken, isProcessAlive, PACKAGE_ROOT, sha256Hex, tryReadFile } from '../../../src/common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type Prover } from '../../../src/prover/index.ts';
 import { areaCircuit } from '../../support/area-circuit.ts';

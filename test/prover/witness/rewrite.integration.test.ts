@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import type { Terminal } from '../../../src/cli/framework/terminal.ts';
-import { proverConfig } from '../../../src/cli/local-prover.ts';
+import { proverConfig } from '../../../src/cli/shared/proofs/local-prover.ts';
 import { R, sha256Hex, toBytesBE } from '../../../src/common/index.ts';
 import { groth16 } from '../../../src/prover/drop-in/index.ts';
 import { createProver } from '../../../src/prover/index.ts';

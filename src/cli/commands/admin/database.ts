@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { Store } from '../../../store/index.ts';
 import { JSON_OPTION, settingsFlags } from '../../framework/options.ts';
 import type { Terminal } from '../../framework/terminal.ts';
-import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../network.ts';
+import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../shared/network/network.ts';
 
 /** Adds `--dir`, `--json` and the flags of the settings in `sections`. */
 export const databaseFlags = <T>(yargs: Argv<T>, sections: readonly string[] = ['database']) =>

@@ -10,7 +10,7 @@ import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, requiredOption, settingsFlags, stringOption } from '../../framework/options.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import { type Terminal, table } from '../../framework/terminal.ts';
-import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../gateway-calls.ts';
+import { connectUnlessDirect, type GatewayArgs, gatewayFlags } from '../../shared/network/gateway-calls.ts';
 import { withStore } from './database.ts';
 
 const PAGE_KEYS = 1_000;

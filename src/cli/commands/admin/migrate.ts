@@ -1,7 +1,7 @@
 /** `zkraft admin migrate`: manages the database schema. */
 
 import { defineCommand } from '../../framework/command.ts';
-import { withDatabaseSettings } from '../../network.ts';
+import { withDatabaseSettings } from '../../shared/network/network.ts';
 import { databaseFlags } from './database.ts';
 
 export const migrate = defineCommand(

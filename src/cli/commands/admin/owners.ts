@@ -5,7 +5,7 @@ import { formatBytes, formatMs } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
 import { argument, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 
 const PAGE_OWNERS = 100;
 const USAGE_COLUMNS = ['PROOFS', 'FAILED', 'CANCELLED', 'PROVING TIME', 'TASKS', 'LOGS', 'TREES', 'FILES'];

@@ -6,8 +6,14 @@ import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
-import { clusterControl, directSettings, dirFlag, findLocalNetwork, type NetworkArgs } from '../../network.ts';
 import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
+import {
+  clusterControl,
+  directSettings,
+  dirFlag,
+  findLocalNetwork,
+  type NetworkArgs,
+} from '../../shared/network/network.ts';
 import { databaseFlags, withStore } from './database.ts';
 
 interface Args extends NetworkArgs {

@@ -6,7 +6,7 @@ import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, stringOption, usageError } from '../../framework/options.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import { facts, table } from '../../framework/terminal.ts';
-import { withDatabaseSettings } from '../../network.ts';
+import { withDatabaseSettings } from '../../shared/network/network.ts';
 import { databaseFlags, withStore } from './database.ts';
 import { parseSince, requeueAll, totalsJson, totalsLines } from './requeue.ts';
 

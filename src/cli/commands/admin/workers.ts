@@ -18,11 +18,11 @@ import { parentCommand } from '../../framework/command.ts';
 import { checkOut } from '../../framework/inputs.ts';
 import { argument, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../gateway-calls.ts';
-import { fleetNoteLines } from '../../status-view.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { fleetNoteLines } from '../../shared/network/status-view.ts';
+import { conditionLines, factLines, noteLines } from '../../shared/network/worker-view.ts';
 import { drainAndWait } from '../../worker-drain.ts';
 import { listWorkers, withWorkerId } from '../../worker-ids.ts';
-import { conditionLines, factLines, noteLines } from '../../worker-view.ts';
 
 const withId = (
   yargs: Argv<object>,

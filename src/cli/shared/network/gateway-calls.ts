@@ -1,11 +1,11 @@
 /** Shared flags and client setup for the commands that call a gateway. */
 import type { Argv, CommandModule } from 'yargs';
-import type { Client } from '../client/index.ts';
-import { ZkraftError } from '../common/index.ts';
-import { type CommandBody, defineCommand } from './framework/command.ts';
-import { JSON_OPTION, usageError } from './framework/options.ts';
-import type { CommandContext } from './framework/run.ts';
-import { ERASE_LINE } from './framework/terminal.ts';
+import type { Client } from '../../../client/index.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { type CommandBody, defineCommand } from '../../framework/command.ts';
+import { JSON_OPTION, usageError } from '../../framework/options.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import { ERASE_LINE } from '../../framework/terminal.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
 
 export interface GatewayArgs extends NetworkArgs {
@@ -35,8 +35,8 @@ function showPreparing(): (progress: string) => void {
 }
 
 export async function clientOf({ urls, apiKey, ca }: GatewayAddress, timeoutMs?: number): Promise<Client> {
-  const { createClient } = await import('../client/node.ts');
-  const { proxiedFetch, proxyForUrl } = await import('../common/proxy.ts');
+  const { createClient } = await import('../../../client/node.ts');
+  const { proxiedFetch, proxyForUrl } = await import('../../../common/proxy.ts');
   const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
   const client = createClient({
     url: urls,

@@ -2,10 +2,10 @@
  * The checks around the commands that name or change the members of a stored tree: a change stores no duplicate by
  * accident, and the user learns if a replaced member remains. See "Duplicates" in docs/design/trees.md.
  */
-import type { ChangeOptions, Tree } from '../client/index.ts';
-import { checkRowLength, plural, ZkraftError } from '../common/index.ts';
-import { readMember } from './framework/inputs.ts';
-import type { GatewayContext } from './gateway-calls.ts';
+import type { ChangeOptions, Tree } from '../../../client/index.ts';
+import { checkRowLength, plural, ZkraftError } from '../../../common/index.ts';
+import { readMember } from '../../framework/inputs.ts';
+import type { GatewayContext } from '../network/gateway-calls.ts';
 
 /** One request costs about as much as downloading this many leaves. */
 const LEAVES_PER_REQUEST = 1024;

@@ -2,10 +2,10 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Circuit } from '../client/index.ts';
-import { diskFailure, plural, type ZkraftError } from '../common/index.ts';
-import type { FoldingEstimate } from '../prover/internal.ts';
-import type { GatewayContext } from './gateway-calls.ts';
+import type { Circuit } from '../../../client/index.ts';
+import { diskFailure, plural, type ZkraftError } from '../../../common/index.ts';
+import type { FoldingEstimate } from '../../../prover/internal.ts';
+import type { GatewayContext } from '../network/gateway-calls.ts';
 import { checkNewKey, type KeyContext, plainPath, runOnKey } from './key-files.ts';
 
 interface FoldFiles {
@@ -14,7 +14,7 @@ interface FoldFiles {
   readonly out: string;
 }
 
-const loadProver = () => import('../prover/internal.ts');
+const loadProver = () => import('../../../prover/internal.ts');
 
 function describeEstimate({ seconds, gain }: FoldingEstimate): string {
   const time = seconds < 120 ? plural(Math.ceil(seconds), 'second') : plural(Math.round(seconds / 60), 'minute');

@@ -21,7 +21,7 @@ import {
   type WorkerHealth,
   workerAdvice,
   ZkraftError,
-} from '../common/index.ts';
+} from '../../../common/index.ts';
 
 const RECORD_FILE = 'run.json';
 const LOCK_FILE = 'run.lock';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
-import type { EntryReader, LeafReader } from '../common/index.ts';
+import type { EntryReader, LeafReader } from '../../../common/index.ts';
 import {
   checkTreeKind,
   type OnRead,
@@ -11,10 +11,10 @@ import {
   PACKAGE_ROOT,
   parseElement,
   ROW_FORMATS,
-} from '../common/index.ts';
-import { parseIndex } from './framework/inputs.ts';
-import { stringOption, usageError } from './framework/options.ts';
-import type { Terminal } from './framework/terminal.ts';
+} from '../../../common/index.ts';
+import { parseIndex } from '../../framework/inputs.ts';
+import { stringOption, usageError } from '../../framework/options.ts';
+import type { Terminal } from '../../framework/terminal.ts';
 
 /** The sample file that the examples in the help cite, relative to the root of the package. */
 const SAMPLE_LEAVES = 'examples/leaves.json';
@@ -115,7 +115,7 @@ export const memberColumnsOf = (argv: LeafArgs) => ({
 /** Returns the file that the flags select. Opening it prints any warning about the file. */
 export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
   async function open(start?: number) {
-    const { LeafFile } = await import('../prover/internal.ts');
+    const { LeafFile } = await import('../../../prover/internal.ts');
     const leaves = await new LeafFile(leafPathOf(argv.leaves ?? ''), {
       name: `--leaves ${argv.leaves}`,
       format: argv.format,

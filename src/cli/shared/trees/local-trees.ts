@@ -10,11 +10,11 @@ import {
   type Shape,
   writeOutputs,
   ZkraftError,
-} from '../common/index.ts';
-import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../prover/internal.ts';
-import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from './framework/inputs.ts';
-import { keyOption, stringOption, usageError } from './framework/options.ts';
-import type { CommandContext } from './framework/run.ts';
+} from '../../../common/index.ts';
+import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../../../prover/internal.ts';
+import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from '../../framework/inputs.ts';
+import { keyOption, stringOption, usageError } from '../../framework/options.ts';
+import type { CommandContext } from '../../framework/run.ts';
 import {
   ENTRY_FLAGS,
   entryFileOf,
@@ -24,7 +24,7 @@ import {
   leafFileOf,
   leafFlags,
   resultingRootOf,
-} from './leaf-flags.ts';
+} from './leaf-files.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
   readonly kind?: Shape['kind'];
@@ -94,7 +94,7 @@ export async function buildTree(
   const shape = shapeOf(argv);
   const threads = parseThreads(argv.threads);
   const resultingRoot = resultingRootOf(argv);
-  const { MerkleTree } = await import('../prover/internal.ts');
+  const { MerkleTree } = await import('../../../prover/internal.ts');
   let fractionRead = 0;
   const onRead = (bytes: number, bytesTotal: number): void => {
     fractionRead = bytes / bytesTotal;
@@ -128,7 +128,7 @@ export async function buildSparseTree(
 ): Promise<SparseMerkleTree> {
   const options = { depth: shapeOf(argv).depth, threads: parseThreads(argv.threads), kernel, signal };
   const resultingRoot = resultingRootOf(argv);
-  const { SparseMerkleTree } = await import('../prover/internal.ts');
+  const { SparseMerkleTree } = await import('../../../prover/internal.ts');
   const progress = terminal.progress('Tree');
   const tree = await SparseMerkleTree.build({
     ...options,
@@ -143,7 +143,7 @@ export async function buildSparseTree(
 /** Builds the tree of `--leaves`, and checks that the built-in Merkle circuits can prove its leaves. */
 export async function provableTree(...args: Parameters<typeof buildTree>): Promise<MerkleTree> {
   const tree = await buildTree(...args);
-  const prover: typeof import('../prover/internal.ts') = await import('../prover/internal.ts');
+  const prover: typeof import('../../../prover/internal.ts') = await import('../../../prover/internal.ts');
   prover.checkProvableShape(tree.shape, 'leaves');
   if (tree.leafCount > 0) return tree;
   const message = `--leaves ${args[0].leaves} must contain at least one leaf`;
@@ -181,7 +181,7 @@ export async function printLocalRoot(argv: OutputArgs, context: CommandContext):
 /** Implements `zkraft trees path` for a file. */
 export async function printLocalPath(argv: OutputArgs & PositionArgs, context: CommandContext): Promise<undefined> {
   const at = await positionOf(argv, context);
-  const { pathToJson, sparsePathToJson } = await import('../prover/internal.ts');
+  const { pathToJson, sparsePathToJson } = await import('../../../prover/internal.ts');
   const found =
     typeof at === 'number'
       ? await buildTree(argv, context).then((tree) => ({ ...summaryOf(tree), ...pathToJson(tree.path(at)) }))

@@ -1,10 +1,10 @@
 /** What the commands that read a proving key have in common: `prove`, `ceremony`, `circuits`, `info` and `setup --fold`. */
-import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../common/index.ts';
-import type { CeremonyOptions } from '../prover/internal.ts';
-import { checkOut } from './framework/inputs.ts';
-import { usageError } from './framework/options.ts';
-import type { CommandContext } from './framework/run.ts';
-import type { Progress } from './framework/terminal.ts';
+import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../../../common/index.ts';
+import type { CeremonyOptions } from '../../../prover/internal.ts';
+import { checkOut } from '../../framework/inputs.ts';
+import { usageError } from '../../framework/options.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import type { Progress } from '../../framework/terminal.ts';
 
 export const THREADS_OPTION = {
   type: 'number',

@@ -9,7 +9,7 @@ import {
   plural,
   type WorkerAdvice,
   type WorkerHealth,
-} from '../common/index.ts';
+} from '../../../common/index.ts';
 import { fact, remedyLines } from './status-view.ts';
 
 /** Formats labelled values, without those that are absent or empty. */

@@ -9,7 +9,7 @@ import {
   replaceFile,
   tryReadFile,
   ZkraftError,
-} from '../common/index.ts';
+} from '../../../common/index.ts';
 
 export interface Login {
   readonly urls: readonly string[];

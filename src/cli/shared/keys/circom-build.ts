@@ -14,11 +14,11 @@ import {
   UNRECOGNIZED_PTAU_RISK,
   writeOutputs,
   ZkraftError,
-} from '../common/index.ts';
-import { jsonText, makeOutDirectory } from './framework/inputs.ts';
-import { stringOption, usageError } from './framework/options.ts';
-import type { CommandContext } from './framework/run.ts';
-import type { Terminal } from './framework/terminal.ts';
+} from '../../../common/index.ts';
+import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
+import { stringOption, usageError } from '../../framework/options.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import type { Terminal } from '../../framework/terminal.ts';
 
 const levelOption = (describe: string, ...conflicts: string[]) =>
   ({ type: 'boolean', describe, conflicts, implies: 'circom' }) as const;
@@ -104,7 +104,7 @@ export class CircomBuild {
       );
     }
     const { terminal, signal } = this.#context;
-    const { compileCircuit } = await import('../prover/internal.ts');
+    const { compileCircuit } = await import('../../../prover/internal.ts');
     await makeOutDirectory(this.#directory);
     const simplification = ([0, 1] as const).find((level) => args[`O${level}`]) ?? 2;
     terminal.note(`Compiling ${file} with --O${simplification}`);
@@ -165,7 +165,7 @@ export class CircomBuild {
   /** Runs a single-party setup and writes the keys. The proving key is written last. */
   async generateKeys(r1cs: Uint8Array): Promise<void> {
     const { terminal, signal } = this.#context;
-    const { singlePartySetup } = await import('../prover/internal.ts');
+    const { singlePartySetup } = await import('../../../prover/internal.ts');
     terminal.note('Generating development keys');
     const progress = terminal.progress('');
     const { zkey, verificationKey } = await singlePartySetup(r1cs, {

@@ -15,9 +15,9 @@ import {
   TEMPORARY_SUFFIX,
   toCalldata,
   ZkraftError,
-} from '../common/index.ts';
-import type { IntegerLike, ProofLike } from '../prover/internal.ts';
-import { readJson } from './framework/inputs.ts';
+} from '../../../common/index.ts';
+import type { IntegerLike, ProofLike } from '../../../prover/internal.ts';
+import { readJson } from '../../framework/inputs.ts';
 
 /** A saved proof, which is not validated. */
 export interface SavedProof {

@@ -1,9 +1,9 @@
 /** The prover's configuration and key store for the commands that prove without a network. */
 import { resolve } from 'node:path';
-import type { ArtifactStore, BackendChoice, ProverConfig } from '../prover/internal.ts';
-import { parseThreads } from './framework/inputs.ts';
-import { settingsOf } from './framework/options.ts';
-import type { Terminal } from './framework/terminal.ts';
+import type { ArtifactStore, BackendChoice, ProverConfig } from '../../../prover/internal.ts';
+import { parseThreads } from '../../framework/inputs.ts';
+import { settingsOf } from '../../framework/options.ts';
+import type { Terminal } from '../../framework/terminal.ts';
 
 export function proverConfig(
   argv: { readonly backend?: BackendChoice | undefined; readonly threads?: string | number | undefined },
@@ -27,6 +27,6 @@ export const artifactsDir = (argv: object): string => resolve(settingsOf(argv).g
 
 /** Opens the store of keys in the data directory. */
 export async function localArtifacts(argv: object): Promise<ArtifactStore> {
-  const { openDirectoryArtifacts } = await import('../prover/internal.ts');
+  const { openDirectoryArtifacts } = await import('../../../prover/internal.ts');
   return await openDirectoryArtifacts(artifactsDir(argv));
 }

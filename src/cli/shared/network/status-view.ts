@@ -7,9 +7,9 @@ import type {
   Problem,
   Statistics,
   Usage,
-} from '../client/index.ts';
-import { formatBytes, formatMs, plural, TUNING_NOTES } from '../common/index.ts';
-import { table, wrapText } from './framework/terminal.ts';
+} from '../../../client/index.ts';
+import { formatBytes, formatMs, plural, TUNING_NOTES } from '../../../common/index.ts';
+import { table, wrapText } from '../../framework/terminal.ts';
 
 /** The JSON result of the command. A part is absent if the API key lacks the scope for it, or if it cannot be read. */
 export interface NetworkStatus extends Pick<GatewayHealth, 'can_prove' | 'problems'> {

@@ -11,13 +11,13 @@ import type {
   Task,
   TaskOrBatch,
   VerificationKey,
-} from '../client/index.ts';
-import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../common/index.ts';
-import type { ProofVerifier } from '../prover/verifier/node.ts';
-import { jsonText, makeOutDirectory } from './framework/inputs.ts';
-import { usageError } from './framework/options.ts';
-import type { GatewayContext } from './gateway-calls.ts';
-import { CHAIN_OUTPUT } from './local-chains.ts';
+} from '../../../client/index.ts';
+import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
+import type { ProofVerifier } from '../../../prover/verifier/node.ts';
+import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
+import { usageError } from '../../framework/options.ts';
+import { CHAIN_OUTPUT } from '../../local-chains.ts';
+import type { GatewayContext } from '../network/gateway-calls.ts';
 import { PROOF_INFO } from './saved-proofs.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
@@ -204,7 +204,7 @@ export class ProofCollector {
       terminal.result({ success: true, ...identity, status }, [`${plural(size, 'link')}  ${taskId}  ${status}`]);
       return 0;
     }
-    const { linkPublicSignals } = await import('../prover/verifier/node.ts');
+    const { linkPublicSignals } = await import('../../../prover/verifier/node.ts');
     const results = await this.#readBatch(taskId, size, async (result) => {
       const { status, link } = result;
       if (status !== 'completed' || link === undefined) return;
@@ -297,7 +297,7 @@ export class ProofCollector {
       new ZkraftError('proof_invalid', `the proof of task ${taskId} ${reason}`, {
         remedy: "report this to the network's operator",
       });
-    this.#verifier ??= import('../prover/verifier/node.ts').then(({ createVerifier }) => createVerifier());
+    this.#verifier ??= import('../../../prover/verifier/node.ts').then(({ createVerifier }) => createVerifier());
     if (proof === undefined || !(await (await this.#verifier).verify(key, proof, publicSignals))) {
       throw invalid("does not verify with the key of the task's circuit version");
     }

@@ -15,8 +15,8 @@ import { statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { directoryAndParents, tryReadFile, ZkraftError } from '../common/index.ts';
-import { type Config, flagOf, SETTINGS, type SettingKey } from '../config/index.ts';
+import { directoryAndParents, tryReadFile, ZkraftError } from '../../../common/index.ts';
+import { type Config, flagOf, SETTINGS, type SettingKey } from '../../../config/index.ts';
 import {
   coordinatorSettings,
   encryptionKeyFile,
@@ -24,10 +24,10 @@ import {
   type LocalNetwork,
   postgresDir,
   readLocalNetwork,
-} from '../dev/local-network.ts';
-import { storedKind } from '../dev/postgres/layout.ts';
-import { CLUSTER_DIR, settingsOf, stringOption, usageError } from './framework/options.ts';
-import type { Terminal } from './framework/terminal.ts';
+} from '../../../dev/local-network.ts';
+import { storedKind } from '../../../dev/postgres/layout.ts';
+import { CLUSTER_DIR, settingsOf, stringOption, usageError } from '../../framework/options.ts';
+import type { Terminal } from '../../framework/terminal.ts';
 import { isWorkerDirectory, readLocalWorker } from './local-worker.ts';
 import { readLogin } from './saved-login.ts';
 
@@ -131,7 +131,7 @@ export async function findWorker(
 }
 
 /** Loads the functions that inspect and control the processes of a local cluster. */
-export const clusterControl = () => import('../dev/cluster/control.ts');
+export const clusterControl = () => import('../../../dev/cluster/control.ts');
 
 const hasEnded = async (dataDir: string, signal: AbortSignal): Promise<boolean> =>
   ['stopped', 'dead'].includes((await readLocalWorker(dataDir, signal)).state);
@@ -220,10 +220,10 @@ export async function withDatabaseSettings<T>(
     terminal.warn(`Ignoring ${source}: a local network's master keys must be in ${encryptionKeyFile(local.dir)}.`);
   }
   if (local.running) return await body(localSettings(argv, local, local.running.databaseUrl), local);
-  const { checkDataFormat } = await import('../dev/data-directory.ts');
+  const { checkDataFormat } = await import('../../../dev/data-directory.ts');
   checkDataFormat(local.dir, 'dir');
   terminal.note('The network is stopped; starting only its database.');
-  const { startLocalDatabase } = await import('../dev/database.ts');
+  const { startLocalDatabase } = await import('../../../dev/database.ts');
   const postgres = await startLocalDatabase(local.dir, 'auto');
   try {
     return await body(localSettings(argv, local, postgres.connectionString), local);

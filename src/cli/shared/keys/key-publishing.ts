@@ -1,8 +1,8 @@
 /** The two ways in which `zkraft setup --publish` reaches a network's keys: through its gateway or its database. */
-import type { CircuitFileName, Client } from '../client/index.ts';
-import { invariant, ZkraftError } from '../common/index.ts';
-import { type ArtifactStore, MANIFEST_BYTES_MAX, parseManifest, publishCircuit } from '../prover/internal.ts';
-import type { Store } from '../store/index.ts';
+import type { CircuitFileName, Client } from '../../../client/index.ts';
+import { invariant, ZkraftError } from '../../../common/index.ts';
+import { type ArtifactStore, MANIFEST_BYTES_MAX, parseManifest, publishCircuit } from '../../../prover/internal.ts';
+import type { Store } from '../../../store/index.ts';
 
 /** The keys of built-in circuits in a network. A version is the digest of a manifest. */
 export interface NetworkKeys {

@@ -1,9 +1,9 @@
 /** The flag and the output that `zkraft submit` and `zkraft prove` share for jobs. */
 import { resolve } from 'node:path';
-import type { FailedRow, JobSummary } from '../client/node.ts';
-import { plural, setupLabel } from '../common/index.ts';
-import { DEVELOPMENT_KEYS, warnOfPtau } from './circom-build.ts';
-import type { Terminal } from './framework/terminal.ts';
+import type { FailedRow, JobSummary } from '../../../client/node.ts';
+import { plural, setupLabel } from '../../../common/index.ts';
+import type { Terminal } from '../../framework/terminal.ts';
+import { DEVELOPMENT_KEYS, warnOfPtau } from '../keys/circom-build.ts';
 
 /** Maximum number of failed rows that are printed while a job runs. */
 const WARNED_ROWS_MAX = 10;
