@@ -1,8 +1,8 @@
 /** Tests when `zkraft admin workers drain --wait` returns, against scripted responses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { drainAndWait } from '../../src/cli/commands/admin/worker-drain.ts';
 import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { drainAndWait } from '../../src/cli/worker-drain.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 
 /** Each step is a number of leases, an error or an event. The last step repeats. */

@@ -1,7 +1,7 @@
 /** Tests which worker an abbreviated ID selects. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withWorkerId } from '../../src/cli/worker-ids.ts';
+import { withWorkerId } from '../../src/cli/commands/admin/worker-ids.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 
 const LONG = 'a-host-with-a-very-long-name-0123abcd';

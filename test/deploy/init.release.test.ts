@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { callRaft } from '../../src/cli/raft-calls.ts';
+import { callRaft } from '../../src/cli/commands/admin/raft-calls.ts';
 import { constrainCa } from '../../src/common/x509/index.ts';
 import { caFiles, nodeCaFile, readCa } from '../../src/deploy/certs.ts';
 import { eventually } from '../store/support.ts';

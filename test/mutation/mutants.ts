@@ -919,7 +919,9 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'source-rotates-key',
     description: 'Adding an unchanged source again generates a new key, which deployed verifiers reject.',
-    edits: [{ file: 'src/cli/commands/circuits.ts', find: '    if (same) {', replace: '    if (same && stage) {' }],
+    edits: [
+      { file: 'src/cli/commands/circuits/index.ts', find: '    if (same) {', replace: '    if (same && stage) {' },
+    ],
   },
   {
     id: 'paths-without-leaves-scope',

@@ -237,7 +237,7 @@ describe('imports', () => {
       [
         'src/cli/commands/cluster.ts',
         'src/cli/commands/dev.ts',
-        'src/cli/commands/info.ts',
+        'src/cli/commands/info/index.ts',
         'src/cli/shared/network/network.ts',
       ],
     );

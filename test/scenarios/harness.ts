@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { callRaft, type RaftTarget } from '../../src/cli/raft-calls.ts';
+import { callRaft, type RaftTarget } from '../../src/cli/commands/admin/raft-calls.ts';
 import { type Client, type ClusterWorker, createClient, type Task } from '../../src/client/index.ts';
 import { COORDINATORS, type ComponentName } from '../support/network/components.ts';
 import { DEPTH, type Health, Network, type NetworkOptions, RELAXED_TIMEOUTS } from '../support/network/network.ts';

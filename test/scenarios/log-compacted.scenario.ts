@@ -6,7 +6,7 @@
  * minutes, so the scenario instead quarantines an unregistered worker repeatedly, which appends one entry each time.
  */
 import assert from 'node:assert/strict';
-import { callRaft } from '../../src/cli/raft-calls.ts';
+import { callRaft } from '../../src/cli/commands/admin/raft-calls.ts';
 import { scaled } from '../support/scale.ts';
 import type { Harness, Scenario } from './harness.ts';
 

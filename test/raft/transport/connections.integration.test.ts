@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { connect, createServer, type Socket } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { callRaft } from '../../../src/cli/raft-calls.ts';
+import { callRaft } from '../../../src/cli/commands/admin/raft-calls.ts';
 import { TRANSPORT_LIMITS, type TransportSecurity } from '../../../src/raft/index.ts';
 import { REJECTIONS_MAX, RejectionLog } from '../../../src/raft/transport/rejections.ts';
 import { certificates, eventually, heartbeat, Peer } from './transport-fixture.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
 import { createServer } from 'node:tls';
-import { callRaft } from '../../../src/cli/raft-calls.ts';
+import { callRaft } from '../../../src/cli/commands/admin/raft-calls.ts';
 import { raftPeer } from '../../../src/common/rpc/index.ts';
 import { isServerRole, issueCertificate } from '../../../src/common/x509/index.ts';
 import { PROTOCOL_VERSION, type TransportSecurity } from '../../../src/raft/index.ts';

@@ -2,10 +2,10 @@
 
 import { formatBytes, plural } from '../../../common/index.ts';
 import { encryptionKeyFile } from '../../../dev/local-network.ts';
-import { partFlags, withTarget } from '../../backup-flags.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { requiredOption, usageError } from '../../framework/options.ts';
 import { facts } from '../../framework/terminal.ts';
+import { partFlags, withTarget } from './backup-flags.ts';
 
 export const backup = defineCommand(
   'backup',

@@ -6,7 +6,6 @@ import type { raftAdmin } from '../../../common/rpc/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
-import type { RaftMethod, RaftRequest } from '../../raft-calls.ts';
 import {
   clusterControl,
   directSettings,
@@ -15,6 +14,7 @@ import {
   type NetworkArgs,
 } from '../../shared/network/network.ts';
 import { databaseFlags, withStore } from './database.ts';
+import type { RaftMethod, RaftRequest } from './raft-calls.ts';
 
 interface Args extends NetworkArgs {
   readonly json: boolean;
@@ -56,7 +56,7 @@ const usesOwnSettings = (argv: Args): boolean =>
 
 /** Finds the node and calls it. */
 async function call<Method extends RaftMethod>(argv: Args, method: Method, request: RaftRequest<Method>) {
-  const { callRaft, chooseNode, isQuery } = await import('../../raft-calls.ts');
+  const { callRaft, chooseNode, isQuery } = await import('./raft-calls.ts');
   const { raftNodeId, raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
     argv[name] === undefined ? [] : [[`coordinator-raft-${name}`, argv[name]]],

@@ -1,9 +1,9 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
 import { ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
-import { partFlags, withTarget } from '../../backup-flags.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { requiredOption, stringOption } from '../../framework/options.ts';
+import { partFlags, withTarget } from './backup-flags.ts';
 
 export const restore = defineCommand(
   'restore',

@@ -21,8 +21,8 @@ import { table } from '../../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { fleetNoteLines } from '../../shared/network/status-view.ts';
 import { conditionLines, factLines, noteLines } from '../../shared/network/worker-view.ts';
-import { drainAndWait } from '../../worker-drain.ts';
-import { listWorkers, withWorkerId } from '../../worker-ids.ts';
+import { drainAndWait } from './worker-drain.ts';
+import { listWorkers, withWorkerId } from './worker-ids.ts';
 
 const withId = (
   yargs: Argv<object>,

@@ -1,8 +1,8 @@
 /** Drains a worker and waits until it has no task, for `zkraft admin workers drain --wait`. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { WorkerDetails } from '../client/index.ts';
-import { AbortScope, type ErrorCode, plural, ZkraftError } from '../common/index.ts';
-import type { GatewayContext } from './shared/network/gateway-calls.ts';
+import type { WorkerDetails } from '../../../client/index.ts';
+import { AbortScope, type ErrorCode, plural, ZkraftError } from '../../../common/index.ts';
+import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 
 const POLL_MS = 1_000;
 const ELECTION_ERRORS: readonly ErrorCode[] = ['no_leader', 'outcome_unknown'];

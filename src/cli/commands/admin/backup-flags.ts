@@ -1,11 +1,11 @@
 /** Options shared by `zkraft admin backup` and `zkraft admin restore`. */
 import type { Argv } from 'yargs';
-import { ZkraftError } from '../common/index.ts';
-import type { Config } from '../config/index.ts';
-import type { LocalNetwork } from '../dev/local-network.ts';
-import { settingsFlags, settingsOf, stringOption, usageError } from './framework/options.ts';
-import type { Terminal } from './framework/terminal.ts';
-import { dirFlag, type NetworkArgs, withDatabaseSettings } from './shared/network/network.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import type { Config } from '../../../config/index.ts';
+import type { LocalNetwork } from '../../../dev/local-network.ts';
+import { settingsFlags, settingsOf, stringOption, usageError } from '../../framework/options.ts';
+import type { Terminal } from '../../framework/terminal.ts';
+import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../shared/network/network.ts';
 
 export type BackupPart = 'database' | 'raft';
 
@@ -44,9 +44,9 @@ export async function withTarget<T>(
   if (only === 'database' && flag !== undefined) {
     throw usageError('--only database cannot be combined with --raft-dir', 'only', 'remove one of them');
   }
-  const { databaseOptions, withDatabaseAddress } = await import('../launch/database.ts');
-  const { installServer } = await import('../deploy/postgres-programs.ts');
-  const { isEmbedded } = await import('../store/index.ts');
+  const { databaseOptions, withDatabaseAddress } = await import('../../../launch/database.ts');
+  const { installServer } = await import('../../../deploy/postgres-programs.ts');
+  const { isEmbedded } = await import('../../../store/index.ts');
   const runBody = (config: Config, local?: LocalNetwork): Promise<T> => {
     if (only !== 'raft' && isEmbedded(databaseOptions(config))) {
       throw new ZkraftError(

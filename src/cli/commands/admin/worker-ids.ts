@@ -1,7 +1,7 @@
 /** Lists the workers of a network, and completes abbreviated worker IDs. */
-import type { ClusterWorker } from '../client/index.ts';
-import { ZkraftError } from '../common/index.ts';
-import type { GatewayContext } from './shared/network/gateway-calls.ts';
+import type { ClusterWorker } from '../../../client/index.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 
 const PAGE_WORKERS = 1_000;
 const MATCHES_SHOWN_MAX = 10;

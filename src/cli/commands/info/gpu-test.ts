@@ -1,13 +1,13 @@
 /** `zkraft info --gpu-test`: lists this machine's GPUs, and tests the arithmetic of the selected one. */
-import type { GpuSurvey } from '../prover/internal.ts';
-import type { CommandContext } from './framework/run.ts';
+import type { GpuSurvey } from '../../../prover/internal.ts';
+import type { CommandContext } from '../../framework/run.ts';
 
 /**
  * Measures the GPU that `adapter` selects, and runs known-answer tests on it. Returns the report as JSON and as
  * text. Rejects with `backend_unavailable` if there is no such GPU, and with `self_check_failed` if a result is wrong.
  */
 export async function testGpu(adapter: string, { terminal, signal }: CommandContext) {
-  const { checkGpu, surveyGpus } = await import('../prover/internal.ts');
+  const { checkGpu, surveyGpus } = await import('../../../prover/internal.ts');
   const note = (line: string): void => terminal.note(line);
   const options = { signal, onWarning: note, onStep: note, adapter: adapter || undefined };
   const survey = await surveyGpus(options);

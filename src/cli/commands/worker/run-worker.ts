@@ -1,11 +1,11 @@
 /** Starts the worker of `zkraft worker`, and shows what it does on the terminal, in the log and to `zkraft status`. */
 import { resolve } from 'node:path';
-import { type Logger, VERSION, type WorkerHealth, ZkraftError } from '../common/index.ts';
-import type { Config } from '../config/index.ts';
-import type { RunningService, ServiceStack } from '../launch/lifecycle.ts';
-import { extendShutdown } from './framework/run.ts';
-import type { Terminal } from './framework/terminal.ts';
-import { RunRecord } from './shared/network/local-worker.ts';
+import { type Logger, VERSION, type WorkerHealth, ZkraftError } from '../../../common/index.ts';
+import type { Config } from '../../../config/index.ts';
+import type { RunningService, ServiceStack } from '../../../launch/lifecycle.ts';
+import { extendShutdown } from '../../framework/run.ts';
+import type { Terminal } from '../../framework/terminal.ts';
+import { RunRecord } from '../../shared/network/local-worker.ts';
 import {
   closingLines,
   eventLines,
@@ -15,7 +15,7 @@ import {
   noteLines,
   offerLines,
   statusLineParts,
-} from './shared/network/worker-view.ts';
+} from '../../shared/network/worker-view.ts';
 
 export async function runWorker(
   config: Config,
@@ -46,7 +46,7 @@ export async function runWorker(
     services.addClosable('record', async () => record.close());
     services.setFailureRecorder(async (error) => record.setFailed(error));
   }
-  const launch = await import('../launch/worker.ts');
+  const launch = await import('../../../launch/worker.ts');
   if (opened instanceof ZkraftError) {
     // A joined worker needs the directory for its identity, so it would get the same error after its test proof.
     if (launch.usesJoinedIdentity(config)) throw opened;

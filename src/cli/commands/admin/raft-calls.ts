@@ -5,11 +5,11 @@
 
 import { promisify } from 'node:util';
 import { Metadata } from '@grpc/grpc-js';
-import { ZkraftError } from '../common/index.ts';
-import { proxyFor } from '../common/proxy.ts';
-import { RemoteError, raftAdmin } from '../common/rpc/index.ts';
-import { operatorChannel, type raftSecurity } from '../launch/raft.ts';
-import { usageError } from './framework/options.ts';
+import { ZkraftError } from '../../../common/index.ts';
+import { proxyFor } from '../../../common/proxy.ts';
+import { RemoteError, raftAdmin } from '../../../common/rpc/index.ts';
+import { operatorChannel, type raftSecurity } from '../../../launch/raft.ts';
+import { usageError } from '../../framework/options.ts';
 
 export interface RaftTarget {
   /** The node's Raft address, as host:port. */

@@ -1,11 +1,11 @@
 /** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
 import { readFileSync } from 'node:fs';
-import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../common/index.ts';
-import { BACKEND_CHOICES } from '../../prover/backends/registry.ts';
-import { parseThreads } from '../framework/inputs.ts';
-import { stringOption, usageError } from '../framework/options.ts';
-import { serviceCommand } from '../framework/service-command.ts';
-import { runWorker } from '../run-worker.ts';
+import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../../common/index.ts';
+import { BACKEND_CHOICES } from '../../../prover/backends/registry.ts';
+import { parseThreads } from '../../framework/inputs.ts';
+import { stringOption, usageError } from '../../framework/options.ts';
+import { serviceCommand } from '../../framework/service-command.ts';
+import { runWorker } from './run-worker.ts';
 
 export const worker = serviceCommand({
   name: 'worker',

@@ -2,12 +2,12 @@
 
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { plural, setupLabel, setupStatusOf, VERSION } from '../../common/index.ts';
-import { defineCommand } from '../framework/command.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
-import { testGpu } from '../gpu-test.ts';
-import { describeKey } from '../key-needs.ts';
-import { localArtifacts } from '../shared/proofs/local-prover.ts';
+import { plural, setupLabel, setupStatusOf, VERSION } from '../../../common/index.ts';
+import { defineCommand } from '../../framework/command.ts';
+import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../../framework/options.ts';
+import { localArtifacts } from '../../shared/proofs/local-prover.ts';
+import { testGpu } from './gpu-test.ts';
+import { describeKey } from './key-needs.ts';
 
 export const info = defineCommand(
   'info [zkey]',
@@ -30,8 +30,8 @@ export const info = defineCommand(
       .example('$0 info --gpu-test --zkp-gpu-adapter nvidia', 'Check a GPU after a driver update'),
   async (argv, context) => {
     if (argv.zkey !== undefined) return await describeKey(argv.zkey, argv.wasm, context);
-    const { describeBackends } = await import('../../prover/internal.ts');
-    const { describePostgresBinaries } = await import('../../dev/postgres/index.ts');
+    const { describeBackends } = await import('../../../prover/internal.ts');
+    const { describePostgresBinaries } = await import('../../../dev/postgres/index.ts');
     const config = settingsOf(argv);
     const dataDir = resolve(config.get('data.dir'));
     const artifacts = await localArtifacts(argv);

@@ -4,7 +4,14 @@ import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import type { Circuit, CircuitInput, Client, NewCircuit, RegisterOptions, Registration } from '../../client/index.ts';
+import type {
+  Circuit,
+  CircuitInput,
+  Client,
+  NewCircuit,
+  RegisterOptions,
+  Registration,
+} from '../../../client/index.ts';
 import {
   formatDurationMs,
   formatMs,
@@ -15,12 +22,11 @@ import {
   sha256Hex,
   systemCodeOf,
   ZkraftError,
-} from '../../common/index.ts';
-import { parentCommand } from '../framework/command.ts';
-import { readBytes, readJson } from '../framework/inputs.ts';
-import { argument, requiredOption, stringOption, usageError } from '../framework/options.ts';
-import { facts, type Progress, type Terminal, table } from '../framework/terminal.ts';
-import { checkRegistration, type LocalCircuit } from '../registration-checks.ts';
+} from '../../../common/index.ts';
+import { parentCommand } from '../../framework/command.ts';
+import { readBytes, readJson } from '../../framework/inputs.ts';
+import { argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
+import { facts, type Progress, type Terminal, table } from '../../framework/terminal.ts';
 import {
   CIRCOM_OPTIONS,
   type CircomArgs,
@@ -28,9 +34,10 @@ import {
   DEVELOPMENT_KEYS,
   publicInputNames,
   warnOfPtau,
-} from '../shared/keys/circom-build.ts';
-import { registerFolded } from '../shared/keys/folding.ts';
-import { type GatewayContext, gatewayCommand, gatewayFlags } from '../shared/network/gateway-calls.ts';
+} from '../../shared/keys/circom-build.ts';
+import { registerFolded } from '../../shared/keys/folding.ts';
+import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/network/gateway-calls.ts';
+import { checkRegistration, type LocalCircuit } from './registration-checks.ts';
 
 const LICENCE_NOTE = "The Solidity verifier is generated from snarkjs's template and is licensed under GPL-3.0.";
 
@@ -139,7 +146,7 @@ async function addDirectory(
   context: GatewayContext,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  const { readExport } = await import('../../client/node.ts');
+  const { readExport } = await import('../../../client/node.ts');
   const { circuit_id: id, stage, ptau } = request;
   const isExport = existsSync(join(from, 'circuit.json'));
   const { circuit: exported, fields } = isExport
@@ -194,7 +201,7 @@ async function addSource(
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
   await client.checkRegistration({ circuit_id: id, files: {} }, { signal });
-  const { parseR1cs, verifyChunks } = await import('../../prover/internal.ts');
+  const { parseR1cs, verifyChunks } = await import('../../../prover/internal.ts');
 
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
   try {
@@ -311,7 +318,7 @@ async function findCircuit(
     return await client.getCircuit(id, version, { signal });
   } catch (thrown) {
     if (ZkraftError.from(thrown).code !== 'circuit_not_found') throw thrown;
-    const { builtInCircuit, merkleCircuitId, sparseCircuitId } = await import('../../prover/internal.ts');
+    const { builtInCircuit, merkleCircuitId, sparseCircuitId } = await import('../../../prover/internal.ts');
     const isCircuit = builtInCircuit(id) || (version !== undefined && (await defaultVersion(client, id, signal)));
     const tree = isCircuit ? undefined : await client.getTree(id, { signal }).catch(() => undefined);
     if (tree === undefined) throw thrown;
@@ -353,7 +360,7 @@ const exportFiles = gatewayCommand(
     const { client, terminal, signal } = context;
     const { out, 'circuit-version': circuitVersion, 'sample-input': sample } = argv;
     const { circuit_id: circuitId } = await findCircuit(argv, context);
-    const { exportCircuit } = await import('../../client/node.ts');
+    const { exportCircuit } = await import('../../../client/node.ts');
     const progress = terminal.progress('Downloading');
     const { circuit, files, warnings } = await exportCircuit(
       client,

@@ -1,8 +1,8 @@
 /** Finds the mistakes in a registration that `circuits add` and `circuits set-key` can report before they hash or upload a key. */
-import type { Circuit, NewCircuit } from '../client/index.ts';
-import { formatBytes, isPackedKind, readDeclarations } from '../common/index.ts';
-import { plainPath } from './shared/keys/key-files.ts';
-import type { GatewayContext } from './shared/network/gateway-calls.ts';
+import type { Circuit, NewCircuit } from '../../../client/index.ts';
+import { formatBytes, isPackedKind, readDeclarations } from '../../../common/index.ts';
+import { plainPath } from '../../shared/keys/key-files.ts';
+import type { GatewayContext } from '../../shared/network/gateway-calls.ts';
 
 const FILES = ['wasm', 'r1cs', 'zkey', 'ptau'] as const;
 
@@ -23,7 +23,7 @@ export async function checkRegistration(
   const { client, terminal, signal } = context;
   const { circuit_id: circuitId, sym, sample_input, sample_witness, public_inputs } = given;
   const request = { circuit_id: circuitId, timeout: given.timeout, replaces_key: base !== undefined };
-  const { openFile, parseManifest, precheckCircuit } = await import('../prover/internal.ts');
+  const { openFile, parseManifest, precheckCircuit } = await import('../../../prover/internal.ts');
   // Unpacking a large key takes minutes, so first report what does not depend on the files.
   await client.checkRegistration({ ...request, files: {} }, { signal });
   const paths: { zkey: string; wasm?: string; r1cs?: string; ptau?: string } = { zkey: given.zkey };
@@ -35,7 +35,7 @@ export async function checkRegistration(
   const sizes = Object.entries(paths).map(([name, path]) => [name, { bytes: openFile(path, name).length || 1 }]);
   const limits = await client.checkRegistration({ ...request, files: Object.fromEntries(sizes) }, { signal });
 
-  const { readManifest } = await import('./shared/keys/key-publishing.ts');
+  const { readManifest } = await import('../../shared/keys/key-publishing.ts');
   const manifest =
     base && (await readManifest(client.circuitFile(circuitId, 'manifest', base.circuit_version, { signal })));
   const declarations = sym === undefined ? given.signal_declarations : await readSym(sym, paths.wasm === undefined);
@@ -60,7 +60,7 @@ export async function checkRegistration(
 }
 
 async function readSym(path: string, checksOrder: boolean): Promise<string[]> {
-  const { openFile, readRange } = await import('../prover/internal.ts');
+  const { openFile, readRange } = await import('../../../prover/internal.ts');
   const file = openFile(path, 'sym');
   const read = async (start: number, end: number) => readRange(file, { offset: start, length: end - start });
   return await readDeclarations({ bytes: file.length, read }, () => {}, checksOrder);

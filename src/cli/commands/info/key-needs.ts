@@ -1,8 +1,8 @@
 /** `zkraft info FILE.zkey`: says how much memory and disk a circuit needs, from its key's header and its calculator. */
-import { formatBytes, plural, ZkraftError } from '../common/index.ts';
-import type { CommandContext } from './framework/run.ts';
-import { facts } from './framework/terminal.ts';
-import { plainPath } from './shared/keys/key-files.ts';
+import { formatBytes, plural, ZkraftError } from '../../../common/index.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import { facts } from '../../framework/terminal.ts';
+import { plainPath } from '../../shared/keys/key-files.ts';
 
 /** Size of a prepared powers-of-tau file for each row of its domain: 12 points in G1 and 3 in G2. */
 const PTAU_ROW_BYTES = 12 * 64 + 3 * 128;
@@ -10,7 +10,7 @@ const WEBASSEMBLY_BYTES = 2 ** 32;
 
 /** Prints the needs, and resolves to the exit code: 1 if a network would refuse the key, whatever its settings. */
 export async function describeKey(zkey: string, wasm: string | undefined, context: CommandContext): Promise<number> {
-  const prover = await import('../prover/internal.ts');
+  const prover = await import('../../../prover/internal.ts');
   const paths = {
     zkey: await plainPath(zkey, 'zkey', context),
     wasm: wasm && (await plainPath(wasm, 'wasm', context)),
