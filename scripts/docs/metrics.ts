@@ -1,6 +1,6 @@
 /** Generates the metrics reference. */
 import { Registry } from 'prom-client';
-import { FOLLOWER_METRICS } from '../../src/cli/follow-metrics.ts';
+import { FOLLOWER_METRICS } from '../../src/cli/commands/trees/follow-metrics.ts';
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { RAFT_METRICS } from '../../src/raft/node/metrics.ts';

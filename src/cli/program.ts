@@ -16,7 +16,7 @@ import { setup } from './commands/setup.ts';
 import { status } from './commands/status.ts';
 import { submit } from './commands/submit.ts';
 import { tasks } from './commands/tasks.ts';
-import { trees } from './commands/trees.ts';
+import { trees } from './commands/trees/index.ts';
 import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';
 import { worker } from './commands/worker/index.ts';

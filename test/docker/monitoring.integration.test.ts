@@ -9,7 +9,7 @@ import { rootCertificates } from 'node:tls';
 import { parser } from '@prometheus-io/lezer-promql';
 import { type Metric, Registry } from 'prom-client';
 import { parse } from 'yaml';
-import { FOLLOWER_METRICS } from '../../src/cli/follow-metrics.ts';
+import { FOLLOWER_METRICS } from '../../src/cli/commands/trees/follow-metrics.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../../src/common/metrics/index.ts';
 import { createMetrics } from '../../src/coordinator/metrics.ts';

@@ -14,9 +14,9 @@ import type {
 } from '../../../client/index.ts';
 import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import type { ProofVerifier } from '../../../prover/verifier/node.ts';
+import { CHAIN_OUTPUT } from '../../commands/trees/local-chains.ts';
 import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
 import { usageError } from '../../framework/options.ts';
-import { CHAIN_OUTPUT } from '../../local-chains.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
 import { PROOF_INFO } from './saved-proofs.ts';
 

@@ -1,12 +1,12 @@
 /** `zkraft trees follow`: keeps a stored tree equal to the tree of a contract. */
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { FollowOptions, FollowProgress, Mapping } from '../client/node.ts';
-import { messageOf, parseDurationMs, plural } from '../common/index.ts';
-import { argument, requiredOption, stringOption, usageError } from './framework/options.ts';
-import { runAsService } from './framework/run.ts';
-import type { Progress, Terminal } from './framework/terminal.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from './shared/network/gateway-calls.ts';
+import type { FollowOptions, FollowProgress, Mapping } from '../../../client/node.ts';
+import { messageOf, parseDurationMs, plural } from '../../../common/index.ts';
+import { argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
+import { runAsService } from '../../framework/run.ts';
+import type { Progress, Terminal } from '../../framework/terminal.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
 
 /** Minimum time between two lines of progress. */
 const REPORT_MS = 5_000;
@@ -71,8 +71,8 @@ export const follow = gatewayCommand(
       ),
   async (argv, { client, terminal, signal }) => {
     if (!argv.once) runAsService();
-    const { followTree } = await import('../client/node.ts');
-    const { proxiedFetch } = await import('../common/proxy.ts');
+    const { followTree } = await import('../../../client/node.ts');
+    const { proxiedFetch } = await import('../../../common/proxy.ts');
     const rpcUrl = argv['rpc-url'] ?? process.env.ETH_RPC_URL;
     if (!rpcUrl) throw usageError('specify --rpc-url, or set ETH_RPC_URL', 'rpc-url');
     const { address, once, preset, group = '', event = '', 'leaf-arg': leafArg = '' } = argv;
@@ -142,7 +142,7 @@ async function loadMapping(file: string) {
   if (module.default === undefined) {
     throw usageError(`--mapping ${file} has no default export`, 'mapping', 'write export default { events, map }');
   }
-  const { createLeafHash } = await import('../prover/internal.ts');
+  const { createLeafHash } = await import('../../../prover/internal.ts');
   return { mapping: module.default, hashLeaf: await createLeafHash() };
 }
 

@@ -3,7 +3,7 @@ import { fstatSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Argv } from 'yargs';
-import type { Exported } from '../../client/block-export.ts';
+import type { Exported } from '../../../client/block-export.ts';
 import type {
   Batch,
   ImportOptions,
@@ -12,7 +12,7 @@ import type {
   SyncResult,
   Tree,
   TreeVersion,
-} from '../../client/index.ts';
+} from '../../../client/index.ts';
 import {
   checkSynced,
   FLAG_WORDING,
@@ -25,9 +25,8 @@ import {
   systemCodeOf,
   type Wording,
   ZkraftError,
-} from '../../common/index.ts';
-import { follow } from '../follow-command.ts';
-import { defineCommand, parentCommand } from '../framework/command.ts';
+} from '../../../common/index.ts';
+import { defineCommand, parentCommand } from '../../framework/command.ts';
 import {
   checkOut,
   parseDepth,
@@ -39,7 +38,7 @@ import {
   readMember,
   readStdin,
   writeLines,
-} from '../framework/inputs.ts';
+} from '../../framework/inputs.ts';
 import {
   argument,
   keyOption,
@@ -50,18 +49,17 @@ import {
   rowOption,
   stringOption,
   usageError,
-} from '../framework/options.ts';
-import { type Progress, type Terminal, table } from '../framework/terminal.ts';
-import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from '../local-chains.ts';
+} from '../../framework/options.ts';
+import { type Progress, type Terminal, table } from '../../framework/terminal.ts';
 import {
   connect,
   type GatewayContext,
   gatewayCommand,
   gatewayFlags,
   integerFlag,
-} from '../shared/network/gateway-calls.ts';
-import { ProofCollector } from '../shared/proofs/proof-collector.ts';
-import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../shared/trees/leaf-files.ts';
+} from '../../shared/network/gateway-calls.ts';
+import { ProofCollector } from '../../shared/proofs/proof-collector.ts';
+import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../../shared/trees/leaf-files.ts';
 import {
   LOCAL_TREE_FLAGS,
   localTreeFlags,
@@ -74,8 +72,10 @@ import {
   printRoot,
   ROOT_OUTPUT,
   shapeOf,
-} from '../shared/trees/local-trees.ts';
-import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../shared/trees/members.ts';
+} from '../../shared/trees/local-trees.ts';
+import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
+import { follow } from './follow.ts';
+import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from './local-chains.ts';
 
 const UPDATES_MAX = 4096;
 
@@ -796,8 +796,8 @@ async function exportBlocks(
     if (!(await confirm(`${text}.\nExport the leaves?`, context)))
       throw new ZkraftError('cancelled', 'the export was not confirmed, so nothing was written');
   }
-  const { BlockExport } = await import('../../client/block-export.ts');
-  const { hashRows } = await import('../../prover/internal.ts');
+  const { BlockExport } = await import('../../../client/block-export.ts');
+  const { hashRows } = await import('../../../prover/internal.ts');
   let progress: Progress | undefined;
   const onProgress = (done: number, total: number): void => {
     progress ??= terminal.progress('Exporting');

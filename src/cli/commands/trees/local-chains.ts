@@ -10,16 +10,16 @@ import {
   THREADS_MAX,
   writeOutputs,
   ZkraftError,
-} from '../common/index.ts';
-import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../prover/internal.ts';
-import { defineCommand } from './framework/command.ts';
-import { checkOut, jsonText, parseDepth, readBytes, readJson } from './framework/inputs.ts';
-import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from './framework/options.ts';
-import type { CommandContext } from './framework/run.ts';
-import { integerFlag } from './shared/network/gateway-calls.ts';
-import { localArtifacts, proverConfig } from './shared/proofs/local-prover.ts';
-import { LEAF_FLAGS, leafFlags, leafPathOf } from './shared/trees/leaf-files.ts';
-import { buildTree, type LocalTreeArgs } from './shared/trees/local-trees.ts';
+} from '../../../common/index.ts';
+import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
+import { defineCommand } from '../../framework/command.ts';
+import { checkOut, jsonText, parseDepth, readBytes, readJson } from '../../framework/inputs.ts';
+import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import { integerFlag } from '../../shared/network/gateway-calls.ts';
+import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
+import { LEAF_FLAGS, leafFlags, leafPathOf } from '../../shared/trees/leaf-files.ts';
+import { buildTree, type LocalTreeArgs } from '../../shared/trees/local-trees.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
@@ -96,7 +96,9 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   const sequence = integerFlag(argv, 'sequence');
   const config = proverConfig(argv, terminal);
   const edits = await readEdits(argv);
-  const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import('../prover/internal.ts');
+  const { createProver, loadCircuit, proveTransition, requireBuiltInCircuit } = await import(
+    '../../../prover/internal.ts'
+  );
   const artifacts = await localArtifacts(argv);
   const circuits =
     argv.circuits?.split(',').map((id) => requireBuiltInCircuit(id.trim(), 'circuits').circuitId) ??
@@ -131,7 +133,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
 }
 
 async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext): Promise<number> {
-  const { createVerifier, emptyTransitionState, verifyTransition } = await import('../prover/verifier/node.ts');
+  const { createVerifier, emptyTransitionState, verifyTransition } = await import('../../../prover/verifier/node.ts');
   if ((argv.depth ?? argv.state) === undefined) {
     throw usageError('specify the state to start from: --depth for an empty tree, or --state');
   }
@@ -142,7 +144,7 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       ? ((await readJson(argv.state as string, 'state')) as TransitionState)
       : emptyTransitionState(parseDepth(argv.depth, 'depth'));
   const keys = await readKeys(argv);
-  const { builtInCircuit } = await import('../prover/internal.ts');
+  const { builtInCircuit } = await import('../../../prover/internal.ts');
   const lines = Buffer.from(await readBytes(argv.chain, 'chain', CHAIN_BYTES_MAX))
     .toString()
     .trimEnd()
@@ -191,7 +193,7 @@ const describeState = ({ size, sequence, root }: TransitionState): string =>
 
 /** Reads `--append` or `--changes`. `MerkleTree.applyChanges` validates the result. */
 async function readEdits({ append, changes }: LocalChainArgs): Promise<TreeEdit[]> {
-  const { LeafFile } = await import('../prover/internal.ts');
+  const { LeafFile } = await import('../../../prover/internal.ts');
   if (append !== undefined) {
     return [{ type: 'append', leaves: new LeafFile(leafPathOf(append), { name: `--append ${append}` }) }];
   }

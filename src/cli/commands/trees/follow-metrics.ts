@@ -1,8 +1,8 @@
 /** The metrics of `zkraft trees follow`. */
-import type { FollowProgress } from '../client/node.ts';
-import { createHttpServer, listenHttp } from '../common/http/index.ts';
-import { silentLogger } from '../common/logging/index.ts';
-import { createRegistry, registerMetrics } from '../common/metrics/index.ts';
+import type { FollowProgress } from '../../../client/node.ts';
+import { createHttpServer, listenHttp } from '../../../common/http/index.ts';
+import { silentLogger } from '../../../common/logging/index.ts';
+import { createRegistry, registerMetrics } from '../../../common/metrics/index.ts';
 
 export const FOLLOWER_METRICS = {
   zkraft_follower_lag_blocks: {
