@@ -58,7 +58,7 @@ import {
   gatewayFlags,
   integerFlag,
 } from '../../shared/network/gateway-calls.ts';
-import { ProofCollector } from '../../shared/proofs/proof-collector.ts';
+import { CHAIN_OUTPUT, ProofCollector } from '../../shared/proofs/proof-collector.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../../shared/trees/leaf-files.ts';
 import {
   LOCAL_TREE_FLAGS,
@@ -75,7 +75,7 @@ import {
 } from '../../shared/trees/local-trees.ts';
 import { changeLeaves, indicesText, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
 import { follow } from './follow.ts';
-import { CHAIN_OUTPUT, LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from './local-chains.ts';
+import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain, verifyChain } from './local-chains.ts';
 
 const UPDATES_MAX = 4096;
 

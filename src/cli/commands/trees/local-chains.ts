@@ -2,15 +2,7 @@
 import { resolve } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
-import {
-  describeJsonError,
-  hasFields,
-  plural,
-  startsLike,
-  THREADS_MAX,
-  writeOutputs,
-  ZkraftError,
-} from '../../../common/index.ts';
+import { describeJsonError, hasFields, plural, THREADS_MAX, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { checkOut, jsonText, parseDepth, readBytes, readJson } from '../../framework/inputs.ts';
@@ -18,14 +10,13 @@ import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } 
 import type { CommandContext } from '../../framework/run.ts';
 import { integerFlag } from '../../shared/network/gateway-calls.ts';
 import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
+import { CHAIN_OUTPUT } from '../../shared/proofs/proof-collector.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from '../../shared/trees/leaf-files.ts';
 import { buildTree, type LocalTreeArgs } from '../../shared/trees/local-trees.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
 
-/** The file of `trees prove`, for a local tree or a stored one. */
-export const CHAIN_OUTPUT = { isEarlier: startsLike(/^\{(?=.*"position":0\b).*"link":\{/) };
 /** The file of `trees verify`. */
 const STATE_OUTPUT = { isEarlier: hasFields('depth', 'root', 'size', 'sequence') };
 

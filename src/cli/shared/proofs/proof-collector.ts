@@ -12,9 +12,16 @@ import type {
   TaskOrBatch,
   VerificationKey,
 } from '../../../client/index.ts';
-import { addsNothing, checkOutputs, hasJson, plural, writeOutputs, ZkraftError } from '../../../common/index.ts';
+import {
+  addsNothing,
+  checkOutputs,
+  hasJson,
+  plural,
+  startsLike,
+  writeOutputs,
+  ZkraftError,
+} from '../../../common/index.ts';
 import type { ProofVerifier } from '../../../prover/verifier/node.ts';
-import { CHAIN_OUTPUT } from '../../commands/trees/local-chains.ts';
 import { jsonText, makeOutDirectory } from '../../framework/inputs.ts';
 import { usageError } from '../../framework/options.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
@@ -24,6 +31,9 @@ import { PROOF_INFO } from './saved-proofs.ts';
 const WAITING_CHECK_MS = 5_000;
 const SIGNALS_SHOWN_MAX = 16;
 const IDS_SHOWN_MAX = 5;
+
+/** The file of `trees prove`, for a local tree or a stored one. */
+export const CHAIN_OUTPUT = { isEarlier: startsLike(/^\{(?=.*"position":0\b).*"link":\{/) };
 
 export interface CollectOptions {
   readonly wait: boolean;
