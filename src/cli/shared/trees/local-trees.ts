@@ -1,30 +1,8 @@
-/** Builds a Merkle tree from a file, for `zkraft prove` and the `zkraft trees` commands that need no network. */
-import { resolve } from 'node:path';
-import type { Argv } from 'yargs';
-import {
-  checkExportedShape,
-  checkRoot,
-  hasFields,
-  hasJson,
-  parseElement,
-  type Shape,
-  writeOutputs,
-  ZkraftError,
-} from '../../../common/index.ts';
+import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../../../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../../../prover/internal.ts';
-import { jsonText, parseDepth, parseIndex, parseThreads, readKey } from '../../framework/inputs.ts';
-import { keyOption, stringOption, usageError } from '../../framework/options.ts';
+import { parseDepth, parseThreads } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
-import {
-  ENTRY_FLAGS,
-  entryFileOf,
-  entryFlags,
-  LEAF_FLAGS,
-  type LeafArgs,
-  leafFileOf,
-  leafFlags,
-  resultingRootOf,
-} from './leaf-files.ts';
+import { entryFileOf, type LeafArgs, leafFileOf, resultingRootOf } from './leaf-files.ts';
 
 export interface LocalTreeArgs extends LeafArgs {
   readonly kind?: Shape['kind'];
@@ -32,45 +10,6 @@ export interface LocalTreeArgs extends LeafArgs {
   readonly depth?: string | undefined;
   readonly threads?: string | number | undefined;
 }
-
-interface OutputArgs extends LocalTreeArgs {
-  readonly out?: string | undefined;
-}
-
-/** The file of `trees root`, for a local tree (with `seconds`) or a stored one. */
-export const ROOT_OUTPUT = {
-  isEarlier: hasJson((saved) =>
-    [
-      ['root', 'kind', 'depth', 'seconds'],
-      ['root', 'size', 'version', 'created_at'],
-    ].some((names) => names.every((name) => name in saved)),
-  ),
-};
-
-/** The file of `trees path` and `trees lookup`. */
-export const PATH_OUTPUT = { isEarlier: hasFields('success', 'root', 'siblings'), isPrivate: true };
-
-export const POSITION_OPTIONS = {
-  index: { ...stringOption('Zero-based index of the leaf'), conflicts: 'entries' },
-  key: keyOption('Key in a sparse tree, present or absent', 'index', 'leaves'),
-};
-type PositionArgs = Record<keyof typeof POSITION_OPTIONS, string | undefined>;
-
-/** Returns the index of a leaf as a number, or a key as a bigint. */
-export async function positionOf({ index, key }: PositionArgs, context: CommandContext): Promise<number | bigint> {
-  if (key !== undefined) return await readKey(key, context);
-  if (index !== undefined) return parseIndex(index, 'index');
-  throw usageError('specify --index or, for a sparse tree, --key', 'index');
-}
-
-/** The flags that `localTreeFlags` adds. */
-export const LOCAL_TREE_FLAGS = [...LEAF_FLAGS, ...ENTRY_FLAGS, 'depth', 'zero-value', 'threads'];
-
-export const localTreeFlags = <T>(yargs: Argv<T>) =>
-  entryFlags(leafFlags(yargs), 'Fixed depth (default), LeanIMT as in Semaphore v4, or sparse (default with --entries)')
-    .option('depth', stringOption('Depth [default: the smallest of 8, 16, 20, 32 that fits; sparse: 64]'))
-    .option('zero-value', stringOption('Value of the unused positions of a fixed tree [default: 0]'))
-    .option('threads', stringOption('Hashing threads; 0 uses the main thread [default: all cores]'));
 
 /** Returns the shape that `--kind`, `--depth` and `--zero-value` give, without defaults. */
 export function shapeOf({ kind, depth, 'zero-value': zeroValue, entries }: LocalTreeArgs): Shape {
@@ -167,61 +106,5 @@ export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: 
     if (index !== undefined) return index;
     const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row, so give the row with --row';
     throw new ZkraftError('leaf_not_found', `${field} is not in --leaves`, { field, remedy });
-  };
-}
-
-/** Implements `zkraft trees root` for a file. Only the root goes to standard output, so that a script can capture it. */
-export async function printLocalRoot(argv: OutputArgs, context: CommandContext): Promise<undefined> {
-  const startedMs = performance.now();
-  const tree = await (argv.entries === undefined ? buildTree : buildSparseTree)(argv, context);
-  const seconds = Number(((performance.now() - startedMs) / 1000).toFixed(3));
-  await printRoot({ success: true, ...summaryOf(tree), seconds }, argv.out, context);
-}
-
-/** Implements `zkraft trees path` for a file. */
-export async function printLocalPath(argv: OutputArgs & PositionArgs, context: CommandContext): Promise<undefined> {
-  const at = await positionOf(argv, context);
-  const { pathToJson, sparsePathToJson } = await import('../../../prover/internal.ts');
-  const found =
-    typeof at === 'number'
-      ? await buildTree(argv, context).then((tree) => ({ ...summaryOf(tree), ...pathToJson(tree.path(at)) }))
-      : await buildSparseTree(argv, context).then(async (tree) => ({
-          ...summaryOf(tree),
-          ...sparsePathToJson(await tree.lookup(at)),
-        }));
-  await printPath({ success: true, ...found }, argv.out, context);
-}
-
-/** Prints the root of a local or stored tree, and writes the whole `result` to the file `out`. */
-export async function printRoot<Result extends { readonly root: string | null }>(
-  result: Result,
-  out: string | undefined,
-  { terminal }: CommandContext,
-): Promise<void> {
-  if (result.root === null) throw new ZkraftError('forbidden', 'the root of this tree requires the leaves scope');
-  if (out !== undefined) await writeOutputs({ path: out, ...ROOT_OUTPUT, content: jsonText(result, 2) });
-  terminal.result(result, [result.root]);
-}
-
-/** Prints the JSON of a Merkle path, or writes it to the file `out` instead, because it contains a private leaf. */
-export async function printPath(path: object, out: string | undefined, { terminal }: CommandContext): Promise<void> {
-  const json = JSON.stringify(path, null, 2);
-  if (out === undefined) return terminal.result(path, [json]);
-  await writeOutputs({ path: out, ...PATH_OUTPUT, content: `${json}\n` });
-  const file = resolve(out);
-  const version = 'version' in path ? path.version : undefined;
-  terminal.result({ success: true, version, out: file }, [
-    `Wrote the path${version === undefined ? '' : ` at version ${version}`} to ${file}.`,
-  ]);
-}
-
-function summaryOf(tree: MerkleTree | SparseMerkleTree) {
-  const { shape, depth, root } = tree;
-  return {
-    kind: shape.kind,
-    depth,
-    ...(shape.kind === 'fixed' && shape.zeroValue !== 0n ? { zero_value: shape.zeroValue.toString() } : {}),
-    ...('size' in tree ? { size: tree.size } : { leaf_count: tree.leafCount }),
-    root: root.toString(),
   };
 }

@@ -1,0 +1,221 @@
+/** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
+import type { SparseEntry, Tree } from '../../../client/index.ts';
+import { parseElement, plural, ZkraftError } from '../../../common/index.ts';
+import {
+  parseIndex,
+  parseIndices,
+  parseKey,
+  readJson,
+  readKey,
+  readMember,
+  readStdin,
+} from '../../framework/inputs.ts';
+import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
+import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
+import { DUPLICATES_OPTION, LEAF_OPTION, treeArgument } from './flags.ts';
+import { printTree } from './output.ts';
+
+const UPDATES_MAX = 4096;
+
+const CHANGE_OPTIONS = {
+  'expected-version': stringOption('Fail unless the tree has this version'),
+  'expected-root': stringOption('Fail unless the tree has this root before the change'),
+  'resulting-root': stringOption('Fail, and change nothing, unless the change gives the tree this root'),
+  cursor: stringOption('Store this text with the new version, such as a position in the source of the leaves'),
+  'idempotency-key': stringOption('Apply the change only once, even if the command is repeated with this key'),
+};
+
+export const append = gatewayCommand(
+  'append <tree>',
+  'Append one leaf',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('leaf', LEAF_OPTION)
+      .option('row', rowOption())
+      .option('allow-duplicates', DUPLICATES_OPTION)
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees append members < leaf.txt', 'Add a member')
+      .example('$0 trees append drop --row 0xab,100', 'Add a member to a tree of hashed rows'),
+  async (argv, context) => {
+    const { leaf, rowLength } = await readMember(argv, context);
+    const options = { ...changeOptions(argv, context.signal), row_length: rowLength };
+    await printChange(changeLeaves(argv, { append: leaf }, options, context), argv, context);
+  },
+);
+
+export const update = gatewayCommand(
+  'update <tree>',
+  'Replace leaves, or set entries of a sparse tree',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('index', { ...stringOption('Index of the leaf to replace'), conflicts: 'updates' })
+      .option('leaf', { ...LEAF_OPTION, implies: 'index' })
+      .option('row', { ...rowOption(), implies: 'index' })
+      .option('key', keyOption('Key to insert or replace', 'index', 'updates'))
+      .option('value', { ...stringOption('Value of the key [default: 1]'), implies: 'key' })
+      .option('updates', stringOption(`JSON file with up to ${UPDATES_MAX} {leaf_index, leaf} or {key, value} objects`))
+      .option('allow-duplicates', DUPLICATES_OPTION)
+      .options(CHANGE_OPTIONS)
+      .check(({ index, key, updates, cursor }) => {
+        if ((index ?? key ?? updates ?? cursor) !== undefined) return true;
+        throw usageError('specify --index, --key or --updates, or only --cursor (see zkraft trees update --help)');
+      })
+      .example('$0 trees update members --index 3 < leaf.txt', 'Replace one leaf')
+      .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
+      .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
+  async (argv, context) => {
+    const { client, signal } = context;
+    const { tree, index, key, value = '1' } = argv;
+    const options = changeOptions(argv, signal);
+    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates);
+    if (key !== undefined) {
+      rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
+    }
+    const member =
+      index === undefined ? undefined : { at: parseIndex(index, 'index'), ...(await readMember(argv, context)) };
+    if (member) rows.push({ leaf_index: member.at, leaf: member.leaf });
+    if (rows.some((row) => 'leaf' in row)) {
+      const updates = rows as Update[];
+      const change = changeLeaves(argv, { updates }, { ...options, row_length: member?.rowLength }, context);
+      return await warnOfRemaining(await printChange(change, argv, context), updates, context);
+    }
+    const changeEntries = () => client.changeEntries(tree, { set: rows as SparseEntry[] }, options);
+    const changed =
+      rows.length > 0
+        ? changeEntries()
+        : client.updateLeaves(tree, [], options).catch((error) => {
+            // A change of only the cursor fits both kinds, and reading the kind first would need the read scope.
+            if (error?.code === 'wrong_tree_kind') return changeEntries();
+            throw error;
+          });
+    await printChange(changed, argv, context);
+  },
+);
+
+export const remove = gatewayCommand(
+  'remove <tree>',
+  'Remove a member, clear indices, or delete entries',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('leaf', {
+        ...stringOption('Leaf to remove from every index; - reads standard input'),
+        conflicts: ['index', 'key'],
+      })
+      .option('row', rowOption('index', 'key'))
+      .option('index', stringOption(`Up to ${UPDATES_MAX} indices, such as 3 or 0,3,5..9`))
+      .option('key', keyOption(`Up to ${UPDATES_MAX} keys, with commas between them`, 'index'))
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees remove members --leaf - < leaf.txt', 'Remove a member wherever it occurs')
+      .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
+      .example('$0 trees remove denied --key - < keys.txt', 'Delete the entries of a file with one key per line'),
+  async (argv, context) => {
+    const { client, signal } = context;
+    const { tree, index, key } = argv;
+    const options = changeOptions(argv, signal);
+    if ((argv.leaf ?? argv.row) !== undefined) {
+      const removal = withMember(argv, context, (leaf) => client.removeMembers(tree, [{ leaf }], options));
+      await printChange(removal, argv, context);
+      return;
+    }
+    if (index !== undefined) {
+      const indices = parseIndices(index, 'index', UPDATES_MAX);
+      const changed = await printChange(client.removeLeaves(tree, indices, options), argv, context);
+      const updates = indices.map((at) => ({ leaf_index: at, leaf: BigInt(changed.zero_value) }));
+      return await warnOfRemaining(changed, updates, context);
+    }
+    if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
+    // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
+    const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
+    const keys = await Promise.all(texts.map((text, i) => parseKey(text.trim(), `key ${i + 1} of --key`, context)));
+    // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
+    const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
+    const change = client.changeEntries(tree, { delete: keys }, options);
+    const { version, size } = await printChange(change, argv, context);
+    const absent = before?.version === version - 1 ? keys.length - (before.size - size) : 0;
+    if (absent > 0) context.terminal.warn(`the tree did not have ${absent} of the ${plural(keys.length, 'key')}.`);
+  },
+);
+
+export const truncate = gatewayCommand(
+  'truncate <tree>',
+  'Drop the last leaves, which reduces the size',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('count', requiredOption('Number of leaves to drop'))
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees truncate members --count 2', 'Drop the last two leaves'),
+  async (argv, context) => {
+    const count = integerFlag(argv, 'count') as number;
+    await printChange(
+      context.client.truncateTree(argv.tree, count, changeOptions(argv, context.signal)),
+      argv,
+      context,
+    );
+  },
+);
+
+export const rollback = gatewayCommand(
+  'rollback <tree>',
+  'Return to a retained version, as a new version',
+  (yargs) =>
+    treeArgument(yargs)
+      .option('to-version', requiredOption('The version to restore'))
+      .options(CHANGE_OPTIONS)
+      .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
+  async (argv, context) => {
+    const version = integerFlag(argv, 'to-version') as number;
+    await printChange(
+      context.client.rollbackTree(argv.tree, version, changeOptions(argv, context.signal)),
+      argv,
+      context,
+    );
+  },
+);
+
+function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
+  return {
+    expected_version: integerFlag(argv, 'expected-version'),
+    expected_root: argv['expected-root'],
+    resulting_root: argv['resulting-root'],
+    cursor: argv.cursor,
+    idempotencyKey: argv['idempotency-key'],
+    signal,
+  };
+}
+
+/** Reads `--updates`, whose first object shows whether it has leaves or entries. */
+async function readUpdates(file: string): Promise<(Update | SparseEntry)[]> {
+  const rows = await readJson(file, 'updates');
+  if (!Array.isArray(rows)) {
+    const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} or {key, value} objects`;
+    throw new ZkraftError('file_invalid', message, { field: 'updates' });
+  }
+  return rows.map((row, i) => {
+    const parse = (name: string) =>
+      parseElement(row?.[name], `updates[${i}].${name}`, name === 'leaf' ? 'invalid_leaf' : 'invalid_entry');
+    if (rows[0]?.key !== undefined) return { key: parse('key'), value: parse('value') };
+    const leaf = parse('leaf');
+    if (Number.isInteger(row.leaf_index)) return { leaf_index: row.leaf_index, leaf };
+    const field = `updates[${i}].leaf_index`;
+    throw new ZkraftError('invalid_leaf_index', `${field} must be an integer, without quotes`, { field });
+  });
+}
+
+/** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */
+async function printChange(
+  change: Promise<Tree>,
+  argv: { readonly 'idempotency-key': string | undefined },
+  { client, terminal, signal }: GatewayContext,
+): Promise<Tree> {
+  const tree = await change;
+  printTree(terminal, tree);
+  if (argv['idempotency-key'] === undefined) return tree;
+  // The change has succeeded, so skip the check if the tree cannot be read, as without the read scope.
+  const { version } = await client.getTree(tree.tree_id, { signal, retriesMax: 0 }).catch(() => tree);
+  if (version === tree.version) return tree;
+  terminal.warn(
+    `the change with this --idempotency-key created version ${tree.version}, but the tree is now at version ${version}. If the change has been undone, repeat it with a new key.`,
+  );
+  return tree;
+}

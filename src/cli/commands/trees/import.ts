@@ -1,0 +1,159 @@
+/** `zkraft trees import`: stores a file of leaves or entries in a tree. */
+import type { ImportOptions, SyncChanges, SyncResult, Tree } from '../../../client/index.ts';
+import { FLAG_WORDING, shellWord, type Wording, ZkraftError } from '../../../common/index.ts';
+import { stringOption, usageError } from '../../framework/options.ts';
+import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../../shared/trees/leaf-files.ts';
+import { shapeOf } from '../../shared/trees/local-trees.ts';
+import { DUPLICATES_OPTION, treeArgument } from './flags.ts';
+import { confirm, treeLines, warnOfMissingKeys } from './output.ts';
+
+export const importFile = gatewayCommand(
+  'import <tree>',
+  'Import a file, resume an import, or sync a corrected file',
+  (yargs) =>
+    entryFlags(
+      leafFlags(treeArgument(yargs), ['column', 'hash-columns', 'index-column', 'resulting-root']),
+      'Create a tree of this kind, unless it exists',
+    )
+      .option('depth', stringOption('Create a tree of this depth, unless it exists'))
+      .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
+      .option('sync', {
+        type: 'boolean',
+        describe: 'Make the tree equal to the file: also change, move and remove rows',
+        conflicts: ['start', 'merge'],
+      })
+      .option('yes', { type: 'boolean', describe: 'Sync without asking for confirmation', implies: 'sync' })
+      .option('merge', { type: 'boolean', describe: 'Keep the entries, or the later leaves, that the file lacks' })
+      .option('allow-duplicates', DUPLICATES_OPTION)
+      .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
+      .option('append-size', stringOption('Maximum leaves per request, up to 262144 [default: 65536]'))
+      .showHidden('help-all', 'Show help including advanced options')
+      .hide('append-size')
+      .hide('merge')
+      .hide('allow-duplicates')
+      .conflicts('entries', ['start', 'append-size', 'allow-duplicates'])
+      .check(({ leaves, entries }) => {
+        if ((leaves ?? entries) !== undefined) return true;
+        const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
+        throw usageError(message, 'leaves');
+      })
+      .example('$0 trees import members --leaves all.txt --sync', 'Apply the corrections in a file')
+      .example(
+        '$0 trees import drop --depth 16 --leaves list.csv --hash-columns address,amount',
+        'Create a tree whose leaves commit to two columns',
+      )
+      .example(
+        '$0 trees import denied --kind sparse --depth 161 --entries list.csv --key-column address',
+        'Create a sparse tree of addresses',
+      ),
+  async (argv, context) => {
+    const { args, client, terminal, signal } = context;
+    const { kind, depth, zeroValue } = shapeOf(argv);
+    const target = kind === undefined ? argv.tree : { name: argv.tree, kind, depth, zero_value: zeroValue };
+    const unit = argv.entries === undefined ? 'leaves' : 'entries';
+    let stage = 'Validating';
+    let progress = terminal.progress(stage);
+    function report(title: string, done: number, total: number): void {
+      if (title !== stage) {
+        progress.stop();
+        stage = title;
+        progress = terminal.progress(stage);
+      }
+      progress.count(done, total, unit);
+    }
+    const onRead = (bytes: number, total: number) => stage === 'Validating' && progress.update(bytes / total, '');
+    const rerun: Wording['rerun'] = (mode) =>
+      mode.startsWith('start') && argv['index-column'] !== undefined
+        ? `renumber its rows to continue the tree, and add --${mode}. `
+        : `run:\n  ${importCommand(args, mode)}\n`;
+    const options: ImportOptions = {
+      resulting_root: resultingRootOf(argv),
+      sync: argv.sync,
+      merge: argv.merge,
+      wording: { ...FLAG_WORDING, rerun },
+      confirm: argv.yes ? undefined : (changes) => confirmSync(changes, args, context),
+      signal,
+      onCompare: (compared, total) => report('Comparing', compared, total),
+      onProgress: ({ imported, count = 0 }) => report('Importing', imported, count),
+    };
+    const start = integerFlag(argv, 'start') ?? 0;
+    const appendLeavesMax = integerFlag(argv, 'append-size');
+    const importing =
+      unit === 'entries'
+        ? client.importEntries(target, entryFileOf(argv, terminal, onRead), options)
+        : client.importLeaves(target, leafFileOf(argv, terminal, onRead), {
+            ...options,
+            start,
+            appendLeavesMax,
+            allowDuplicates: argv['allow-duplicates'],
+          });
+    const { tree, ...counts } = await importing.catch((error) => {
+      if (signal.aborted)
+        throw new ZkraftError('cancelled', 'interrupted', { remedy: 'run the same command to resume the import' });
+      if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
+      const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
+      throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
+    });
+    const action = 'written' in counts ? 'Entries set' : 'Leaves appended';
+    const sent = 'written' in counts ? counts.written : counts.appended;
+    const repeated = 'repeated' in counts && counts.repeated > 0 ? ` Repeated rows: ${counts.repeated}.` : '';
+    const others = tree.size - start - sent - counts.skipped;
+    const where = unit === 'entries' ? ', which the file does not have' : " after the file's last leaf";
+    const { sync, ...totals } = counts;
+    const summary = [
+      `${action}: ${sent}. Already in the tree: ${counts.skipped}.${repeated}`,
+      ...(others > 0 ? [`The tree has ${others} more${where}.`] : []),
+    ];
+    terminal.result({ ...tree, ...totals, ...sync }, [
+      ...(sync ? changeLines(sync) : summary),
+      ...treeLines(tree),
+      ...(sync ? syncAdvice(tree, sync) : []),
+    ]);
+    if ('warning' in counts && counts.warning) terminal.warn(counts.warning);
+    await warnOfMissingKeys(tree, context);
+  },
+);
+
+/** Returns the running import command in another mode, for a POSIX shell. A sync has no `--yes`, so it first shows the changes. */
+function importCommand(args: readonly string[], mode: string): string {
+  const words = args
+    .filter((word, i, all) => !/^--(start|merge|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
+    .map(shellWord);
+  return `zkraft ${words.join(' ')} --${mode}`;
+}
+
+function changeLines(changes: SyncChanges): string[] {
+  const kinds = ['added', 'changed', 'moved', 'removed'] as const;
+  const places = kinds.flatMap((kind) => {
+    const listed = changes.places[kind];
+    return listed.length === 0 ? [] : `  ${kind}: ${listed.join('; ')}${changes[kind] > listed.length ? '; ...' : ''}`;
+  });
+  return [`Rows: ${kinds.map((kind) => `${changes[kind]} ${kind}`).join(', ')}.`, ...places];
+}
+
+async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
+  const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
+  if (!process.stdin.isTTY)
+    throw usageError(
+      `${text}\nTo confirm it, run:\n  ${importCommand(args, 'sync')} --yes\nNothing was changed`,
+      'yes',
+    );
+  return await confirm(`${text}\nApply these changes?`, context);
+}
+
+function syncAdvice(tree: Tree, sync: SyncResult): string[] {
+  if (sync.previous_root === tree.root) return ['This run did not change the root.'];
+  if (sync.previous_version === 0) return [];
+  return [
+    '',
+    'The root has changed. Earlier proofs are valid only for their old root.',
+    'Give your verifier the new root, and repeat each zkraft submit job with --restart.',
+    ...(tree.kind === 'sparse'
+      ? []
+      : [
+          'Leave out rows that were already claimed: a new contract forgets them, and a changed or moved row can get a new nullifier.',
+        ]),
+    `To undo the sync: zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${sync.previous_version}`,
+  ];
+}
