@@ -156,6 +156,7 @@ const verify = defineCommand(
     const { result, identity, domainSize } = outcome;
     const { circuitHash, contributions, isFolded, hasLegacyHash } = result;
     const secrets = contributions.filter((contribution) => contribution.beacon === undefined).length;
+    const beacons = contributions.length - secrets;
     terminal.result(
       {
         success: true,
@@ -170,7 +171,7 @@ const verify = defineCommand(
         ...originLines(result, identity),
         ...contributions.flatMap(contributionLines),
         isFolded ? 'Folded points: checked against the rest of the key' : 'Folded points: none',
-        `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(contributions.length - secrets, 'beacon')}.`,
+        `The key verifies, with ${plural(secrets, 'secret contribution')} and ${plural(beacons, 'beacon')}.`,
         ...(hasLegacyHash ? [LEGACY_HASH_NOTE] : []),
       ],
     );

@@ -117,24 +117,31 @@ const init = defineCommand(
 const startOf = ({ host, dir }: InitResult['hosts'][number]): string =>
   `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} sudo ./${basename(dir)}/start`;
 
+function loginOf(hosts: InitResult['hosts'], operatorDir: string): string {
+  const urls = hosts.map(({ gatewayUrl }) => gatewayUrl).join();
+  return `  zkraft login ${urls} --ca-file ${join(operatorDir, 'ca.crt')} < ${join(operatorDir, 'api-key')}`;
+}
+
 const newCaSteps = ({ hosts, operatorDir }: InitResult): string[] => [
   '',
   'Update all hosts at the same time, because old and new certificates reject each other:',
   ...hosts.map(startOf),
   '',
   'Then give clients the new ca.crt, log in again, and give each worker a new invitation:',
-  `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${join(operatorDir, 'ca.crt')} < ${join(operatorDir, 'api-key')}`,
+  loginOf(hosts, operatorDir),
   '  zkraft admin workers invite',
   '',
   COMPROMISE_NOTE,
 ];
 
 function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
-  const own = (name: string): string => join(operatorDir, name);
+  const settings = join(operatorDir, 'settings.yaml');
   const isNew = hosts.every((host) => host.isNew);
   const added = hosts.filter((host) => host.isNew);
   const updated = hosts.filter((host) => !host.isNew && changed.some((path) => dirname(path) === basename(host.dir)));
   const section = (title: string, lines: readonly string[]) => (lines.length === 0 ? [] : ['', title, ...lines]);
+  const purpose =
+    added.length > 0 ? 'The new host needs no restart of the others; to apply further changes' : 'To apply that';
   return [
     `Keep ${operatorDir} private and back it up: it has the CA's key, the master key and the first API key.`,
     ...section(
@@ -143,20 +150,15 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
     ),
     ...(isNew
       ? section('Then log in, publish development keys and invite a worker:', [
-          `  zkraft login ${hosts.map(({ gatewayUrl }) => gatewayUrl).join()} --ca-file ${own('ca.crt')} < ${own('api-key')}`,
+          loginOf(hosts, operatorDir),
           '  zkraft setup --depth 20 --publish',
           '  zkraft admin workers invite',
         ])
       : section(
           'Then add it to the cluster:',
-          added.map(
-            ({ raftAddress }) => `  zkraft admin raft add-peer ${raftAddress} --config ${own('settings.yaml')}`,
-          ),
+          added.map(({ raftAddress }) => `  zkraft admin raft add-peer ${raftAddress} --config ${settings}`),
         )),
-    ...section(
-      `These folders have changed. ${added.length > 0 ? 'The new host needs no restart of the others; to apply further changes' : 'To apply that'}, restart one host at a time:`,
-      updated.map(startOf),
-    ),
+    ...section(`These folders have changed. ${purpose}, restart one host at a time:`, updated.map(startOf)),
   ];
 }
 

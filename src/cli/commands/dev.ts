@@ -130,8 +130,9 @@ function keyInstructions({ database, dataDir }: DevNetwork): string[] {
   const isExternal = database.kind === 'external';
   // The URL may contain a password. Without --dir, the command would use an application's DATABASE_URL.
   const target = isExternal ? '--database-url URL' : `--dir ${shellWord(dataDir)}`;
+  const urlNote = isExternal ? ", with your database's URL" : '';
   return [
-    `Requests and the console need an API key. Create one in another terminal${isExternal ? ", with your database's URL" : ''}:`,
+    `Requests and the console need an API key. Create one in another terminal${urlNote}:`,
     '',
     // With a key in its environment, the command would ask the gateway, which requires the scope access.
     '  unset ZKRAFT_API_KEY',
@@ -145,6 +146,8 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
   const curl = needsKey ? 'curl -s -H "Authorization: Bearer $ZKRAFT_API_KEY"' : 'curl -s';
   const defaultDepth = config.get('zkp.merkle_tree_depth');
   const depth = depths === undefined || depths.includes(defaultDepth) ? undefined : Math.max(...depths);
+  const isDefaultDir = network.dataDir === resolve(SETTINGS['data.dir'].default);
+  const dirFlag = isDefaultDir ? '' : ` --dir ${shellWord(network.dataDir)}`;
   const example = [
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
@@ -169,7 +172,7 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
     ...(needsKey ? keyInstructions(network) : []),
     ...(depths?.length === 0 ? [] : example),
     ...(depths === undefined ? ['The first task for each tree depth waits while its keys are generated.'] : []),
-    `To see the network's status, run:  zkraft status${network.dataDir === resolve(SETTINGS['data.dir'].default) ? '' : ` --dir ${shellWord(network.dataDir)}`}`,
+    `To see the network's status, run:  zkraft status${dirFlag}`,
     'Generated circuit keys are single-party keys, and are not for production. Press Ctrl-C to stop.',
     '',
   ];

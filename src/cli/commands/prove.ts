@@ -170,6 +170,7 @@ export const prove = defineCommand(
       'proof.json': jsonText(result.proof),
       'public.json': jsonText(result.publicSignals),
     });
+    const time = formatMs(result.timings.witnessMs + result.timings.proveMs);
     context.terminal.result(
       {
         success: true,
@@ -181,7 +182,7 @@ export const prove = defineCommand(
         timings_ms: rounded(result.timings),
       },
       [
-        `Proved and verified (${circuit.circuitId}, ${result.backend}, ${formatMs(result.timings.witnessMs + result.timings.proveMs)}).`,
+        `Proved and verified (${circuit.circuitId}, ${result.backend}, ${time}).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
         `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
@@ -549,6 +550,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
     [file]: argv.bundle ? asBundle({ ...head, verification_key: circuit.verificationKey }, lines()) : asLines(lines()),
   });
   const seconds = (performance.now() - startedMs) / 1000;
+  const proved = `${counts.proved} of ${plural(count, 'leaf', 'leaves')}`;
   terminal.result(
     {
       success: counts.failed === 0,
@@ -562,7 +564,7 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
       additions_alone: counts.additionsAlone,
     },
     [
-      `Proved and verified ${counts.proved} of ${plural(count, 'leaf', 'leaves')} (${circuit.circuitId}) in ${formatMs(1_000 * seconds)}.`,
+      `Proved and verified ${proved} (${circuit.circuitId}) in ${formatMs(1_000 * seconds)}.`,
       `Written to ${written}: ${file}, verification_key.json`,
     ],
   );

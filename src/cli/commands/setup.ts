@@ -166,13 +166,14 @@ async function setUpBuiltIns(
       ...(defaultVersion !== digest && { replaced_by: defaultVersion }),
     });
   }
-  terminal.result({ success: true, artifacts: dir, circuits }, [
-    ...circuits.map(
-      (c) =>
-        `${c.circuit_id}  ${setupLabel(c)}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}  ${c.made ? 'generated' : 'already present'}${c.published ? ', published' : ''}${c.replaced_by ? `; the network's default version is ${c.replaced_by.slice(0, 16)}` : ''}`,
-    ),
-    `The keys are stored in ${dir}.`,
-  ]);
+  const lines = circuits.map((c) => {
+    const outcome = [c.made ? 'generated' : 'already present'];
+    if (c.published) outcome.push(', published');
+    if (c.replaced_by) outcome.push(`; the network's default version is ${c.replaced_by.slice(0, 16)}`);
+    const size = `${c.constraints} constraints`;
+    return [c.circuit_id, setupLabel(c), size, c.digest.slice(0, 16), outcome.join('')].join('  ');
+  });
+  terminal.result({ success: true, artifacts: dir, circuits }, [...lines, `The keys are stored in ${dir}.`]);
   const development = circuits.filter((c) => c.published && c.replaced_by === undefined).map((c) => c.circuit_id);
   if (development.length > 0) {
     terminal.warn(

@@ -100,7 +100,8 @@ export const verify = defineCommand(
             const flag = SIGNAL_FLAGS[name as keyof typeof SIGNAL_FLAGS];
             if (named === undefined) throw notMerkle(proof.place, flag);
             const mismatch = { signal: name, expected: value, actual: named[name] };
-            const line = `The proof in ${proof.place} is NOT for the ${flag.replace('-', ' ')} ${value}. Its public signals are:`;
+            const noun = flag.replace('-', ' ');
+            const line = `The proof in ${proof.place} is NOT for the ${noun} ${value}. Its public signals are:`;
             report(false, [line, ...namedLines(named)], { invalid: proof.place, mismatch, public_signals: signals });
             return 3;
           }

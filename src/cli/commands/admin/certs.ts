@@ -94,9 +94,10 @@ const issue = defineCommand(
       terminal.warn(
         `${clientCaFile} does not permit ${outside.join(', ')}, so clients that trust it will reject this certificate.`,
       );
+    const subject = hosts.length > 0 ? `${argv.name} (${hosts.join(', ')})` : argv.name;
     const result = { success: true, name: argv.name, role, hosts, ca_file: caFile };
     terminal.result({ ...result, cert_file: files.certFile, key_file: files.keyFile }, [
-      `Issued ${files.certFile} and ${files.keyFile} for ${argv.name}${hosts.length > 0 ? ` (${hosts.join(', ')})` : ''}, with the role ${role}.`,
+      `Issued ${files.certFile} and ${files.keyFile} for ${subject}, with the role ${role}.`,
       `Copy both files and ${caFile} to that node.`,
     ]);
   },

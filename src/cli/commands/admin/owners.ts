@@ -89,10 +89,13 @@ const set = gatewayCommand(
         `this gateway ignores API keys and gives all tasks to the owner ${caller.owner}; set auth.mode to keys so that the settings of ${settings.owner} apply`,
       );
     }
-    const limits = `limit on pending proofs: ${limitText(settings.pending_proofs_max)}; on proofs per day: ${limitText(settings.daily_proofs_max)}`;
-    terminal.result(settings, [
-      `${settings.owner} has ${settings.dedicated_workers ? 'dedicated workers; ' : ''}weight ${settings.weight}; ${limits}`,
-    ]);
+    const parts = [
+      ...(settings.dedicated_workers ? ['dedicated workers'] : []),
+      `weight ${settings.weight}`,
+      `limit on pending proofs: ${limitText(settings.pending_proofs_max)}`,
+      `on proofs per day: ${limitText(settings.daily_proofs_max)}`,
+    ];
+    terminal.result(settings, [`${settings.owner} has ${parts.join('; ')}`]);
   },
 );
 

@@ -86,14 +86,16 @@ function withHint(error: ZkraftError, address: string, deadlineMs: number): Zkra
       return new ZkraftError('not_leader', error.message, {
         remedy: `run zkraft admin raft list-peers to see the members known to ${address}`,
       });
-    case 'request_timeout':
-      return new ZkraftError(
-        'request_timeout',
-        `${address} did not respond${proxy ? ` through ${proxy.label}` : ''} within ${deadlineMs / 1_000} s; its process may be paused or short of CPU, or its disk stalled` +
-          (deadlineMs === CHANGE_TIMEOUT_MS
-            ? '; the change may still take effect, so run zkraft admin raft list-peers before retrying'
-            : ''),
-      );
+    case 'request_timeout': {
+      const route = proxy ? ` through ${proxy.label}` : '';
+      const parts = [
+        `${address} did not respond${route} within ${deadlineMs / 1_000} s`,
+        'its process may be paused or short of CPU, or its disk stalled',
+      ];
+      if (deadlineMs === CHANGE_TIMEOUT_MS)
+        parts.push('the change may still take effect, so run zkraft admin raft list-peers before retrying');
+      return new ZkraftError('request_timeout', parts.join('; '));
+    }
     default:
       return error;
   }

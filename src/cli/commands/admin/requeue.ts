@@ -90,10 +90,12 @@ export const totalsJson = ({ created, duplicate, refusals }: Totals, isDryRun: b
   error: refusals[0]?.error.toJSON(),
 });
 
-export const totalsLines = ({ created, duplicate, refusals }: Totals, isDryRun: boolean): string[] => [
-  `${isDryRun ? 'Would requeue' : 'Requeued'} ${plural(created, 'task')}${duplicate > 0 ? `; ${duplicate} already requeued` : ''}.`,
-  ...refusals.map(
-    ({ id, owner, error, count }) =>
-      `Cannot requeue ${plural(count, 'task')} of ${owner} (${count > 1 ? 'first: ' : ''}${id}): ${error.message} [${error.code}]`,
-  ),
-];
+export function totalsLines({ created, duplicate, refusals }: Totals, isDryRun: boolean): string[] {
+  const action = isDryRun ? 'Would requeue' : 'Requeued';
+  const duplicates = duplicate > 0 ? `; ${duplicate} already requeued` : '';
+  const refused = refusals.map(({ id, owner, error, count }) => {
+    const example = count > 1 ? `first: ${id}` : id;
+    return `Cannot requeue ${plural(count, 'task')} of ${owner} (${example}): ${error.message} [${error.code}]`;
+  });
+  return [`${action} ${plural(created, 'task')}${duplicates}.`, ...refused];
+}

@@ -194,8 +194,9 @@ const prune = defineCommand(
       });
       return withDatabaseAddress(config, work);
     });
+    const deleted = `${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')}`;
     terminal.result({ success: true, before: before.toISOString(), tasks, batches, audit_rows: auditRows }, [
-      `Deleted ${plural(tasks, 'task')}, ${plural(batches, 'batch', 'batches')} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
+      `Deleted ${deleted} and ${plural(auditRows, 'audit row')} from before ${before.toISOString()}.`,
       'PostgreSQL will reuse the freed disk space. Run VACUUM FULL to return the space to the operating system.',
     ]);
   },

@@ -99,9 +99,13 @@ const invite = gatewayCommand(
     const { id, uses_left: uses, expires_at } = invitation;
     const limits = limitsText(invitation.owners, invitation.slots);
     const command = out === undefined ? `zkraft worker --join ${token}` : `zkraft worker --join-file ${out}`;
+    const terms = [uses === 1 ? 'one worker' : `${uses} workers`];
+    if (ephemeral) terms.push('at a time');
+    terms.push(`until ${expires_at ?? 'it is cancelled'}`);
+    if (limits !== '') terms.push(`(${limits})`);
     terminal.note(
-      `Invitation ${id} admits ${uses === 1 ? 'one worker' : `${uses} workers`}${ephemeral ? ' at a time' : ''} until ${expires_at ?? 'it is cancelled'}${limits === '' ? '' : ` (${limits})`}. ` +
-        `Keep the token secret, because workers see private inputs.\nRun this on a machine that can reach ${addresses.join(', ')}:\n`,
+      `Invitation ${id} admits ${terms.join(' ')}. Keep the token secret, because workers see private inputs.\n` +
+        `Run this on a machine that can reach ${addresses.join(', ')}:\n`,
     );
     terminal.result({ success: true, invitation, addresses, command, ...(out === undefined && { token }) }, [command]);
   },
@@ -160,8 +164,9 @@ const revoke = gatewayCommand(
     const { client, terminal, signal } = context;
     const revoked = await withWorkerId(argv.id, context, (id) => client.revokeWorker(id, { signal }));
     const cancelled = revoked.cancelled_invitation_id;
+    const invitationNote = cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`;
     terminal.result(revoked, [
-      `Worker ${revoked.worker_id} is revoked${cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`}.`,
+      `Worker ${revoked.worker_id} is revoked${invitationNote}.`,
       ...(revoked.revoked_workers > 1
         ? [`The invitation was ephemeral, so all its ${revoked.revoked_workers} workers are revoked.`]
         : []),

@@ -155,7 +155,8 @@ async function addDirectory(
   const setup = (await defaultVersion(client, id, signal))?.trusted_setup ?? 'single-party';
   const isDevelopment = exported.trusted_setup === 'single-party';
   if (!stage && (isDevelopment ? setup !== 'single-party' : setup === 'ceremony' && ptau === undefined)) {
-    const message = `the default version of ${id} has the setup status ${setup}, and ${from} would replace it with ${isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,'} add --stage to keep the default, or choose another ID`;
+    const replacement = isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,';
+    const message = `the default version of ${id} has the setup status ${setup}, and ${from} would replace it with ${replacement} add --stage to keep the default, or choose another ID`;
     throw new ZkraftError('already_set_up', message, { field: 'from' });
   }
   if (request.sample_input === undefined && fields.sample_input !== undefined) {
@@ -176,9 +177,8 @@ async function addDirectory(
     );
   }
   if ((sample_input ?? request.sample_witness) === undefined) {
-    terminal.note(
-      `${from} has no sample input. To measure time and memory, repeat the command with --sample-${fields.wasm ? 'input' : 'wtns'} FILE.`,
-    );
+    const flag = fields.wasm ? '--sample-input' : '--sample-wtns';
+    terminal.note(`${from} has no sample input. To measure time and memory, repeat the command with ${flag} FILE.`);
   }
 }
 
@@ -262,7 +262,7 @@ async function addSource(
     // `register` warns if the default key has changed.
     if (stage && current && current !== same) {
       terminal.warn(
-        `the constraints changed, so this version has another key, and existing verifiers reject its proofs. For a ceremony key, get the r1cs file with zkraft circuits export ${id} --circuit-version ${added.circuit_version.slice(0, 8)} --out DIR, run the ceremony (docs/guides/production-keys.md), and repeat this command with --zkey FILE --ptau FILE`,
+        `the constraints changed, so this version has another key, and existing verifiers reject its proofs. For a ceremony key, get the r1cs file with zkraft circuits export ${id} --circuit-version ${shortVersion(added)} --out DIR, run the ceremony (docs/guides/production-keys.md), and repeat this command with --zkey FILE --ptau FILE`,
       );
     }
   } finally {
@@ -412,6 +412,8 @@ const verifier = gatewayCommand(
   },
 );
 
+const shortVersion = (circuit: Circuit): string => circuit.circuit_version.slice(0, 8);
+
 const versionFields = (circuit: Circuit) => ({
   circuit_id: circuit.circuit_id,
   circuit_version: circuit.circuit_version,
@@ -420,7 +422,7 @@ const versionFields = (circuit: Circuit) => ({
 
 function warnOfExportedKey(terminal: Terminal, circuit: Circuit): void {
   const { circuit_id: id, trusted_setup: setup } = circuit;
-  const version = `version ${circuit.circuit_version.slice(0, 8)} of ${id}`;
+  const version = `version ${shortVersion(circuit)} of ${id}`;
   if (setup === 'single-party') terminal.warn(`${version} has single-party keys: ${DEVELOPMENT_KEYS}`);
   if (setup === 'unknown') {
     terminal.warn(
@@ -606,14 +608,14 @@ function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Ci
   );
   if (after.trusted_setup !== 'single-party' || before.trusted_setup === 'single-party') return;
   terminal.warn(
-    `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. To go back, run zkraft circuits activate ${after.circuit_id} ${before.circuit_version.slice(0, 8)}`,
+    `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. To go back, run zkraft circuits activate ${after.circuit_id} ${shortVersion(before)}`,
   );
 }
 
 function warnOfLostCalculator(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
   if (before?.files.wasm === undefined || !after.is_default || after.files.wasm !== undefined) return;
   terminal.warn(
-    `the default version of ${after.circuit_id} now has no witness calculator, so it rejects inputs and takes only witnesses. To go back, run zkraft circuits activate ${after.circuit_id} ${before.circuit_version.slice(0, 8)}`,
+    `the default version of ${after.circuit_id} now has no witness calculator, so it rejects inputs and takes only witnesses. To go back, run zkraft circuits activate ${after.circuit_id} ${shortVersion(before)}`,
   );
 }
 
@@ -638,6 +640,7 @@ const REWRITES: Readonly<Record<Circuit['calculator_rewrite'], string>> = {
 function circuitFacts(circuit: Circuit) {
   const { cost, suspended_reason: suspendedReason, timeout_ms: timeoutMs, ceremony_ptau: needed } = circuit;
   const mib = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
+  const [witness, proof, load] = [cost.witness_ms, cost.prove_ms, cost.load_ms].map((ms) => formatMs(ms));
   const basis = cost.measured ? 'measured' : 'estimated';
   return {
     Circuit: circuit.circuit_id,
@@ -654,7 +657,7 @@ function circuitFacts(circuit: Circuit) {
     'Or another file': needed.alternative?.url,
     'Its SHA-256': needed.alternative?.sha256,
     Calculator: REWRITES[circuit.calculator_rewrite],
-    Time: `witness ${formatMs(cost.witness_ms)}, proof ${formatMs(cost.prove_ms)} on one thread, key load ${formatMs(cost.load_ms)} (${basis})`,
+    Time: `witness ${witness}, proof ${proof} on one thread, key load ${load} (${basis})`,
     Memory: `key ${mib(cost.key_bytes)}, each proof ${mib(cost.proof_bytes)} (${basis})`,
     'Time limit': timeoutMs === undefined ? undefined : formatDurationMs(timeoutMs),
   };
@@ -675,7 +678,7 @@ function printSummary(terminal: Terminal, circuit: Circuit): void {
     ...(circuit.cost.measured && { Time: all.Time, Memory: all.Memory }),
   });
   terminal.result({ success: true, ...circuit }, lines);
-  const flag = circuit.is_default ? '' : ` --circuit-version ${circuit.circuit_version.slice(0, 8)}`;
+  const flag = circuit.is_default ? '' : ` --circuit-version ${shortVersion(circuit)}`;
   terminal.note(`For its inputs and public signals, run: zkraft circuits show ${circuit.circuit_id}${flag}`);
 }
 

@@ -52,8 +52,9 @@ export async function checkRegistration(
   });
   const offeredBytes = limits.worker_memory_bytes;
   if (offeredBytes !== undefined && offeredBytes < provingBytes) {
+    const [needed, offered] = [provingBytes, offeredBytes].map(formatBytes);
     terminal.warn(
-      `a worker needs about ${formatBytes(provingBytes)} of memory for this circuit, but the largest offers ${formatBytes(offeredBytes)}, so its tasks may wait; add a larger worker or raise worker.memory_mb`,
+      `a worker needs about ${needed} of memory for this circuit, but the largest offers ${offered}, so its tasks may wait; add a larger worker or raise worker.memory_mb`,
     );
   }
   return { ...given, ...paths, sym: undefined, signal_declarations: declarations };

@@ -42,6 +42,8 @@ const mebibytes = (bytes: number): string => `${Math.floor(bytes / 2 ** 20)} MiB
 
 function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string[] {
   const { device, description, software, limits, features } = chosen;
+  const millions = Math.round(tuning.productsPerSecond / 1e6);
+  const [buffer, binding] = [limits.bufferBytesMax, limits.bindingBytesMax].map(mebibytes);
   return [
     ...adapters.map(
       ({ name, backend, pci }, index) => `GPU ${index}: ${name} (${backend}${pci ? `, PCI ${pci}` : ''})`,
@@ -50,8 +52,8 @@ function linesOf({ adapters, chosen, chosenBecause, tuning }: GpuSurvey): string
     ...(software
       ? ['  this adapter is emulated in software; use it only for testing, because the wasm backend is faster']
       : []),
-    `  ${Math.round(tuning.productsPerSecond / 1e6)} million field multiplications per second with ${tuning.limbBits}-bit limbs`,
-    `  limits: ${mebibytes(limits.bufferBytesMax)} per buffer, ${mebibytes(limits.bindingBytesMax)} per binding, ${limits.buffersMax} buffers per shader`,
+    `  ${millions} million field multiplications per second with ${tuning.limbBits}-bit limbs`,
+    `  limits: ${buffer} per buffer, ${binding} per binding, ${limits.buffersMax} buffers per shader`,
     `  features: ${features.join(', ')}`,
   ];
 }

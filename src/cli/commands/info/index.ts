@@ -56,6 +56,8 @@ export const info = defineCommand(
       processors: availableParallelism(),
       memory_bytes: totalmem(),
     };
+    const hardware = `${plural(machine.processors, 'processor')}, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`;
+    const server = postgres && `${postgres.version}, from ${postgres.source}`;
     context.terminal.result(
       {
         success: true,
@@ -70,10 +72,10 @@ export const info = defineCommand(
         circuits,
       },
       [
-        `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${plural(machine.processors, 'processor')}, ${Math.round(machine.memory_bytes / 2 ** 30)} GiB`,
+        `zkraft ${VERSION} on Node ${process.version}, ${machine.platform}, ${hardware}`,
         ...backends.map((b) => `backend ${b.name}: ${b.available ? 'available' : 'not available'}; ${b.detail}`),
         ...(gpu?.lines ?? []),
-        `postgres: ${postgres ? `${postgres.version}, from ${postgres.source}` : 'no server is installed, so zkraft dev uses the embedded database'}`,
+        `postgres: ${server ?? 'no server is installed, so zkraft dev uses the embedded database'}`,
         `circuits in ${dataDir}: ${circuits.length === 0 ? 'none yet (create one with zkraft setup --depth 8)' : ''}`,
         ...circuits.map(
           (c) => `  ${c.circuit_id}  ${setupLabel(c)}  ${c.constraints} constraints  ${c.digest.slice(0, 16)}`,

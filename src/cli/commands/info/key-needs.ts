@@ -36,6 +36,7 @@ export async function describeKey(zkey: string, wasm: string | undefined, contex
   const ptauBytes = PTAU_ROW_BYTES * domainSize;
   const validation = needs?.validationBytes;
   const size = formatBytes;
+  const estimateNote = code ? '' : ' (an estimate; pass --wasm FILE for the real figure)';
   context.terminal.result(
     {
       success: problem === undefined,
@@ -67,13 +68,15 @@ export async function describeKey(zkey: string, wasm: string | undefined, contex
           : `only with the command backend, because a proof exceeds WebAssembly's ${size(WEBASSEMBLY_BYTES)}`,
       'Folded points':
         key.isFolded && needs?.usesFoldedPoints === false ? 'unused, because they do not fit in memory' : undefined,
-      Calculator: `${size(calculator.memoryBytes)} of memory${code ? '' : ' (an estimate; pass --wasm FILE for the real figure)'}`,
+      Calculator: `${size(calculator.memoryBytes)} of memory${estimateNote}`,
       Proving:
         needs &&
-        `up to ${size(needs.provingBytes)} of memory, locally or on a worker: ${size(needs.keyBytes)} for the key and ${size(needs.proofBytes)} for each proof`,
+        `up to ${size(needs.provingBytes)} of memory, locally or on a worker: ` +
+          `${size(needs.keyBytes)} for the key and ${size(needs.proofBytes)} for each proof`,
       Validation:
         validation &&
-        `${size(validation.withoutSample)} of memory (circuits.validation_memory_bytes_max); ${size(validation.withSample)} with a sample, ${size(validation.withPtau)} with a ptau file`,
+        `${size(validation.withoutSample)} of memory (circuits.validation_memory_bytes_max); ` +
+          `${size(validation.withSample)} with a sample, ${size(validation.withPtau)} with a ptau file`,
       Disk: `${size(fileBytes)} of storage quota, and as much in a gateway's TMPDIR and in each worker's cache (worker.cache_bytes_max)`,
       Ceremony: `its ptau file adds ${size(ptauBytes)} to the quota and to TMPDIR; the r1cs file adds its own size`,
     }),

@@ -176,7 +176,8 @@ function printProgress(terminal: Terminal, event: string, { tree, block, head, l
   const { version, size, root } = tree;
   const contents = tree.kind === 'sparse' ? plural(size, 'entry', 'entries') : plural(size, 'leaf', 'leaves');
   const status = state !== 'reading' ? STATES[state] : lag > 0 ? `${plural(lag, 'block')} behind` : 'applying events';
+  const rootNote = root === null ? '' : `, root ${root}`;
   terminal.event({ event, state, block, head, lag, version, size, root }, [
-    `Block ${Math.max(0, block)} of ${head} (${status}): version ${version}, ${contents}${root === null ? '' : `, root ${root}`}`,
+    `Block ${Math.max(0, block)} of ${head} (${status}): version ${version}, ${contents}${rootNote}`,
   ]);
 }

@@ -104,24 +104,31 @@ function capacityText(cluster: ClusterStatus): string {
   const available = workers.filter((worker) => worker.state === 'active' && worker.unschedulable_reason === null);
   const sum = (field: 'used' | 'slots'): number => available.reduce((n, worker) => n + worker[field], 0);
   const counted = count > workers.length ? `the first ${workers.length}` : workers.length;
-  return `${sum('used')} of ${plural(sum('slots'), 'slot')} in use; workers available: ${available.length} of ${counted}`;
+  const slots = `${sum('used')} of ${plural(sum('slots'), 'slot')}`;
+  return `${slots} in use; workers available: ${available.length} of ${counted}`;
 }
 
 function usageLines(usage: Usage): string[] {
   const limit = (count: number | null): string => String(count ?? 'unlimited');
+  const outcomes = `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled`;
+  const time = formatMs(1_000 * usage.proving_seconds);
+  const storage = [
+    `${formatBytes(usage.task_bytes)} of tasks`,
+    `${formatBytes(usage.log_bytes)} of logs`,
+    `${formatBytes(usage.tree_bytes)} of trees`,
+    `${formatBytes(usage.file_bytes)} of circuit files`,
+  ];
+  const quotas = [
+    ...(usage.dedicated_workers ? ['dedicated workers'] : []),
+    `weight ${usage.weight}`,
+    `pending proofs: ${limit(usage.pending_proofs_max)}`,
+    `proofs per day: ${limit(usage.daily_proofs_max)}`,
+    `storage: ${formatBytes(usage.storage_bytes_max)}`,
+  ];
   return [
-    ...fact(
-      'Usage',
-      `${plural(usage.proofs, 'proof')}, ${usage.failed} failed, ${usage.cancelled} cancelled, ${formatMs(1_000 * usage.proving_seconds)} of proving (${usage.from} to ${usage.to})`,
-    ),
-    ...fact(
-      'Storage',
-      `${formatBytes(usage.task_bytes)} of tasks, ${formatBytes(usage.log_bytes)} of logs, ${formatBytes(usage.tree_bytes)} of trees, ${formatBytes(usage.file_bytes)} of circuit files`,
-    ),
-    ...fact(
-      'Quotas',
-      `${usage.dedicated_workers ? 'dedicated workers; ' : ''}weight ${usage.weight}; pending proofs: ${limit(usage.pending_proofs_max)}; proofs per day: ${limit(usage.daily_proofs_max)}; storage: ${formatBytes(usage.storage_bytes_max)}`,
-    ),
+    ...fact('Usage', `${outcomes}, ${time} of proving (${usage.from} to ${usage.to})`),
+    ...fact('Storage', storage.join(', ')),
+    ...fact('Quotas', quotas.join('; ')),
   ];
 }
 

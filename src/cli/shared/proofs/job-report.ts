@@ -41,8 +41,9 @@ export function reportJob(terminal: Terminal, job: JobSummary, fields: object, r
   const results = resolve(job.resultsPath);
   const previous = job.previousDir && resolve(job.previousDir);
   const origin = kept === 0 ? '' : ` from version ${circuit?.circuit_version.slice(0, 8)}`;
+  const rowCount = `${total} ${total === 1 ? 'row' : 'rows'}`;
   const lines = [
-    `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${total} ${total === 1 ? 'row' : 'rows'} are in ${results}.`,
+    `${provedNow} proved now, ${kept} kept${origin}. Proofs for ${proved} of ${rowCount} are in ${results}.`,
   ];
   if (circuit) {
     lines.push(`Circuit ${circuit.circuit_id}, version ${circuit.circuit_version}, setup: ${setupLabel(circuit)}`);

@@ -178,6 +178,8 @@ export class ProofCollector {
     });
     const unproved = results.filter((result) => result.status !== 'completed');
     const completed = results.length - unproved.length;
+    const dir = out === undefined ? undefined : resolve(out, taskId);
+    const written = dir ? ` Written to ${dir}, in directories numbered by position in the request.` : '';
     terminal.result(
       {
         success: completed === size,
@@ -188,7 +190,7 @@ export class ProofCollector {
       },
       [
         ...unproved.map((result) => statusLine(result, requested, result.position)),
-        `${completed} of ${size} proved and verified, as task ${taskId}.${out === undefined ? '' : ` Written to ${resolve(out, taskId)}, in directories numbered by position in the request.`}`,
+        `${completed} of ${size} proved and verified, as task ${taskId}.${written}`,
         ...reuseLines([submitted]),
         ...this.#unsavedLines(results.find((result) => result.status === 'completed')),
       ],
@@ -222,9 +224,10 @@ export class ProofCollector {
       await this.#verify(key, result, { expected: linkPublicSignals(link) });
     });
     const unproved = results.filter((result) => result.status !== 'completed');
+    const proved = `${size - unproved.length} of ${plural(size, 'link')}`;
     const lines = [
       ...unproved.map((result) => outcomeLine(`link ${result.position}`, result)),
-      `${size - unproved.length} of ${plural(size, 'link')} from version ${fromVersion} to ${version} proved and verified, as task ${taskId}.`,
+      `${proved} from version ${fromVersion} to ${version} proved and verified, as task ${taskId}.`,
     ];
     if (unproved.length > 0) lines.push(`To retry the other links, run zkraft trees prove ${treeId} --task ${taskId}`);
     else if (this.#options.out !== undefined) {

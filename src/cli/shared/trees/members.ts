@@ -57,7 +57,8 @@ export async function withMember<T>(
     const expected = tree?.row_length ?? null;
     if (rowLength !== undefined) checkRowLength(expected, rowLength, '--row');
     const field = rowLength === undefined ? '--leaf' : '--row';
-    let remedy = `check the ${rowLength === undefined ? 'value' : 'values and their order'}, and that the member has not been removed`;
+    const given = rowLength === undefined ? 'value' : 'values and their order';
+    let remedy = `check the ${given}, and that the member has not been removed`;
     if (expected !== null && rowLength === undefined) {
       remedy = `the tree holds hashes of rows, so give the member's ${plural(expected, 'value')} with --row`;
     } else if (tree?.row_length === null && rowLength !== undefined) {
