@@ -69,13 +69,11 @@ const page = defineCommand(
       await writeTimingPage(site, path).catch((error: unknown) => {
         throw diskFailure(error, out, 'file_invalid');
       });
-      terminal.result({ path }, [`Wrote the timing page to ${path}`]);
-      return 0;
+      return terminal.result({ path }, [`Wrote the timing page to ${path}`]);
     }
     using server = await serveTimingPage(site, port);
     terminal.event({ event: 'ready', url: server.url }, [`Open ${server.url} in a browser. Press Ctrl-C to stop.`]);
     await stopped(signal);
-    return 0;
   },
 );
 

@@ -185,7 +185,6 @@ const verify = defineCommand(
         `the key has ${risk}; have independent people run zkraft ceremony contribute ${zkey} --out FILE --name NAME`,
       );
     }
-    return 0;
   },
 );
 

@@ -3,26 +3,32 @@
 import { availableParallelism } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { plural, ZkraftError } from '../../common/index.ts';
+import { plural } from '../../common/index.ts';
 import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { defineCommand, parentCommand } from '../framework/command.ts';
-import { defineService } from '../framework/exit-log.ts';
+import { defineService, runUntilStopped } from '../framework/exit-log.ts';
 import { parseDepths } from '../framework/inputs.ts';
-import { CLUSTER_DIR, JSON_OPTION, settingsOf, stringOption } from '../framework/options.ts';
+import {
+  CLUSTER_DIR,
+  JSON_OPTION,
+  numberOption,
+  requiredOption,
+  settingsOf,
+  stringOption,
+  usageError,
+} from '../framework/options.ts';
 import { cliCommand } from '../framework/process-info.ts';
-import { runAsService, stopped } from '../framework/run.ts';
+import { runAsService } from '../framework/run.ts';
 import { table } from '../framework/terminal.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const common = <T>(yargs: Argv<T>) =>
   yargs
     .option('dir', {
-      type: 'string',
-      requiresArg: true,
+      ...stringOption("Directory for the cluster's certificates, settings, logs and data"),
       default: CLUSTER_DIR,
-      describe: "Directory for the cluster's certificates, settings, logs and data",
     })
     .option('json', JSON_OPTION);
 
@@ -47,10 +53,7 @@ const init = defineCommand(
         stringOption('Comma-separated names or IP addresses of all hosts; a new cluster has 1, 3, 5 or 7'),
       )
       .option('database-url', stringOption('URL of a PostgreSQL database, which may be empty [env: DATABASE_URL]'))
-      .option('out', {
-        ...stringOption('Directory for one folder per host and one for the operator'),
-        demandOption: true,
-      })
+      .option('out', requiredOption('Directory for one folder per host and one for the operator'))
       .option('gateway-names', stringOption("Further names for the hosts' certificates, such as a load balancer's"))
       .option('allow-single-party-keys', {
         type: 'boolean',
@@ -167,35 +170,21 @@ const up = defineService(
   'Run coordinators, a gateway, workers and PostgreSQL in the foreground',
   (yargs) =>
     common(yargs)
-      .option('coordinators', {
-        type: 'number',
-        requiresArg: true,
-        default: 3,
-        choices: SIZES,
-        describe: 'Number of coordinators',
-      })
-      .option('workers', {
-        type: 'number',
-        requiresArg: true,
-        default: 2,
-        describe: `Number of workers, 0 to ${WORKERS_MAX}`,
-      })
+      .option('coordinators', { ...numberOption('Number of coordinators'), default: 3, choices: SIZES })
+      .option('workers', { ...numberOption(`Number of workers, 0 to ${WORKERS_MAX}`), default: 2 })
       .option('depths', {
-        type: 'string',
-        requiresArg: true,
+        ...stringOption('Comma-separated Merkle tree depths whose circuit keys are prepared at startup'),
         default: '8,16,20',
-        describe: 'Comma-separated Merkle tree depths whose circuit keys are prepared at startup',
       })
-      .option('first-port', {
-        type: 'number',
-        requiresArg: true,
-        describe: 'Gateway port; all other listeners use higher ports [default: the standard ports of each service]',
-      })
+      .option(
+        'first-port',
+        numberOption(
+          'Gateway port; all other listeners use higher ports [default: the standard ports of each service]',
+        ),
+      )
       .option('raft-timeout', {
-        type: 'string',
-        requiresArg: true,
+        ...stringOption('Raft heartbeat timeout and election timeout, such as 500ms or 1s'),
         default: '1s',
-        describe: 'Raft heartbeat timeout and election timeout, such as 500ms or 1s',
       })
       .option('zkp-kernel', stringOption("The workers' kernel tier, such as avx2 [default: auto]"))
       .example('$0 cluster up', 'Start three coordinators and two workers')
@@ -203,9 +192,7 @@ const up = defineService(
       .epilogue(ROOT_DATABASE_NOTE),
   async (argv, { terminal, signal, log }) => {
     if (!Number.isInteger(argv.workers) || argv.workers < 0 || argv.workers > WORKERS_MAX) {
-      throw new ZkraftError('usage', `--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, {
-        field: 'workers',
-      });
+      throw usageError(`--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, 'workers');
     }
     runAsService();
     const ignored = settingVariables().filter((name) => process.env[name]);
@@ -245,16 +232,7 @@ const up = defineService(
       },
       banner(cluster, depths),
     );
-    try {
-      await Promise.race([stopped(signal), cluster.done]);
-    } catch (thrown) {
-      return log.fail(thrown);
-    } finally {
-      terminal.note('Stopping...');
-      await cluster.close();
-    }
-    terminal.event({ event: 'stopped' }, ['Stopped.']);
-    return 0;
+    return await runUntilStopped(cluster, { terminal, signal, log });
   },
 );
 
@@ -303,15 +281,9 @@ export const cluster = parentCommand(
 
 function portsFrom(first: number | undefined) {
   if (first === undefined) return PORTS;
-  const last = first + 5 * BLOCK + WORKERS_MAX;
-  if (!Number.isInteger(first) || first < 1 || last > 65_535) {
-    throw new ZkraftError(
-      'usage',
-      `--first-port must be an integer from 1 to ${65_535 - 5 * BLOCK - WORKERS_MAX}, got ${first}`,
-      {
-        field: 'first-port',
-      },
-    );
+  const firstMax = 65_535 - 5 * BLOCK - WORKERS_MAX;
+  if (!Number.isInteger(first) || first < 1 || first > firstMax) {
+    throw usageError(`--first-port must be an integer from 1 to ${firstMax}, got ${first}`, 'first-port');
   }
   return {
     gateway: first,

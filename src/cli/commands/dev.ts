@@ -4,10 +4,10 @@ import { resolve } from 'node:path';
 import { shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
 import type { DevNetwork } from '../../dev/network.ts';
-import { defineService } from '../framework/exit-log.ts';
+import { defineService, runUntilStopped } from '../framework/exit-log.ts';
 import { parseDepths, parseThreads } from '../framework/inputs.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
-import { runAsService, stopped } from '../framework/run.ts';
+import { runAsService } from '../framework/run.ts';
 import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const SECTIONS = [
@@ -108,16 +108,7 @@ export const dev = defineService(
       },
       banner(network, depths, config),
     );
-    try {
-      await Promise.race([stopped(signal), network.done]);
-    } catch (thrown) {
-      return log.fail(thrown);
-    } finally {
-      terminal.note('Stopping...');
-      await network.close();
-    }
-    terminal.event({ event: 'stopped' }, ['Stopped.']);
-    return 0;
+    return await runUntilStopped(network, { terminal, signal, log });
   },
 );
 

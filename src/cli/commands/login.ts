@@ -36,8 +36,7 @@ export const login = defineCommand(
     }
     if (url === undefined) {
       await forgetLogin();
-      terminal.result({ success: true }, ['Deleted the saved login.']);
-      return 0;
+      return terminal.result({ success: true }, ['Deleted the saved login.']);
     }
     const ca = argv['ca-file'] === undefined ? undefined : (tryReadFile(argv['ca-file']) ?? '');
     if (ca !== undefined && !(url.startsWith('https:') && ca.includes('-BEGIN CERTIFICATE-'))) {
@@ -68,7 +67,6 @@ export const login = defineCommand(
       needsKey ? `Logged in to ${url} as ${owner} (${scopes.join(', ')}).` : `Logged in to ${url}, which needs no key.`,
       `Saved in ${loginFile()}.`,
     ]);
-    return 0;
   },
 );
 

@@ -53,6 +53,7 @@ import {
   INSECURE_KEY_WARNING,
   JSON_OPTION,
   keyOption,
+  numberOption,
   requiredOption,
   rowOption,
   settingsFlags,
@@ -104,7 +105,7 @@ const proveFlags = (yargs: Argv<object>) =>
       implies: 'wasm',
     })
     .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
-    .option('threads', { type: 'number', requiresArg: true, describe: 'Proving threads [default: one per CPU]' })
+    .option('threads', numberOption('Proving threads [default: one per CPU]'))
     .option('json', JSON_OPTION)
     .hide('kind')
     .hide('value-column')

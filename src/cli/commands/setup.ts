@@ -1,80 +1,74 @@
 /** `zkraft setup`: generates the keys of built-in circuits, or of a circom source file or constraint system. */
 
 import { existsSync } from 'node:fs';
+import type { Argv } from 'yargs';
 import { checkOutputs, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
-import { defineCommand } from '../framework/command.ts';
+import { type ArgsOf, defineCommand } from '../framework/command.ts';
 import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../framework/inputs.ts';
 import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
-import { CIRCOM_OPTIONS, type CircomArgs, CircomBuild, DEVELOPMENT_KEYS } from '../shared/keys/circom-build.ts';
+import { CIRCOM_OPTIONS, CircomBuild, DEVELOPMENT_KEYS } from '../shared/keys/circom-build.ts';
 import { foldFile } from '../shared/keys/folding.ts';
 import { THREADS_OPTION } from '../shared/keys/key-files.ts';
 import type { NetworkKeys } from '../shared/keys/key-publishing.ts';
 import { connectUnlessDirect } from '../shared/network/gateway-calls.ts';
-import { type NetworkArgs, networkFlags } from '../shared/network/network.ts';
+import { networkFlags } from '../shared/network/network.ts';
 import { artifactsDir, localArtifacts } from '../shared/proofs/local-prover.ts';
 import { withStore } from './admin/database.ts';
 
 /** The largest file that Node.js reads at once. */
 const R1CS_BYTES_MAX = 2 ** 31 - 1;
 
-interface Args extends NetworkArgs, CircomArgs {
-  readonly json: boolean;
-  readonly depth?: string;
-  readonly circuit?: string;
-  readonly circom?: string;
-  readonly r1cs?: string;
-  readonly out?: string;
-  readonly ptau?: string;
-  readonly publish: boolean;
-}
+const setupFlags = (yargs: Argv<object>) =>
+  networkFlags(settingsFlags(yargs, ['data', 'database']))
+    .option('depth', stringOption('Tree depth of the inclusion circuit, or a list such as 8,16,20,32'))
+    .option('circuit', stringOption('Built-in circuit, such as merkle-20, or a list of them'))
+    .option(
+      'ptau',
+      stringOption('Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally'),
+    )
+    .option('publish', {
+      type: 'boolean',
+      default: false,
+      describe: 'Also publish the keys to a network: through its gateway, or its database if that is given',
+    })
+    .option(
+      'circom',
+      stringOption(
+        'Compile this circom file and generate development keys. Takes --O0, --O1, --O2, --main and --public-inputs',
+      ),
+    )
+    .options(CIRCOM_OPTIONS)
+    .option('public-inputs', {
+      ...stringOption('Comma-separated names of the public inputs of --main'),
+      implies: 'main',
+    })
+    .option('r1cs', {
+      ...stringOption('Constraint system to set up in place of --circom, or that of --fold'),
+      conflicts: 'circom',
+    })
+    .option('fold', stringOption('Add folded points to this key, for faster proofs. Takes --threads'))
+    .option('threads', { ...THREADS_OPTION, implies: 'fold', hidden: true })
+    .option('out', stringOption('Directory for the generated files, or the file that --fold writes'))
+    .option('json', JSON_OPTION)
+    .hide('O0')
+    .hide('O1')
+    .hide('O2')
+    .hide('main')
+    .hide('public-inputs')
+    .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
+    .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
+    .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
+    .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network')
+    .example('$0 setup --fold final.zkey --r1cs circuit.r1cs --out folded.zkey', '');
+
+type Args = ArgsOf<typeof setupFlags>;
 
 export const setup = defineCommand(
   'setup',
   'Generate the keys of a built-in circuit or your own circuit',
-  (yargs) =>
-    networkFlags(settingsFlags(yargs, ['data', 'database']))
-      .option('depth', stringOption('Tree depth of the inclusion circuit, or a list such as 8,16,20,32'))
-      .option('circuit', stringOption('Built-in circuit, such as merkle-20, or a list of them'))
-      .option(
-        'ptau',
-        stringOption('Powers-of-tau (.ptau) file from a ceremony. By default, all setup secrets are generated locally'),
-      )
-      .option('publish', {
-        type: 'boolean',
-        default: false,
-        describe: 'Also publish the keys to a network: through its gateway, or its database if that is given',
-      })
-      .option(
-        'circom',
-        stringOption(
-          'Compile this circom file and generate development keys. Takes --O0, --O1, --O2, --main and --public-inputs',
-        ),
-      )
-      .options(CIRCOM_OPTIONS)
-      .option('public-inputs', {
-        ...stringOption('Comma-separated names of the public inputs of --main'),
-        implies: 'main',
-      })
-      .option('r1cs', {
-        ...stringOption('Constraint system to set up in place of --circom, or that of --fold'),
-        conflicts: 'circom',
-      })
-      .option('fold', stringOption('Add folded points to this key, for faster proofs. Takes --threads'))
-      .option('threads', { ...THREADS_OPTION, implies: 'fold', hidden: true })
-      .option('out', stringOption('Directory for the generated files, or the file that --fold writes'))
-      .option('json', JSON_OPTION)
-      .hide('O0')
-      .hide('O1')
-      .hide('O2')
-      .hide('main')
-      .hide('public-inputs')
-      .example('$0 setup --depth 20', 'Generate keys without a ceremony and store them in ./.zkraft/artifacts')
-      .example('$0 setup --circuit merkle-append-20-256,merkle-update-20-4', 'Generate keys for tree transition proofs')
-      .example('$0 setup --circom range.circom --out keys', 'Includes can come from circomlib and ./node_modules')
-      .example('$0 setup --depth 8,16 --publish', 'Generate keys and publish them to a network')
-      .example('$0 setup --fold final.zkey --r1cs circuit.r1cs --out folded.zkey', ''),
+  setupFlags,
   async (argv, { terminal, signal }) => {
     const network = ['url', 'dir', 'database-url'].find((flag) => argv[flag] !== undefined);
     if (network !== undefined && !argv.publish) {
@@ -87,8 +81,7 @@ export const setup = defineCommand(
           '--fold needs --r1cs FILE and --out FILE, and takes no --depth, --circuit, --ptau or --publish',
         );
       }
-      await foldFile({ zkey, r1cs, out }, { terminal, signal, threads: parseThreads(argv.threads) });
-      return 0;
+      return await foldFile({ zkey, r1cs, out }, { terminal, signal, threads: parseThreads(argv.threads) });
     }
     const file = argv.circom ?? argv.r1cs;
     if (file !== undefined) return await setUpSource(file, argv, { terminal, signal });
@@ -123,7 +116,7 @@ interface BuiltInRequest {
 async function setUpBuiltIns(
   { circuitIds, ptau, dir, local, network }: BuiltInRequest,
   { terminal, signal }: CommandContext,
-): Promise<number> {
+): Promise<void> {
   const { setUpCircuit } = await import('../../prover/internal.ts');
   const progress = terminal.progress('Keys');
   const circuits = [];
@@ -180,7 +173,6 @@ async function setUpBuiltIns(
       `the keys of ${development.join(', ')} are development keys. A gateway that listens beyond loopback rejects their tasks with single_party_key, unless circuits.allow_single_party_keys is set. For production, run a ceremony (docs/guides/production-keys.md) and install its key with zkraft circuits set-key ${development[0]} --zkey FILE --ptau FILE`,
     );
   }
-  return 0;
 }
 
 const wrongFlags = (): ZkraftError =>
@@ -193,7 +185,7 @@ async function setUpSource(
   file: string,
   { out, r1cs, depth, circuit, ptau, publish, ...circom }: Args,
   { terminal, signal }: CommandContext,
-): Promise<number> {
+): Promise<void> {
   if (out === undefined || (depth ?? circuit ?? ptau) !== undefined || publish) throw wrongFlags();
   const build = new CircomBuild(out, { terminal, signal });
   const { zkey, verification_key } = build.files;
@@ -214,7 +206,6 @@ async function setUpSource(
     Object.values(files).map((path) => `Wrote ${path}`),
   );
   terminal.warn(DEVELOPMENT_KEYS);
-  return 0;
 }
 
 const alreadySetUp = (circuitId: string, location: string): ZkraftError =>

@@ -10,7 +10,7 @@ import {
   ZkraftError,
 } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
-import { stringOption } from '../framework/options.ts';
+import { stringOption, usageError } from '../framework/options.ts';
 import type { Terminal } from '../framework/terminal.ts';
 import { clientOf, type GatewayContext, gatewayFlags } from '../shared/network/gateway-calls.ts';
 import { readLocalWorker } from '../shared/network/local-worker.ts';
@@ -147,7 +147,7 @@ async function withLocalExits(read: NetworkStatus, dir: string): Promise<Network
 function parseInterval(text: string): number {
   const intervalMs = parseDurationMs(text, 'interval');
   if (intervalMs >= INTERVAL_MS.min && intervalMs <= INTERVAL_MS.max) return intervalMs;
-  throw new ZkraftError('usage', `--interval must be from 1s to 1h, got ${text}`, { field: 'interval' });
+  throw usageError(`--interval must be from 1s to 1h, got ${text}`, 'interval');
 }
 
 async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {

@@ -6,7 +6,9 @@ import { type CommandContext, type Parsed, report } from './run.ts';
 import { Terminal } from './terminal.ts';
 
 /** The arguments that a builder function declares. */
-export type ArgsOf<Builder> = Builder extends (yargs: Argv<object>) => Argv<infer Args> ? Args : never;
+export type ArgsOf<Builder> = Builder extends (yargs: Argv<object>, ...rest: never[]) => Argv<infer Args>
+  ? Args
+  : never;
 
 /** The body of a command. It resolves to the exit code, or to nothing for 0. `args` is its command line. */
 export type CommandBody<Args, Context = CommandContext> = (

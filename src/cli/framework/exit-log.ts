@@ -3,7 +3,7 @@ import type { Argv, CommandModule } from 'yargs';
 import { type Logger, messageOf, ZkraftError } from '../../common/index.ts';
 import type { LoggingOptions } from '../../common/logging/index.ts';
 import { type CommandBody, defineCommand } from './command.ts';
-import { type CommandContext, report } from './run.ts';
+import { type CommandContext, report, stopped } from './run.ts';
 import type { Terminal } from './terminal.ts';
 
 export interface ExitLog {
@@ -28,6 +28,23 @@ export function defineService<Args extends { readonly json: boolean }>(
   return defineCommand(command, describe, builder, (argv, context) =>
     withExitLog(context.terminal, async (log) => (await body(argv, { ...context, log })) ?? 0),
   );
+}
+
+/** Waits until a signal arrives or a local network ends. Then closes the network, and returns the exit code. */
+export async function runUntilStopped(
+  network: { readonly done: Promise<unknown>; close(): Promise<unknown> },
+  { terminal, signal, log }: CommandContext & { readonly log: ExitLog },
+): Promise<number> {
+  try {
+    await Promise.race([stopped(signal), network.done]);
+  } catch (thrown) {
+    return log.fail(thrown);
+  } finally {
+    terminal.note('Stopping...');
+    await network.close();
+  }
+  terminal.event({ event: 'stopped' }, ['Stopped.']);
+  return 0;
 }
 
 async function withExitLog(terminal: Terminal, body: (log: ExitLog) => Promise<number>): Promise<number> {

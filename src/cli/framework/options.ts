@@ -25,6 +25,8 @@ export const CLUSTER_DIR = './.zkraft-cluster';
 
 export const stringOption = (describe: string) => ({ type: 'string', requiresArg: true, describe }) as const;
 
+export const numberOption = (describe: string) => ({ type: 'number', requiresArg: true, describe }) as const;
+
 export const requiredOption = (describe: string) => ({ ...stringOption(describe), demandOption: true }) as const;
 
 /** Describes a required positional argument. */

@@ -3,20 +3,12 @@ import type { Argv } from 'yargs';
 import { ZkraftError } from '../../../common/index.ts';
 import type { Config } from '../../../config/index.ts';
 import type { LocalNetwork } from '../../../dev/local-network.ts';
+import type { ArgsOf } from '../../framework/command.ts';
 import { settingsFlags, settingsOf, stringOption, usageError } from '../../framework/options.ts';
 import type { Terminal } from '../../framework/terminal.ts';
-import { dirFlag, type NetworkArgs, withDatabaseSettings } from '../../shared/network/network.ts';
+import { dirFlag, withDatabaseSettings } from '../../shared/network/network.ts';
 
-export type BackupPart = 'database' | 'raft';
-
-export interface PartArgs extends NetworkArgs {
-  readonly json: boolean;
-  readonly only?: BackupPart;
-  readonly 'raft-dir'?: string;
-  readonly 'pg-bin'?: string;
-}
-
-export const partFlags = <T>(yargs: Argv<T>, executable: string) =>
+export const partFlags = (yargs: Argv<object>, executable: string) =>
   dirFlag(settingsFlags(yargs, ['database']))
     .option('raft-dir', stringOption('Raft directory of a stopped node [default: coordinator.raft.raft_dir, if set]'))
     .option('only', {
@@ -36,7 +28,7 @@ export interface BackupTarget {
 
 /** Runs `body` with the network to back up or restore. `--only raft` needs no database, so it looks for no network. */
 export async function withTarget<T>(
-  argv: PartArgs,
+  argv: ArgsOf<typeof partFlags>,
   terminal: Terminal,
   body: (target: BackupTarget) => Promise<T>,
 ): Promise<T> {

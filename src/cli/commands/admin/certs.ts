@@ -1,26 +1,15 @@
 /** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
 import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
-import { ZkraftError } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
-import { defineCommand, parentCommand } from '../../framework/command.ts';
-import { JSON_OPTION, stringOption } from '../../framework/options.ts';
-
-interface Args {
-  readonly dir: string;
-  readonly days?: string | undefined;
-  readonly force: boolean;
-  readonly json: boolean;
-}
-
-const text = (describe: string, byDefault: string) =>
-  ({ type: 'string', requiresArg: true, describe, default: byDefault }) as const;
+import { type ArgsOf, defineCommand, parentCommand } from '../../framework/command.ts';
+import { argument, JSON_OPTION, stringOption, usageError } from '../../framework/options.ts';
 
 const listOf = (hosts: string | undefined) => hosts?.split(',').map((host) => host.trim());
 
-const common = <T>(yargs: Argv<T>, days: string) =>
+const common = (yargs: Argv<object>, days: string) =>
   yargs
-    .option('dir', text('Directory for the CA and its certificates', 'certs'))
+    .option('dir', { ...stringOption('Directory for the CA and its certificates'), default: 'certs' })
     .option('days', stringOption(`Validity in days [default: ${days}]`))
     .option('force', { type: 'boolean', default: false, describe: 'Overwrite existing files' })
     .option('json', JSON_OPTION);
@@ -30,7 +19,7 @@ const init = defineCommand(
   'Create a certificate authority (ca.crt and ca.key)',
   (yargs) =>
     common(yargs, '3650')
-      .option('name', text('Common name of the CA certificate', 'zkraft development authority'))
+      .option('name', { ...stringOption('Common name of the CA certificate'), default: 'zkraft development authority' })
       .option(
         'hosts',
         stringOption('Comma-separated domains and IP addresses to which ca.crt is limited, if clients will import it'),
@@ -55,11 +44,7 @@ const issue = defineCommand(
   'Issue a certificate for one role (NAME.crt and NAME.key)',
   (yargs) =>
     common(yargs, '824 for a server, otherwise 3650; at most that of the CA')
-      .positional('name', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name to put in the certificate, such as the Raft node ID or worker ID',
-      })
+      .positional('name', argument('Name to put in the certificate, such as the Raft node ID or worker ID'))
       .option('role', {
         ...stringOption(
           'Use of the certificate: a Raft peer, zkraft admin raft, another server such as a gateway, or a worker [default: server with --hosts, otherwise worker]',
@@ -110,12 +95,9 @@ export const certs = parentCommand(
   ['$0 admin certs issue gpu-1 --role worker', 'Issue a certificate (after zkraft admin certs init)'],
 );
 
-function writeOptions(
-  { dir, days, force }: Args,
-  defaultDays: number,
-): { dir: string; days: number; force: boolean; now: Date } {
+function writeOptions({ dir, days, force }: ArgsOf<typeof common>, defaultDays: number) {
   if (days !== undefined && !/^\d{1,6}$/.test(days)) {
-    throw new ZkraftError('usage', `--days must be a positive integer, got ${days}`, { field: 'days' });
+    throw usageError(`--days must be a positive integer, got ${days}`, 'days');
   }
   return { dir, days: Number(days ?? defaultDays), force, now: new Date() };
 }

@@ -1,31 +1,23 @@
 /** `zkraft admin raft`: inspects Raft nodes, changes membership and leadership, and recovers from the loss of a quorum. */
 
 import type { Argv } from 'yargs';
-import { formatMs, plural, ZkraftError } from '../../../common/index.ts';
+import { formatMs, plural } from '../../../common/index.ts';
 import type { raftAdmin } from '../../../common/rpc/index.ts';
-import { defineCommand, parentCommand } from '../../framework/command.ts';
-import { argument, JSON_OPTION, requiredOption, settingsOf, stringOption } from '../../framework/options.ts';
-import { table } from '../../framework/terminal.ts';
+import { type ArgsOf, defineCommand, parentCommand } from '../../framework/command.ts';
 import {
-  clusterControl,
-  directSettings,
-  dirFlag,
-  findLocalNetwork,
-  type NetworkArgs,
-} from '../../shared/network/network.ts';
+  argument,
+  JSON_OPTION,
+  requiredOption,
+  settingsOf,
+  stringOption,
+  usageError,
+} from '../../framework/options.ts';
+import { table } from '../../framework/terminal.ts';
+import { clusterControl, directSettings, dirFlag, findLocalNetwork } from '../../shared/network/network.ts';
 import { databaseFlags, withStore } from './database.ts';
 import type { RaftMethod, RaftRequest } from './raft-calls.ts';
 
-interface Args extends NetworkArgs {
-  readonly json: boolean;
-  readonly address?: string | undefined;
-  readonly config?: string | undefined;
-  readonly 'cert-file'?: string | undefined;
-  readonly 'key-file'?: string | undefined;
-  readonly 'ca-file'?: string | undefined;
-}
-
-const targetFlags = <T>(yargs: Argv<T>) =>
+const targetFlags = (yargs: Argv<object>) =>
   dirFlag(yargs)
     .option(
       'address',
@@ -43,7 +35,9 @@ const targetFlags = <T>(yargs: Argv<T>) =>
     .conflicts('dir', ['config', 'cert-file', 'key-file', 'ca-file'])
     .option('json', JSON_OPTION);
 
-const nodeOrDirectoryFlags = <T>(yargs: Argv<T>) =>
+type Args = ArgsOf<typeof targetFlags>;
+
+const nodeOrDirectoryFlags = (yargs: Argv<object>) =>
   targetFlags(yargs).option('raft-dir', {
     ...stringOption('Read the Raft directory of a stopped node instead of calling a node'),
     conflicts: ['address', 'dir'],
@@ -316,10 +310,7 @@ const release = defineCommand(
   async (argv, { terminal }) => {
     if (!argv['force-new-cluster']) {
       const remedy = 'if all Raft directories are permanently lost, add --force-new-cluster';
-      throw new ZkraftError('usage', 'this command gives the database to any cluster', {
-        field: 'force-new-cluster',
-        remedy,
-      });
+      throw usageError('this command gives the database to any cluster', 'force-new-cluster', remedy);
     }
     await withStore(argv, terminal, (store) => store.scheduling.releaseCluster());
     terminal.result({ success: true }, [

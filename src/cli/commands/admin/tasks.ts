@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
-import { argument, stringOption, usageError } from '../../framework/options.ts';
+import { argument, numberOption, stringOption, usageError } from '../../framework/options.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { withDatabaseSettings } from '../../shared/network/network.ts';
@@ -171,10 +171,8 @@ const prune = defineCommand(
   (yargs) =>
     databaseFlags(yargs)
       .option('days', {
-        type: 'number',
-        requiresArg: true,
+        ...numberOption('Delete tasks that finished more than this many days ago (at least 1)'),
         demandOption: true,
-        describe: 'Delete tasks that finished more than this many days ago (at least 1)',
       })
       .example('$0 admin tasks prune --days 90', 'Keep 90 days of history (safe on a running cluster)'),
   async (argv, { terminal, signal }) => {

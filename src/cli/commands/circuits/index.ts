@@ -441,9 +441,7 @@ const activate = gatewayCommand(
     const before = await defaultVersion(client, id, signal);
     const circuit = await client.activateCircuitVersion(id, digest, { signal });
     printVersions(terminal, circuit);
-    warnOfPtau(terminal, circuit);
-    warnOfNewKey(terminal, before, circuit);
-    warnOfLostCalculator(terminal, before, circuit);
+    warnOfChange(terminal, before, circuit);
   },
 );
 
@@ -585,9 +583,7 @@ async function register(
     });
   });
   printSummary(terminal, circuit);
-  warnOfPtau(terminal, circuit);
-  warnOfNewKey(terminal, before, circuit);
-  warnOfLostCalculator(terminal, before, circuit);
+  warnOfChange(terminal, before, circuit);
   if (!circuit.is_default) {
     const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
     terminal.note(`\nTo make this version the default, run: ${command}`);
@@ -601,22 +597,26 @@ const defaultVersion = (client: Client, id: string, signal: AbortSignal): Promis
     .getCircuit(id, undefined, { signal })
     .catch((error: ZkraftError) => (error.code === 'gateway_unavailable' ? Promise.reject(error) : undefined));
 
-function warnOfNewKey(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
-  if (before === undefined || !after.is_default || before.verification_key_id === after.verification_key_id) return;
-  terminal.warn(
-    `new tasks use another key (setup: ${setupLabel(after)}, previously ${setupLabel(before)}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
-  );
-  if (after.trusted_setup !== 'single-party' || before.trusted_setup === 'single-party') return;
-  terminal.warn(
-    `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. To go back, run zkraft circuits activate ${after.circuit_id} ${shortVersion(before)}`,
-  );
-}
-
-function warnOfLostCalculator(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
-  if (before?.files.wasm === undefined || !after.is_default || after.files.wasm !== undefined) return;
-  terminal.warn(
-    `the default version of ${after.circuit_id} now has no witness calculator, so it rejects inputs and takes only witnesses. To go back, run zkraft circuits activate ${after.circuit_id} ${shortVersion(before)}`,
-  );
+/** Warns of a version's ptau file and, if the version has become the default, of what that changes for new tasks. */
+function warnOfChange(terminal: Terminal, before: Circuit | undefined, after: Circuit): void {
+  warnOfPtau(terminal, after);
+  if (before === undefined || !after.is_default) return;
+  const undo = `To go back, run zkraft circuits activate ${after.circuit_id} ${shortVersion(before)}`;
+  if (before.verification_key_id !== after.verification_key_id) {
+    terminal.warn(
+      `new tasks use another key (setup: ${setupLabel(after)}, previously ${setupLabel(before)}). Export the verifier again: zkraft circuits verifier ${after.circuit_id} > Verifier.sol. That verifier rejects earlier proofs, so repeat their jobs with --restart`,
+    );
+    if (after.trusted_setup === 'single-party' && before.trusted_setup !== 'single-party') {
+      terminal.warn(
+        `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. ${undo}`,
+      );
+    }
+  }
+  if (before.files.wasm !== undefined && after.files.wasm === undefined) {
+    terminal.warn(
+      `the default version of ${after.circuit_id} now has no witness calculator, so it rejects inputs and takes only witnesses. ${undo}`,
+    );
+  }
 }
 
 function registrationLine({ circuit_id, status, stage, progress, circuit_version, error }: Registration): string {

@@ -147,11 +147,8 @@ export const truncate = gatewayCommand(
       .example('$0 trees truncate members --count 2', 'Drop the last two leaves'),
   async (argv, context) => {
     const count = integerFlag(argv, 'count') as number;
-    await printChange(
-      context.client.truncateTree(argv.tree, count, changeOptions(argv, context.signal)),
-      argv,
-      context,
-    );
+    const change = context.client.truncateTree(argv.tree, count, changeOptions(argv, context.signal));
+    await printChange(change, argv, context);
   },
 );
 
@@ -165,11 +162,8 @@ export const rollback = gatewayCommand(
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
   async (argv, context) => {
     const version = integerFlag(argv, 'to-version') as number;
-    await printChange(
-      context.client.rollbackTree(argv.tree, version, changeOptions(argv, context.signal)),
-      argv,
-      context,
-    );
+    const change = context.client.rollbackTree(argv.tree, version, changeOptions(argv, context.signal));
+    await printChange(change, argv, context);
   },
 );
 

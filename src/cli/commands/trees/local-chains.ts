@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import { describeJsonError, hasFields, plural, THREADS_MAX, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
-import { defineCommand } from '../../framework/command.ts';
+import { type ArgsOf, defineCommand } from '../../framework/command.ts';
 import { checkOut, jsonText, parseDepth, readBytes, readJson } from '../../framework/inputs.ts';
 import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
 import type { CommandContext } from '../../framework/run.ts';
@@ -12,30 +12,13 @@ import { integerFlag } from '../../shared/network/gateway-calls.ts';
 import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
 import { CHAIN_OUTPUT } from '../../shared/proofs/proof-collector.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from '../../shared/trees/leaf-files.ts';
-import { buildTree, type LocalTreeArgs } from '../../shared/trees/local-trees.ts';
+import { buildTree } from '../../shared/trees/local-trees.ts';
 
 /** Size limit of `--chain`, which is enough for more than a million leaves. */
 const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
 
 /** The file of `trees verify`. */
 const STATE_OUTPUT = { isEarlier: hasFields('depth', 'root', 'size', 'sequence') };
-
-export interface LocalChainArgs extends LocalTreeArgs {
-  readonly append?: string | undefined;
-  readonly changes?: string | undefined;
-  readonly sequence?: string | undefined;
-  readonly circuits?: string | undefined;
-  readonly out?: string | undefined;
-}
-
-interface VerifyArgs {
-  readonly chain: string;
-  readonly depth?: string;
-  readonly state?: string;
-  readonly vkey?: string;
-  readonly out?: string;
-  readonly json: boolean;
-}
 
 /** The flags that `localChainFlags` adds. */
 export const LOCAL_CHAIN_FLAGS = [
@@ -49,7 +32,7 @@ export const LOCAL_CHAIN_FLAGS = [
   'data-dir',
 ];
 
-export const localChainFlags = <T>(yargs: Argv<T>) =>
+export const localChainFlags = (yargs: Argv<object>) =>
   leafFlags(settingsFlags(yargs, ['data'], []), [])
     .describe('leaves', 'File with the leaves before the changes [default: an empty tree]')
     .option('depth', stringOption('Depth of the tree, 1 to 32'))
@@ -62,19 +45,25 @@ export const localChainFlags = <T>(yargs: Argv<T>) =>
     .option('circuits', stringOption('Comma-separated IDs of the circuits to use [default: all that have keys]'))
     .option('threads', stringOption(`Number of threads, 0 to ${THREADS_MAX} [default: all cores]`));
 
+type LocalChainArgs = ArgsOf<typeof localChainFlags> & { readonly out?: string | undefined };
+
+const verifyFlags = (yargs: Argv<object>) =>
+  (settingsFlags(yargs, ['data']) as Argv<object>)
+    .option('chain', requiredOption('JSON Lines file with one {"link","proof"} per line, in order'))
+    .option('depth', { ...stringOption('Start from the empty tree of this depth'), conflicts: 'state' })
+    .option('state', stringOption('Start from this state file, which an earlier --out wrote'))
+    .option('vkey', stringOption('Comma-separated CIRCUIT_ID=FILE [default: the keys in the data directory]'))
+    .option('out', stringOption('Write the resulting state to this JSON file'))
+    .option('json', JSON_OPTION)
+    .example('$0 trees verify --chain chain.jsonl --depth 20 --out state.json', 'Verify a first chain');
+
+type VerifyArgs = ArgsOf<typeof verifyFlags>;
+
 export const verifyChain = defineCommand(
   'verify',
   'Verify a transition chain locally (exit code 3: invalid)',
-  (yargs) =>
-    (settingsFlags(yargs, ['data']) as Argv<object>)
-      .option('chain', requiredOption('JSON Lines file with one {"link","proof"} per line, in order'))
-      .option('depth', { ...stringOption('Start from the empty tree of this depth'), conflicts: 'state' })
-      .option('state', stringOption('Start from this state file, which an earlier --out wrote'))
-      .option('vkey', stringOption('Comma-separated CIRCUIT_ID=FILE [default: the keys in the data directory]'))
-      .option('out', stringOption('Write the resulting state to this JSON file'))
-      .option('json', JSON_OPTION)
-      .example('$0 trees verify --chain chain.jsonl --depth 20 --out state.json', 'Verify a first chain'),
-  (argv, context) => runVerify(argv, context),
+  verifyFlags,
+  runVerify,
 );
 
 /** Applies the changes to a local tree, and proves them with the keys in the data directory. */
@@ -123,7 +112,7 @@ export async function proveLocalChain(argv: LocalChainArgs, context: CommandCont
   return 0;
 }
 
-async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext): Promise<number> {
+async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext): Promise<void> {
   const { createVerifier, emptyTransitionState, verifyTransition } = await import('../../../prover/verifier/node.ts');
   if ((argv.depth ?? argv.state) === undefined) {
     throw usageError('specify the state to start from: --depth for an empty tree, or --state');
@@ -166,7 +155,6 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
     `Verified ${plural(lines.length, 'link')}.`,
     describeState(state),
   ]);
-  return 0;
 }
 
 function parseLine(line: string, location: string): LinkClaim {

@@ -2,6 +2,7 @@
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
+import type { InferredOptionTypes } from 'yargs';
 import {
   checkOutputs,
   fileChunks,
@@ -38,12 +39,7 @@ export const CIRCOM_OPTIONS = {
   main: { ...stringOption("Main component, such as 'Sum(3)', if the source has none"), implies: 'circom' },
 } as const;
 
-export interface CircomArgs {
-  readonly include?: readonly string[] | undefined;
-  readonly O0?: boolean | undefined;
-  readonly O1?: boolean | undefined;
-  readonly O2?: boolean | undefined;
-  readonly main?: string | undefined;
+export interface CircomArgs extends Partial<InferredOptionTypes<typeof CIRCOM_OPTIONS>> {
   readonly 'public-inputs'?: string | undefined;
 }
 

@@ -2,15 +2,11 @@
 import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../../../common/index.ts';
 import type { CeremonyOptions } from '../../../prover/internal.ts';
 import { checkOut } from '../../framework/inputs.ts';
-import { usageError } from '../../framework/options.ts';
+import { numberOption, usageError } from '../../framework/options.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import type { Progress } from '../../framework/terminal.ts';
 
-export const THREADS_OPTION = {
-  type: 'number',
-  requiresArg: true,
-  describe: 'Threads that compute [default: one per CPU]',
-} as const;
+export const THREADS_OPTION = numberOption('Threads that compute [default: one per CPU]');
 
 export interface KeyContext extends CommandContext {
   readonly threads?: number | undefined;
