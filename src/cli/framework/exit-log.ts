@@ -1,4 +1,4 @@
-/** Puts the error with which a long-running command exits into that command's log, once, whatever its cause. */
+/** Runs a long-running command, and puts the error with which it exits into its log, once, whatever the cause. */
 import type { Argv, CommandModule } from 'yargs';
 import { type Logger, messageOf, ZkraftError } from '../../common/index.ts';
 import type { LoggingOptions } from '../../common/logging/index.ts';

@@ -1,4 +1,4 @@
-/** The flags that select a file of leaves or entries, its columns and the order of its rows. */
+/** Opens the file of `--leaves` or `--entries`, and defines the flags that select its columns and the order of its rows. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';

@@ -1,3 +1,4 @@
+/** Builds a Merkle tree from a file, for `zkraft prove`, `zkraft submit` and the `zkraft trees` commands. */
 import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../../../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../../../prover/internal.ts';
 import { parseDepth, parseThreads } from '../../framework/inputs.ts';
