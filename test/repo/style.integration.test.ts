@@ -8,8 +8,8 @@ const scripts = filesUnder('scripts').map((path) => ({ path, text: read(path) })
 
 /** The files that may examine or edit a message, with the source of that message. */
 const MESSAGE_READERS = {
-  'src/cli/shared/keys/circom-build.ts': 'circom',
   'src/cli/framework/parser.ts': 'yargs',
+  'src/cli/shared/keys/circom-build.ts': 'circom',
   'src/client/mapping.ts': "a user's mapping",
   'src/common/core/errors.ts': 'V8, and the class that joins the parts of a message',
   'src/common/rpc/channel-sockets.ts': 'gRPC',
