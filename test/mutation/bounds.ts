@@ -413,7 +413,7 @@ const POSTGRESQL: readonly Mutant[] = [
     description: "A completed task's path stays in the database.",
     edits: [
       {
-        file: 'src/store/migrations/sql/0003_initial_schema.up.sql',
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
         find: 'ended_at = now(), ciphertext = NULL',
         replace: 'ended_at = now()',
       },
@@ -566,7 +566,7 @@ const COORDINATOR_PER_OWNER: readonly Mutant[] = [
     description: "Every preemption adds rows to a task's history.",
     edits: [
       {
-        file: 'src/store/migrations/sql/0003_initial_schema.up.sql',
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
         find: "WHEN (NEW.kind = 'preempted')",
         replace: 'WHEN (false)',
       },

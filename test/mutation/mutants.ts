@@ -982,7 +982,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'Only the first tree of a task retains its version and erases its input.',
     edits: [
       {
-        file: 'src/store/migrations/sql/0003_initial_schema.up.sql',
+        file: 'src/store/migrations/sql/0001_initial_schema.up.sql',
         find: 'jsonb_to_recordset(trees)',
         replace: "jsonb_to_recordset(jsonb_path_query_array(trees, '$[0]'))",
       },

@@ -169,7 +169,7 @@ describe('migrations', () => {
     const status = await migrate(url, 'status');
     assert.equal(status.current, 0);
     assert.ok(status.migrations.every(({ appliedAt }) => appliedAt === undefined));
-    assert.equal(NAMES[0], '0003_initial_schema');
+    assert.equal(NAMES[0], '0001_initial_schema');
     assert.deepEqual(
       status.migrations.map(({ name }) => name),
       NAMES,
@@ -187,12 +187,12 @@ describe('migrations', () => {
     const url = await empty();
     const dir = copyOfFiles('changed');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0003_initial_schema.up.sql'), '-- later\n');
+    appendFileSync(join(dir, '0001_initial_schema.up.sql'), '-- later\n');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0003_initial_schema.up.sql'), 'SELECT 1;\n');
+    appendFileSync(join(dir, '0001_initial_schema.up.sql'), 'SELECT 1;\n');
     await assert.rejects(migrate(url, 'up', { dir }), {
       code: 'migration_failed',
-      message: /0003_initial_schema\.up\.sql/,
+      message: /0001_initial_schema\.up\.sql/,
     });
     await assert.rejects(migrate(url, 'down', { dir }), { code: 'migration_failed' });
   });
@@ -214,10 +214,10 @@ describe('migrations', () => {
     writeFileSync(join(gap, `${number(2)}_late.down.sql`), 'SELECT 1;');
     await assert.rejects(migrate(url, 'up', { dir: gap }), { code: 'migration_failed', message: /_late/ });
     const oneWay = copyOfFiles('one-way');
-    rmSync(join(oneWay, '0003_initial_schema.down.sql'));
+    rmSync(join(oneWay, '0001_initial_schema.down.sql'));
     await assert.rejects(migrate(url, 'up', { dir: oneWay }), {
       code: 'migration_failed',
-      message: /0003_initial_schema\.down/,
+      message: /0001_initial_schema\.down/,
     });
   });
 

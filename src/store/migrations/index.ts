@@ -50,7 +50,7 @@ interface AppliedRow {
 }
 
 /** Number of the migration that creates the schema. A database with a lower version is refused. */
-const FIRST_SCHEMA_VERSION = 3;
+const FIRST_SCHEMA_VERSION = 1;
 /** Advisory lock key. The value is arbitrary, but must be the same in all releases. */
 const LOCK_KEY = 7_218_804_151_203n;
 const LOCK_WAIT_MS = 120_000;
@@ -260,7 +260,7 @@ function findConflict(
 
 interface Migration {
   readonly version: number;
-  /** File name without its suffix, such as `0003_initial_schema`. */
+  /** File name without its suffix, such as `0001_initial_schema`. */
   readonly name: string;
   readonly up: string;
   readonly down: string;

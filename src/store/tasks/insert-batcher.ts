@@ -69,7 +69,7 @@ SELECT id FROM task`;
  * Inserts tasks in one statement and returns the IDs that were inserted. The other tasks are duplicates.
  *
  * The gateway never calls the leader. Instead, the statement fires the trigger `tasks_inserted`, which runs
- * `zkraft_add_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql.
+ * `zkraft_add_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql.
  * That function sends each owner's name on the channel `zkraft_task_inserted`. After the commit, the leader receives it
  * through `PgSchedulingStore.onInserted` in src/store/tasks/scheduling.ts.
  */

@@ -127,7 +127,7 @@ export interface ClusterRow {
 }
 
 /**
- * Carries the owners of new tasks. The sender is `zkraft_add_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql,
+ * Carries the owners of new tasks. The sender is `zkraft_add_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql,
  * whose trigger fires on each insert, such as that of `insertTasks` in src/store/tasks/insert-batcher.ts.
  */
 const INSERTED_CHANNEL = 'zkraft_task_inserted';
@@ -499,10 +499,10 @@ export class PgSchedulingStore {
    * `foreign_cluster` if the stored cluster ID or generation differs from `cluster`.
    *
    * The trigger `tasks_end_inputs` erases the private input of a completed task, with
-   * `zkraft_end_inputs` in src/store/migrations/sql/0003_initial_schema.up.sql.
+   * `zkraft_end_inputs` in src/store/migrations/sql/0001_initial_schema.up.sql.
    *
    * The leader never calls a gateway. Instead, the statement fires the trigger `tasks_done`, which runs
-   * `zkraft_finish_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql.
+   * `zkraft_finish_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql.
    * After the commit, the gateways receive that function's notifications:
    *
    * - `zkraft_task_done` ends long polls, through `TerminalWaiters.#wake` in src/store/tasks/terminal-waiters.ts.

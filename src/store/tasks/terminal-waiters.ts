@@ -9,7 +9,7 @@ import type { Listener } from '../listener.ts';
 
 /**
  * Carries the ID of each finished task, and that of its batch. The sender is
- * `zkraft_finish_tasks` in src/store/migrations/sql/0003_initial_schema.up.sql, whose trigger fires when the leader calls
+ * `zkraft_finish_tasks` in src/store/migrations/sql/0001_initial_schema.up.sql, whose trigger fires when the leader calls
  * `PgSchedulingStore.project` in src/store/tasks/scheduling.ts.
  */
 const DONE_CHANNEL = 'zkraft_task_done';
