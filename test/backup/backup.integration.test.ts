@@ -152,11 +152,11 @@ describe('Raft directory backup and restore', () => {
     assert.ok((await inspectDirectory(at('restored'))).lastIndex > 0);
   });
 
-  it('restoreBackup does not replace a directory of an older format, whose node may be running', async () => {
+  it('restoreBackup does not replace a directory of a later format, whose node may be running', async () => {
     await createSingleNodeLog();
     await backUp();
     await restore();
-    await setFormat(at('restored'), 1);
+    await setFormat(at('restored'), 3);
     await assert.rejects(restore({ replaceRaftDir: at('restored') }), { code: 'config_invalid', field: 'raft-dir' });
   });
 

@@ -49,11 +49,11 @@ for (const [command, flags, raft] of [
   ['cluster up', ['--dir'], 'coordinator-1/raft'],
   ['admin migrate up', ['--dir'], 'raft'],
 ] as const) {
-  it(`${command} refuses a directory of an older format before it writes a file`, async () => {
-    const dir = temporaryDirectory('older');
+  it(`${command} refuses a directory of a later format before it writes a file`, async () => {
+    const dir = temporaryDirectory('later');
     cpSync((await createRaftDirectory(true, 1)).dir, join(dir, raft), { recursive: true });
     mkdirSync(join(postgresDir(dir), KIND_ENTRIES.embedded), { recursive: true });
-    await setFormat(join(dir, raft), 1);
+    await setFormat(join(dir, raft), 3);
     const found = await digestsOf(dir);
     const { code, stderr } = await zkraft([...command.split(' '), ...flags, dir]);
     assert.equal(code, 2, stderr);

@@ -4,8 +4,6 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
-import { inspectTarget } from '../../src/backup/database.ts';
-import { createBackup } from '../../src/backup/index.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { pruneHistory } from '../../src/store/admin/prune.ts';
 import { migrate, newApiKey } from '../../src/store/index.ts';
@@ -20,8 +18,7 @@ const NAMES = readdirSync(SQL)
   .filter((file) => file.endsWith('.up.sql'))
   .map((file) => file.replace('.up.sql', ''))
   .sort();
-const FIRST = Number.parseInt(NAMES[0] as string, 10);
-const LATEST = FIRST + NAMES.length - 1;
+const LATEST = NAMES.length;
 /** Returns the four-digit file name prefix for the migration whose version is the latest version plus `after`. */
 const number = (after: number): string => String(LATEST + after).padStart(4, '0');
 
@@ -98,32 +95,6 @@ describe('migrations', () => {
     assert.deepEqual(await execute(url, 'TABLE owners'), []);
   });
 
-  test('a schema that is older than the first migration is refused by every entry, and is not changed', async () => {
-    const url = await empty();
-    await migrate(url, 'up', { to: FIRST });
-    await execute(url, 'UPDATE schema_migrations SET version = version - 1');
-    const contents = async () => [
-      await describeSchema(url),
-      await execute(url, 'TABLE schema_migrations'),
-      await execute(url, 'TABLE api_keys'),
-    ];
-    const found = await contents();
-    const database = { connectionString: url };
-    const message = new RegExp(`has version ${FIRST - 1}, but this release needs version ${FIRST} .* empty database`);
-    for (const entry of [
-      () => migrate(url, 'status'),
-      () => migrate(url, 'up'),
-      () => migrate(url, 'down', { to: 0 }),
-      () => openTestStore(database),
-      () => openTestStore({ ...database, startsWithoutDatabase: true, initialize: { firstKeyHash: sha256Hex('key') } }),
-      () => createBackup({ database, raftDir: undefined, to: join(scratch, 'backup'), env: process.env }),
-      () => inspectTarget(database),
-    ]) {
-      await assert.rejects(entry, { code: 'schema_outdated', message }, String(entry));
-    }
-    assert.deepEqual(await contents(), found);
-  });
-
   test('a role that may not create the schema is told the statement that lets it migrate', async () => {
     const url = await empty();
     const role = `Guest of ${new Client(url).database}`;
@@ -145,9 +116,9 @@ describe('migrations', () => {
 
   test('reverting the first migration requires an explicit target version of 0', async () => {
     const url = await empty();
-    await migrate(url, 'up', { to: FIRST });
+    await migrate(url, 'up', { to: 1 });
     await assert.rejects(migrate(url, 'down'), { code: 'usage', field: 'to', message: /--to 0/ });
-    assert.equal((await migrate(url, 'status')).current, FIRST);
+    assert.equal((await migrate(url, 'status')).current, 1);
     assert.equal((await migrate(url, 'down', { to: 0 })).current, 0);
   });
 
@@ -158,9 +129,9 @@ describe('migrations', () => {
     assert.equal((await migrate(url, 'down', { dir })).current, latest - 1);
     assert.equal((await migrate(url, 'up', { dir })).current, latest);
     assert.equal((await migrate(url, 'down', { dir, to: 0 })).current, 0);
-    assert.equal((await migrate(url, 'up', { dir, to: FIRST })).current, FIRST);
-    assert.equal((await migrate(url, 'up', { dir, to: FIRST })).current, FIRST);
-    for (const to of [FIRST - 1, latest + 1])
+    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
+    assert.equal((await migrate(url, 'up', { dir, to: 1 })).current, 1);
+    for (const to of [-1, latest + 1])
       await assert.rejects(migrate(url, 'down', { dir, to }), { code: 'invalid_request', field: 'to' });
   });
 

@@ -49,8 +49,6 @@ interface AppliedRow {
   readonly compatible_from: number;
 }
 
-/** Number of the migration that creates the schema. A database with a lower version is refused. */
-const FIRST_SCHEMA_VERSION = 1;
 /** Advisory lock key. The value is arbitrary, but must be the same in all releases. */
 const LOCK_KEY = 7_218_804_151_203n;
 const LOCK_WAIT_MS = 120_000;
@@ -85,8 +83,7 @@ const RECORD = 'INSERT INTO schema_migrations (version, name, checksum, compatib
  * `direction` is `status`, the database is not changed.
  *
  * Rejects with `migration_failed` (the failed migration is rolled back), `invalid_request` for an unknown target
- * version, `usage` if `down` would revert the first migration without a target, `schema_outdated` if the schema is
- * older than the first migration, or `database_unavailable`.
+ * version, `usage` if `down` would revert the first migration without a target, or `database_unavailable`.
  */
 export async function migrate(
   target: string | DatabaseOptions,
@@ -209,7 +206,7 @@ export async function assertSchemaCompatible(client: ClientBase): Promise<void> 
   if (problem !== undefined) throw new ZkraftError('schema_outdated', problem);
 }
 
-/** Returns the schema version, or 0 if no schema exists. Rejects with `schema_outdated` if it is too old to migrate. */
+/** Returns the schema version, or 0 if no schema exists. */
 export async function readSchemaVersion(client: ClientBase): Promise<number> {
   return versionOf(await readApplied(client));
 }
@@ -217,23 +214,10 @@ export async function readSchemaVersion(client: ClientBase): Promise<number> {
 /** Returns the schema version that `migrations` produce, which is 0 if there are none. */
 const versionOf = (migrations: readonly { readonly version: number }[]): number => migrations.at(-1)?.version ?? 0;
 
-/** Reads the applied migrations. Rejects with `schema_outdated` if no migration of this build leads on from them. */
 async function readApplied(client: ClientBase): Promise<readonly AppliedRow[]> {
   const { rows } = await client.query(`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
   if (!rows[0].found) return [];
   const { rows: applied } = await client.query<AppliedRow>('SELECT * FROM schema_migrations ORDER BY version');
-  const version = versionOf(applied);
-  if (version > 0 && version < FIRST_SCHEMA_VERSION) {
-    throw new ZkraftError(
-      'schema_outdated',
-      `the database schema has version ${version}, but this release needs version ${FIRST_SCHEMA_VERSION} or later and cannot migrate it. The database was not changed`,
-      {
-        field: 'database',
-        remedy:
-          'use the release that created it, or start a new network with an empty database and empty Raft directories',
-      },
-    );
-  }
   return applied;
 }
 
@@ -290,13 +274,13 @@ function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
   const names = files.flatMap((file) => UP_FILE.exec(file)?.[1] ?? []);
   if (names.length === 0) throw invalid('there are none', 'reinstall or rebuild zkraft');
   return names.map((name, i) => {
-    const version = FIRST_SCHEMA_VERSION + i;
+    const version = i + 1;
     if (Number.parseInt(name, 10) !== version) throw invalid(`${name} must have number ${version}`);
     if (!files.includes(`${name}.down.sql`)) throw invalid(`${name}.down.sql is missing`);
     const up = readFileSync(`${dir}/${name}.up.sql`, 'utf8');
     const compatibleFrom = Number(COMPATIBLE.exec(up)?.[1] ?? version);
-    if (compatibleFrom < FIRST_SCHEMA_VERSION || compatibleFrom > version) {
-      throw invalid(`"compatible from" must be from ${FIRST_SCHEMA_VERSION} to ${version} for ${name}.up.sql`);
+    if (compatibleFrom < 1 || compatibleFrom > version) {
+      throw invalid(`"compatible from" must be from 1 to ${version} for ${name}.up.sql`);
     }
     const down = readFileSync(`${dir}/${name}.down.sql`, 'utf8');
     return { version, name, up, down, checksum: sha256Hex(up.replaceAll(COMMENT_LINES, '')), compatibleFrom };
