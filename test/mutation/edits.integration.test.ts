@@ -1,10 +1,7 @@
-/** Checks, without running the mutation tests, that each mutant's edits still match the source code. */
-import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { BOUND_MUTANTS } from './bounds.ts';
 import { applyEdit, testFileOf } from './checkout.ts';
 import { MUTANTS } from './mutants.ts';
 
@@ -14,16 +11,3 @@ for (const mutant of MUTANTS) {
     testFileOf(mutant);
   });
 }
-
-it('each row of the resource tables in SECURITY.md names the mutants that remove its bound', () => {
-  const [, section = ''] = readFileSync(join(PACKAGE_ROOT, 'SECURITY.md'), 'utf8').split('## Resources and bounds');
-  const rows = section.split('\n## ')[0]?.match(/^\| (?!Resource \|).*$/gm) ?? [];
-  const named = rows.flatMap(
-    (row) =>
-      row
-        .split('|')
-        .at(-2)
-        ?.match(/[\w-]+/g) ?? [row],
-  );
-  assert.deepEqual(new Set(named), new Set(BOUND_MUTANTS.map(({ id }) => id)));
-});

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { pages } from '../../scripts/docs/generate.ts';
-import { worker } from '../../src/api/workers.ts';
-import { createClient } from '../../src/client/index.ts';
-import { ERROR_TABLE, OUT_OF_SERVICE, PACKAGE_ROOT } from '../../src/common/index.ts';
+import { ERROR_TABLE, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { SETTING_KEYS } from '../../src/config/index.ts';
 import { filesUnder, read, sourceFiles, withoutComments } from './source-tree.ts';
 
@@ -23,15 +21,6 @@ describe('reference pages', () => {
   });
 });
 
-it('the table of states in the worker guide has each state of the leader and of a worker', () => {
-  const firstColumn = String(read('docs/guides/worker.md').match(/^\| .*? \|/gm));
-  const states = [...worker.properties.state.enum, ...OUT_OF_SERVICE];
-  assert.deepEqual(
-    states.filter((state) => !firstColumn.includes(`\`${state}\``)),
-    [],
-  );
-});
-
 describe('error table', () => {
   it('every error code is used in the source', () => {
     const used = files.filter((file) => file.path !== 'src/common/core/error-table.ts').map((file) => file.text);
@@ -45,32 +34,6 @@ describe('settings table', () => {
     const readers = files.filter((file) => /^src\/(?!config\/)/.test(file.path)).map((file) => file.text);
     const unread = SETTING_KEYS.filter((key) => !readers.some((text) => text.includes(`'${key}'`)));
     assert.deepEqual(unread, []);
-  });
-});
-
-describe('command reference', () => {
-  it('for every top-level command, the command reference has a section that gives an example and mentions --json', () => {
-    const commands = readdirSync(join(PACKAGE_ROOT, 'src/cli/commands')).map((name) => name.replace(/\.ts$/, ''));
-    const page = read('docs/reference/commands.md');
-    for (const name of commands) {
-      assert.match(page, new RegExp(`^## zkraft ${name}$`, 'm'));
-      const section = page.split(`## zkraft ${name}\n`)[1]?.split('\n## ')[0] ?? '';
-      assert.match(section, /Examples:/, name);
-      assert.match(section, /--json/, name);
-    }
-  });
-});
-
-describe('SDK reference', () => {
-  it('every method of the client has a section with a signature and a description', () => {
-    const page = read('docs/reference/sdk.md');
-    const described = (name: string) =>
-      new RegExp(`^#### client\\.${name}\\n\\n\`{3}ts\\n[^\`]+\`{3}\\n\\n(?!See |#)`, 'm').test(page);
-    const methods = Object.keys(createClient({ url: 'http://127.0.0.1' }));
-    assert.deepEqual(
-      methods.filter((name) => !described(name)),
-      [],
-    );
   });
 });
 

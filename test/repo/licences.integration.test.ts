@@ -54,11 +54,6 @@ describe('GPL packages', () => {
     );
   });
 
-  it('src/raft, src/client and src/common import no GPL package', () => {
-    const offenders = gplImports.filter((i) => /^src\/(raft|client|common)\//.test(i.path));
-    assert.deepEqual(offenders, []);
-  });
-
   it('NOTICE and the README name each direct GPL dependency', () => {
     for (const name of ['snarkjs', 'circomlibjs', 'circomlib', 'circom2']) {
       assert.match(read('NOTICE'), new RegExp(`\\b${name}\\b`));

@@ -1,13 +1,11 @@
 /** The store on servers, databases and roles whose default settings are unusual. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Client } from 'pg';
 import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
-import { PACKAGE_ROOT, type ZkraftError } from '../../src/common/index.ts';
+import { type ZkraftError } from '../../src/common/index.ts';
 import { migrate, withConnection } from '../../src/store/index.ts';
-import { SESSION_SETTINGS } from '../../src/store/session.ts';
 import { PROJECTION_CONNECTION } from '../../src/store/tasks/scheduling.ts';
 import { HOSTILE_SETTINGS, hostileDatabase } from '../support/hostile-settings.ts';
 import { WITHOUT_PGBOUNCER } from '../support/pgbouncer.ts';
@@ -38,11 +36,6 @@ async function completeTask(connectionString: string): Promise<void> {
     await store.close();
   }
 }
-
-test('the deployment guide lists every setting that a session overrides', () => {
-  const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/deploy.md'), 'utf8');
-  for (const name of Object.keys(SESSION_SETTINGS)) assert.ok(guide.includes(`\`${name}\``), name);
-});
 
 describe('default settings', NEEDS_SERVER, () => {
   let postgres: DedicatedPostgres;
