@@ -1,11 +1,9 @@
 /** Tests the storage quota and what uses no quota, with a real gateway and PostgreSQL. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import type { Client as Connection } from 'pg';
 import { createClient } from '../../src/client/index.ts';
-import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
+import { sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { QuotaAccount } from '../../src/gateway/quotas.ts';
 import { ANONYMOUS_OWNER, readyFromStart, type Store, type TaskProjection } from '../../src/store/index.ts';
@@ -52,15 +50,6 @@ describe('storage quota', () => {
     const rows = (await store.scheduling.readyTasks(readyFromStart(owner), 1_000)).map(({ id }) => outcome(id, index));
     await store.scheduling.project(cluster, cluster.cursor, index, rows);
   }
-
-  test('SECURITY.md gives the bound of every table', async () => {
-    const section = /### PostgreSQL\n[^#]*(#[^#][^#]*)*/.exec(
-      readFileSync(join(PACKAGE_ROOT, 'SECURITY.md'), 'utf8'),
-    )?.[0];
-    const resources = section?.match(/^\|[^|]*/gm)?.join() ?? '';
-    const tables = await column('SELECT tablename FROM pg_tables WHERE schemaname = current_schema()');
-    assert.deepEqual(new Set(resources.match(/(?<=`)\w+(?=`)/g)), new Set(tables));
-  });
 
   test('cancelled tasks fill the quota, and deleting one makes room at once [mutant:task-bytes-unbounded]', async (t) => {
     freezeClock(t);

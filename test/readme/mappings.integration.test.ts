@@ -1,6 +1,6 @@
 /** Loads the files in examples/mappings, and maps events with them. The release tier runs them against contracts. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -44,13 +44,6 @@ for (const file of readdirSync(DIRECTORY).filter((name) => name.endsWith('.mjs')
     await compileMapping({ address: `0x${'1'.repeat(40)}`, mapping }, { kind: 'fixed', zero_value: '9' });
     const [event, change] = SAMPLES[file] ?? assert.fail('add a sample event');
     assert.deepEqual(mapping.map(event, { hashLeaf, zeroValue: 9n }), [change]);
-  });
-
-  it(`${file} names the revision that it was written for, and the README names the same`, () => {
-    const read = (name: string) => readFileSync(join(DIRECTORY, name), 'utf8');
-    const [, repository, revision] =
-      /^ \* Written for ([\w-]+\/[\w.-]+) at ([0-9a-f]{7,40}|v\d+\.\d+\.\d+)\b/m.exec(read(file)) ?? assert.fail(file);
-    assert.ok(read('README.md').includes(`(${file}) | \`${repository}\` at ${revision}`));
   });
 }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Client } from 'pg';
 import { dumpDatabase, restoreDatabase } from '../../src/backup/database.ts';
-import { type ZkraftError } from '../../src/common/index.ts';
+import type { ZkraftError } from '../../src/common/index.ts';
 import { migrate, withConnection } from '../../src/store/index.ts';
 import { PROJECTION_CONNECTION } from '../../src/store/tasks/scheduling.ts';
 import { HOSTILE_SETTINGS, hostileDatabase } from '../support/hostile-settings.ts';
