@@ -1,3 +1,4 @@
+/** The layers of the code. Biome checks cycles, entry modules and the use of `process.env`: see biome.jsonc. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { read, sourceFiles } from './source-tree.ts';
@@ -60,47 +61,8 @@ const LAYERS: Readonly<Record<string, readonly (readonly string[])[]>> = {
   ],
 };
 
-/** Modules that other subsystems may import, in addition to each subsystem's index.ts. */
-const ENTRY_POINTS = new Set([
-  // The timing page keeps this deadline, and must not bundle the shaders.
-  'src/prover/backends/webgpu/device/compile-deadline.ts',
-  'src/cli/test-network.js',
-  'src/client/node.ts',
-  'src/client/job-files.ts',
-  'src/client/job-rows.ts',
-  'src/client/block-export.ts',
-  'src/common/logging/index.ts',
-  // Every command loads this module, and most of them do not need pino.
-  'src/common/logging/outputs.ts',
-  'src/common/rpc/index.ts',
-  'src/common/http/index.ts',
-  'src/common/metrics/index.ts',
-  'src/common/x509/index.ts',
-  'src/common/core/index.ts',
-  'src/common/inputs/items.ts',
-  'src/common/inputs/leaf-text.ts',
-  'src/common/inputs/core.ts',
-  'src/common/inputs/index.ts',
-  'src/common/node/index.ts',
-  'src/common/proxy.ts',
-  'src/common/worker-facts.ts',
-  'src/prover/types.ts',
-  'src/prover/browser/types.ts',
-  'src/prover/backends/registry.ts',
-  'src/prover/backends/snarkjs/locate.ts',
-  'src/prover/verifier/index.ts',
-  'src/prover/verifier/node.ts',
-  'src/prover/artifacts/types.ts',
-  'src/raft/replicated-log.ts',
-]);
-
 /** Returns the subsystem of a path: `prover` for `src/prover/x.ts`, `bench` for `bench/x.ts`. */
 const subsystemOf = (path: string): string => path.split('/')[path.startsWith('src/') ? 1 : 0] ?? '';
-function entryPointOf(path: string): string {
-  // The prover's index.ts is for applications.
-  if (path.startsWith('src/prover/')) return 'src/prover/internal.ts';
-  return path.startsWith('src/') ? `src/${subsystemOf(path)}/index.ts` : 'bench/index.ts';
-}
 const isShipped = (path: string | undefined): path is string => path !== undefined && /^(src|bench)\//.test(path);
 const files = sourceFiles();
 
@@ -161,18 +123,6 @@ describe('imports', () => {
     });
   }
 
-  it('static imports, including type-only imports, form no cycles', () => {
-    const graph = new Map(sourceFiles(['src', 'bench', 'scripts', 'test']).map(({ path, imports }) => [path, imports]));
-    const visited = new Set<string>();
-    const visit = (path: string, stack: readonly string[]): void => {
-      assert.ok(!stack.includes(path), `import cycle: ${[...stack.slice(stack.indexOf(path)), path].join(' -> ')}`);
-      if (visited.has(path)) return;
-      visited.add(path);
-      for (const { target, dynamic } of graph.get(path) ?? []) if (target && !dynamic) visit(target, [...stack, path]);
-    };
-    for (const path of graph.keys()) visit(path, []);
-  });
-
   it("the package omits the contributors' benchmarks, and no other code in it imports them", () => {
     const directory = 'bench/internal';
     assert.ok(JSON.parse(read('package.json')).files.includes(`!dist/${directory}`));
@@ -193,25 +143,13 @@ describe('imports', () => {
     );
   });
 
-  it('a subsystem imports another only through an entry point, unless the imported module is in src/launch, src/deploy or src/dev', () => {
-    const offenders = files.flatMap((file) =>
-      file.imports
-        .map((i) => i.target)
-        .filter(isShipped)
-        .filter((target) => subsystemOf(target) !== subsystemOf(file.path))
-        .filter((target) => !ENTRY_POINTS.has(target) && target !== entryPointOf(target))
-        // Any module in these directories may be imported directly, so that a CLI command loads only what
-        // it needs and starts faster.
-        .filter((target) => !/^src\/(launch|deploy|dev)\//.test(target))
-        // The schemas of each feature are a module of their own.
-        .filter((target) => !target.startsWith('src/api/'))
-        // The simulations replace the prover's threads, and are not part of the package.
-        .filter((target) => !(file.path.startsWith('bench/internal/simulations/') && target.startsWith('src/prover/')))
-        // This worker combines the browser prover with the GPU backend, which no library may do yet.
-        .filter(() => file.path !== 'bench/browser/page/gpu-worker.ts')
-        // The benchmarks measure prover internals, so they may import the index.ts of a prover subdirectory.
-        .filter((target) => !(file.path.startsWith('bench/') && /^src\/prover\/[a-z0-9/]+\/index\.ts$/.test(target)))
-        .map((target) => `${file.path} -> ${target}`),
+  // Other subsystems have subdirectories with these names, and Biome does not resolve a specifier.
+  it('other subsystems import src/tasks and src/worker only through index.ts', () => {
+    const offenders = files.flatMap(({ path, imports }) =>
+      imports
+        .filter(({ target = '' }) => /^src\/(tasks|worker)\/(?!index\.ts)/.test(target))
+        .filter(({ target = '' }) => subsystemOf(target) !== subsystemOf(path))
+        .map(({ target }) => `${path} -> ${target}`),
     );
     assert.deepEqual(offenders, []);
   });
@@ -280,23 +218,5 @@ describe('imports', () => {
         file.path,
       );
     }
-  });
-
-  it('shipped code outside src/cli, src/dev, src/kubernetes and src/prover/drop-in reads no environment variable except PATH and AWS_REGION', () => {
-    const readers = files
-      .filter((file) => /\bprocess\.env\b(?!\.(PATH|AWS_REGION)\b)/.test(file.text))
-      .map((file) => file.path);
-    assert.deepEqual(
-      readers.filter((path) => !/^src\/(cli|dev|kubernetes|prover\/drop-in)\//.test(path)),
-      // The first reads the proxy variables, and budget.ts Node's own flags. The others only pass variables to a program or a driver.
-      [
-        'src/common/proxy.ts',
-        'src/prover/backends/command/backend.ts',
-        'src/prover/backends/webgpu/device/adapter.ts',
-        'src/testing/index.ts',
-        'src/worker/budget.ts',
-        'bench/browser/launch.ts',
-      ],
-    );
   });
 });
