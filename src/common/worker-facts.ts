@@ -1,5 +1,5 @@
 /** The facts about a worker that its own host, the leader and the console all show, and their wording. */
-import { formatBytes } from './core/plural.ts';
+import { formatBytes } from './core/units.ts';
 
 /** Why a worker receives no tasks, and what to do about it. Each field is null if it does not apply. */
 export interface WorkerAdvice {

@@ -19,4 +19,5 @@ export * from './ppot-files.ts';
 export * from './setup-status.ts';
 export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';
+export * from './units.ts';
 export * from './witness-limit.ts';

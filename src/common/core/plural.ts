@@ -1,25 +1,3 @@
-/** Formats counts, sizes and durations in messages. */
-
 /** Formats a count with its noun, as in `1 leaf` and `1,024 leaves`. */
 export const plural = (count: number, one: string, many = `${one}s`): string =>
   `${count.toLocaleString('en')} ${count === 1 ? one : many}`;
-
-/** Formats a size with three significant digits, as in `512 B` and `1.25 MiB`. */
-export function formatBytes(bytes: number): string {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const value = (bytes / 1024 ** power).toLocaleString('en', { maximumSignificantDigits: 3 });
-  return `${value} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
-}
-
-/** Returns the unit in which a duration is displayed, and the length of that unit. */
-export function timeUnitOf(ms: number): readonly [name: string, ms: number] {
-  if (ms < 1_000) return ['ms', 1];
-  if (ms < 120_000) return ['s', 1_000];
-  return ms < 7_200_000 ? ['min', 60_000] : ['h', 3_600_000];
-}
-
-/** Formats a duration for a person, with three significant digits, as in `81 ms`, `15.9 s` and `3.47 min`. */
-export function formatMs(ms: number): string {
-  const [unit, unitMs] = timeUnitOf(ms);
-  return `${(ms / unitMs).toLocaleString('en', { maximumSignificantDigits: 3 })} ${unit}`;
-}
