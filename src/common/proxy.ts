@@ -6,9 +6,10 @@
  */
 import http, { type IncomingMessage } from 'node:http';
 import https from 'node:https';
-import { BlockList, connect, isIP, type Socket } from 'node:net';
+import { connect, isIP, type Socket } from 'node:net';
 import { unescape as percentDecode } from 'node:querystring';
 import { type Duplex, Readable } from 'node:stream';
+import { isInRange } from './address-ranges.ts';
 import { systemCodeOf, ZkraftError } from './core/errors.ts';
 import { isWildcard } from './network.ts';
 
@@ -90,13 +91,7 @@ function matches(entry: string, host: string, port: string | undefined): boolean
   if (onlyPort !== port) return false;
   if (pattern === '*') return true;
   if (isIP(host) === 0) return `.${host}`.endsWith(pattern.replace(/^(\*?\.)?/, '.'));
-  const family = isIP(host) === 4 ? 'ipv4' : 'ipv6';
-  const bitsMax = family === 'ipv4' ? 32 : 128;
-  const [, network = pattern, bits = bitsMax] = /^(.*)\/(\d+)$/.exec(pattern) ?? [];
-  if (isIP(network) !== isIP(host) || Number(bits) > bitsMax) return false;
-  const range = new BlockList();
-  range.addSubnet(network, Number(bits), family);
-  return range.check(host, family);
+  return isInRange(host, pattern);
 }
 
 /**

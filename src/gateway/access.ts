@@ -11,13 +11,13 @@ import { timingSafeEqual } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
-import { addressKey, invariant, sha256, withTimeout, ZkraftError } from '../common/index.ts';
+import { addressKey, addressMatcher, invariant, sha256, withTimeout, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { Scope } from '../store/index.ts';
 import { isDeletion } from './admission.ts';
 import type { Authenticator, Identity } from './authentication.ts';
 import type { GatewayMetrics } from './metrics.ts';
-import { addressMatcher, TokenBuckets } from './rate-limit.ts';
+import { TokenBuckets } from './rate-limit.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {

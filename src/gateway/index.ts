@@ -3,4 +3,3 @@ export type { KeyLookup } from './authentication.ts';
 export type { KeyProvider } from './circuits/key-provider.ts';
 export { type Gateway, gatewayName, startGateway } from './gateway.ts';
 export { CIRCUIT_LIMITS, checkBind, type GatewayOptions } from './options.ts';
-export { addressMatcher } from './rate-limit.ts';

@@ -1,9 +1,9 @@
 /** Starts a gateway from settings. */
 import { createHttpServer } from '../common/http/index.ts';
-import { availableMemoryBytes, type Logger, ZkraftError } from '../common/index.ts';
+import { addressMatcher, availableMemoryBytes, type Logger, ZkraftError } from '../common/index.ts';
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
-import { addressMatcher, CIRCUIT_LIMITS, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
+import { CIRCUIT_LIMITS, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
 import { allowedThreads, TreeHasher } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
 import { ANONYMOUS_OWNER } from '../store/index.ts';

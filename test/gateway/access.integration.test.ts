@@ -1,10 +1,10 @@
 /** Tests the gateway's access controls: bind addresses, API keys, rate limits, CORS and the pending task limit. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { addressKey, sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { addressKey, addressMatcher, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { createQuotas, type Quotas } from '../../src/gateway/quotas.ts';
-import { addressMatcher, TokenBuckets } from '../../src/gateway/rate-limit.ts';
+import { TokenBuckets } from '../../src/gateway/rate-limit.ts';
 import { freezeClock, get, parseRaw, raw, submit, testGateway, withGateway } from './support.ts';
 
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };

@@ -1,10 +1,9 @@
 /** Turns events into webhook deliveries, sends them and schedules their retries. Every gateway runs a dispatcher. */
 import { setMaxListeners } from 'node:events';
-import { backoffMs, type Logger, type SharedResource, ZkraftError } from '../../common/index.ts';
+import { addressMatcher, backoffMs, type Logger, type SharedResource, ZkraftError } from '../../common/index.ts';
 import type { DeliveryLease, NotificationStore } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { NotificationLimits } from '../options.ts';
-import { addressMatcher } from '../rate-limit.ts';
 import { Wakeup } from '../wakeup.ts';
 import type { WebhookOutcome } from './webhook-request.ts';
 

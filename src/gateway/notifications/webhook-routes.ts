@@ -11,7 +11,7 @@ import {
 } from '../../api/common.ts';
 import * as schemas from '../../api/webhooks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { ZkraftError } from '../../common/index.ts';
+import { addressMatcher, ZkraftError } from '../../common/index.ts';
 import {
   type DeliveryRow,
   EVENT_TYPES,
@@ -19,7 +19,6 @@ import {
   type WebhookSettings,
   type WebhookStore,
 } from '../../store/index.ts';
-import { addressMatcher } from '../rate-limit.ts';
 
 const DEFAULT_EVENT_TYPES = EVENT_TYPES.filter((type) => !type.startsWith('item.'));
 const SECRET_BYTES = { min: 24, generated: 32, max: 64 };
