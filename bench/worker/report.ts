@@ -1,5 +1,5 @@
 /** Turns the samples of `zkraft bench worker` into the cost of a million proofs, comparisons and a recommendation. */
-import { plural } from '../../src/common/index.ts';
+import { plural, shellWord } from '../../src/common/index.ts';
 import { CORE_HOURS_NOTE, costFigures, costText } from '../harness/cost.ts';
 import { disturbanceWarnings, peakOtherLoad } from '../harness/machine.ts';
 import {
@@ -91,8 +91,6 @@ function fastestSetup(circuits: readonly CircuitTurns[], { setups, isGpuEmulated
   const onGpu = others.find(({ backend, forceGpu }) => backend === 'webgpu' && !forceGpu && !isGpuEmulated);
   return onGpu && leastSpeedup(onGpu, best) >= GPU_SPEEDUP_MIN ? onGpu : best;
 }
-
-const shellWord = (text: string): string => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
 function commandOf({ backend, threads, kernel }: Setup, { setups: [standard], flags }: Conditions): string {
   const settings = {

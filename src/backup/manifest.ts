@@ -4,10 +4,9 @@
  * The manifest also contains its own digest, so that a corrupt manifest is not reported as a corrupt data file.
  */
 
-import { createHash } from 'node:crypto';
-import { open, readdir, readFile } from 'node:fs/promises';
+import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileChunks, sha256Hex, ZkraftError } from '../common/index.ts';
+import { digestChunks, fileChunks, sha256Hex, ZkraftError } from '../common/index.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';
@@ -124,7 +123,7 @@ export async function syncAndDigest(dir: string, path: string, options: DigestOp
   const file = await open(join(dir, path), 'r+');
   try {
     await file.sync();
-    return { path, ...(await digest(fileChunks(file), options)) };
+    return { path, ...(await digest(file, options)) };
   } finally {
     await file.close();
   }
@@ -179,7 +178,7 @@ export async function verifyFiles(
     try {
       const file = await open(join(dir, path), 'r');
       try {
-        found = await digest(fileChunks(file), options);
+        found = await digest(file, options);
       } finally {
         await file.close();
       }
@@ -192,17 +191,8 @@ export async function verifyFiles(
   }
 }
 
-async function digest(
-  chunks: AsyncIterable<Uint8Array>,
-  { signal, onBytes }: DigestOptions,
-): Promise<{ readonly bytes: number; readonly sha256: string }> {
-  const hash = createHash('sha256');
-  let bytes = 0;
-  for await (const chunk of chunks) {
+const digest = (file: FileHandle, { signal, onBytes }: DigestOptions) =>
+  digestChunks(fileChunks(file), (chunk) => {
     signal?.throwIfAborted();
-    hash.update(chunk);
-    bytes += chunk.length;
     onBytes?.(chunk.length);
-  }
-  return { bytes, sha256: hash.digest('hex') };
-}
+  });

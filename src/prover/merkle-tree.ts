@@ -8,7 +8,7 @@ import { fromBytesBE, packElements, requireObject, toBytesBE, ZkraftError } from
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './node/index.ts';
-import { hashBlocks, leavesToBoundary, unlessAborted } from './trees/block-hasher.ts';
+import { hashBlocks, leavesToBoundary, unlessCancelled } from './trees/block-hasher.ts';
 import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
 import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
 import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
@@ -263,7 +263,7 @@ export class MerkleTree {
   }
 
   async #finishAppend(hashed: Awaited<ReturnType<typeof hashLeaves>>, signal: AbortSignal | undefined): Promise<void> {
-    const change = await unlessAborted(() => finishAppend(this.#state, hashed, this.#pages, this.#hasher), signal);
+    const change = await unlessCancelled(() => finishAppend(this.#state, hashed, this.#pages, this.#hasher), signal);
     hashed.reportDone();
     if (this.#pages.size === 0) this.#pages = change.pages;
     else for (const [id, page] of change.pages) this.#pages.set(id, page);

@@ -3,9 +3,9 @@
  * clock, as does the real CPU time of the prover's main thread. Memory bandwidth and the start of threads are ignored.
  */
 import { setImmediate } from 'node:timers/promises';
+import { threadCpuMs } from '../../../src/common/node/index.ts';
 import type { ProvingThreads } from '../../../src/prover/backends/backend.ts';
 import type { ThreadCalls } from '../../../src/prover/backends/thread-calls.ts';
-import { threadCpuMs } from '../../../src/prover/backends/wasm/slice.ts';
 import type { Call } from '../../../src/prover/threads/index.ts';
 
 /** Time that the main thread takes to send a call and receive its result. */

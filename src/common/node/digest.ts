@@ -27,6 +27,21 @@ export function fromHex(hex: string): Uint8Array {
 export const formatHashRows = (hash: Uint8Array): string[] =>
   (toHex(hash).match(/.{1,32}/g) ?? []).map((row) => row.replace(/.{8}(?=.)/g, '$& '));
 
+/** Returns the size and the hexadecimal SHA-256 of a stream. Waits for `onChunk` before it reads the next chunk. */
+export async function digestChunks(
+  chunks: AsyncIterable<Uint8Array>,
+  onChunk?: (chunk: Uint8Array) => unknown,
+): Promise<{ readonly bytes: number; readonly sha256: string }> {
+  const hash = createHash('sha256');
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    hash.update(chunk);
+    bytes += chunk.length;
+    await onChunk?.(chunk);
+  }
+  return { bytes, sha256: hash.digest('hex') };
+}
+
 const SLICE_BYTES = 4 * 1024 * 1024;
 
 /** Computes the hexadecimal SHA-256 of a large buffer, yielding to the event loop after every `SLICE_BYTES`. */

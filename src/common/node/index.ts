@@ -1,6 +1,7 @@
 /** Files, locks, digests and resource limits on Node.js. */
 
 export * from './cgroup.ts';
+export * from './cpu-time.ts';
 export * from './digest.ts';
 export * from './dir-lock.ts';
 export * from './files.ts';

@@ -3,7 +3,7 @@
  * written, and `writeOutputs` writes it. zkraft has no record of what it wrote, so a file's contents show its kind.
  * Callers check before slow work and before they change anything. docs/reference/commands.md states the rule for users.
  */
-import { createHash } from 'node:crypto';
+
 import { constants, createReadStream, type Stats } from 'node:fs';
 import {
   access,
@@ -24,6 +24,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
+import { digestChunks, sha256Hex } from './digest.ts';
 import { lockDir } from './dir-lock.ts';
 import { diskFailure, type FileContent, syncDirectory, writeBeside } from './files.ts';
 
@@ -278,7 +279,7 @@ async function install({ isPrivate, isEarlier }: Output, destination: Destinatio
  * hard link would do that without a lock, but many file systems have none. Errors of the lock name `field`.
  */
 export async function exclusively<T>(path: string, field: string, action: () => Promise<T>): Promise<T> {
-  const file = `.zkraft-${createHash('sha256').update(basename(path)).digest('hex').slice(0, 8)}.lock`;
+  const file = `.zkraft-${sha256Hex(basename(path)).slice(0, 8)}.lock`;
   const deadlineMs = performance.now() + LOCK_WAIT_MS;
   for (;;) {
     const lock = await lockDir(dirname(path), { file, field, code: 'file_invalid' }).catch((error: ZkraftError) => {
@@ -308,12 +309,10 @@ export async function fileHead(path: string): Promise<string> {
 
 /** Computes the hexadecimal SHA-256 of a file of any size. */
 export async function fileDigest(path: string, signal?: AbortSignal): Promise<string> {
-  const hash = createHash('sha256');
-  for await (const chunk of createReadStream(path)) {
+  const { sha256 } = await digestChunks(createReadStream(path), () => {
     if (signal?.aborted) throw new ZkraftError('cancelled', `reading ${path} was cancelled`);
-    hash.update(chunk);
-  }
-  return hash.digest('hex');
+  });
+  return sha256;
 }
 
 /** Accepts a file that has one of these SHA-256 digests. */

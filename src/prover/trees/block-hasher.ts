@@ -76,10 +76,10 @@ export async function hashBlocks(
   const runs: NodeRun[] = [];
   try {
     for (let size = start; ; ) {
-      const piece = await unlessAborted(() => pieces.next(), signal);
-      if (piece.done) return { size, runs, blocks: await unlessAborted(() => hasher.finish(), signal) };
+      const piece = await unlessCancelled(() => pieces.next(), signal);
+      if (piece.done) return { size, runs, blocks: await unlessCancelled(() => hasher.finish(), signal) };
       const count = piece.value.length / ELEMENT_BYTES;
-      if (count === BLOCK_LEAVES) await unlessAborted(() => hasher.add(piece.value), signal);
+      if (count === BLOCK_LEAVES) await unlessCancelled(() => hasher.add(piece.value), signal);
       else runs.push({ height: 0, start: size, nodes: piece.value });
       size += count;
     }
@@ -93,6 +93,6 @@ export async function hashBlocks(
 export const cancelled = (): ZkraftError => new ZkraftError('cancelled', 'building the tree was cancelled');
 
 /** Returns the result of `step`. If `signal` is aborted, rejects with `cancelled` without waiting for `step`. */
-export function unlessAborted<T>(step: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+export function unlessCancelled<T>(step: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return signal?.aborted ? Promise.reject(cancelled()) : untilAborted(step(), signal, cancelled);
 }

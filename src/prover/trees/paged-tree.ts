@@ -7,7 +7,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, fromBytesBE, invariant, pathOf, R, toBytesBE, ZkraftError } from '../../common/core/index.ts';
-import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessAborted } from './block-hasher.ts';
+import { CpuBlockHasher, type HashedLeaves, hashBlocks, leavesToBoundary, unlessCancelled } from './block-hasher.ts';
 import type { NodeRun } from './hash-calls.ts';
 import {
   BLOCK_HEIGHT,
@@ -85,7 +85,7 @@ export async function appendLeaves(
   const hashed = await hashBlocks(state.size, pieces(), new CpuBlockHasher(hasher), signal);
   // Await the reader even after an abort, because the reader may be using the caller's database transaction.
   const pages = await load(state, pagesOnPaths(state.shape, state.size, [state.size]), read);
-  return await unlessAborted(() => finishAppend(state, hashed, pages, hasher), signal);
+  return await unlessCancelled(() => finishAppend(state, hashed, pages, hasher), signal);
 }
 
 /** Completes an append by hashing the nodes outside the complete blocks, which are already hashed. */

@@ -9,7 +9,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ELEMENT_BYTES, invariant, readInteger, viewOf, writeInteger, ZkraftError } from '../../common/core/index.ts';
 import { checkEntryCount } from '../../common/inputs/core.ts';
-import { unlessAborted } from './block-hasher.ts';
+import { unlessCancelled } from './block-hasher.ts';
 import type { PageReader, TreeChange } from './paged-tree.ts';
 import type { SparsePath } from './path.ts';
 import { depthOf, ELEMENT_RANGE, isElement, type TreeState } from './shape.ts';
@@ -136,7 +136,7 @@ export async function changeEntries(
   const size = top?.count ?? 0;
   checkEntryCount(size, 'set');
   if (top) hashes.place(top, 0);
-  await unlessAborted(() => hashes.compute(hasher), signal);
+  await unlessCancelled(() => hashes.compute(hasher), signal);
   return { state: { shape, size, root: top ? toBigInt(top.topHash()) : 0n }, pages: await pages.write(top) };
 }
 

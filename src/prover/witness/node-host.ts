@@ -2,16 +2,13 @@
 import { setFlagsFromString } from 'node:v8';
 import { type Context, createContext, runInNewContext, Script } from 'node:vm';
 import { formatMs, systemCodeOf, timerMs, ZkraftError } from '../../common/core/index.ts';
-import { tryReadFile } from '../../common/node/index.ts';
+import { threadCpuMs } from '../../common/node/index.ts';
 
 /**
  * A calculator is not blamed for a timeout if its CPU time, plus a margin for the scheduler, is below this share. The
  * default time limit is at least 50 times the calculator's cost, so this share is enough for a normal run.
  */
 const STARVED = { share: 0.05, marginMs: 50 };
-
-/** Returns this thread's CPU time, or 0 if the system does not report it. */
-const threadCpuMs = (): number => Number.parseInt(tryReadFile('/proc/thread-self/schedstat') ?? '0', 10) / 1e6;
 
 /** Throws `backend_unavailable` if this runtime cannot run or interrupt WebAssembly. */
 export function requireDeadlines(): void {

@@ -5,11 +5,10 @@
  * known to be committed. No Raft data is modified except the clean-shutdown marker.
  */
 
-import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { fileChunks, ZkraftError } from '../../common/index.ts';
+import { digestChunks, fileChunks, ZkraftError } from '../../common/index.ts';
 import { RawNode } from '../core/index.ts';
 import { idsOf, type Member, type MemberRole, placeholderMember, roleOf } from '../membership/members.ts';
 import { DirectoryStorage, type OpenStorage } from '../node/node-storage.ts';
@@ -210,19 +209,14 @@ async function copyFile(
   try {
     const target = await open(to, 'wx+', 0o600);
     try {
-      const sourceHash = createHash('sha256');
-      for await (const chunk of fileChunks(source)) {
+      const original = await digestChunks(fileChunks(source), async (chunk) => {
         signal?.throwIfAborted();
-        sourceHash.update(chunk);
         await target.writeFile(chunk);
         onBytes(chunk.length);
-      }
+      });
       await target.sync();
-      const targetHash = createHash('sha256');
-      for await (const chunk of fileChunks(target)) {
-        targetHash.update(chunk);
-      }
-      if (!sourceHash.digest().equals(targetHash.digest())) {
+      const copy = await digestChunks(fileChunks(target));
+      if (copy.sha256 !== original.sha256) {
         throw new ZkraftError('artifact_corrupt', `the copy ${to} differs from its source`, {
           remedy: 'check the destination disk',
         });

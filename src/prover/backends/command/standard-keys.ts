@@ -6,13 +6,14 @@
  * evicts keys first takes `EVICTION_LOCK` and then reads those locks, and a user first takes its own lock and then waits
  * for `EVICTION_LOCK`, so at least one of them sees the other.
  */
-import { createHash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { constants, existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
 import { access, lstat, lutimes, rename, stat, symlink, unlink } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { messageOf, ZkraftError } from '../../../common/core/index.ts';
 import {
+  digestChunks,
   diskFailure,
   fileDigest,
   lockDir,
@@ -175,13 +176,8 @@ async function isIntact(path: string, bytes: number, checksDigest: boolean, { si
 }
 
 async function describeStandard(key: ZkeyFile, options: WarmOptions): Promise<StandardFile> {
-  const hash = createHash('sha256');
-  let bytes = 0;
-  for await (const chunk of standardChunks(key, options, 0)) {
-    hash.update(chunk);
-    bytes += chunk.length;
-  }
-  return { name: `${hash.digest('hex')}.zkey`, bytes };
+  const { bytes, sha256 } = await digestChunks(standardChunks(key, options, 0));
+  return { name: `${sha256}.zkey`, bytes };
 }
 
 /** Removes all but the `idleMax` most recently used idle keys, and the files that killed processes have left. */

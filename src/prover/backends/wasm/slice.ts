@@ -6,8 +6,8 @@
  * would affect all later proofs. The state is therefore reset, and the proofs that failed verification are retried once.
  */
 
-import { readFileSync } from 'node:fs';
 import { ZkraftError } from '../../../common/core/index.ts';
+import { threadCpuMs } from '../../../common/node/index.ts';
 import type { Witness } from '../../formats/index.ts';
 import { type PackedError, packError } from '../../threads/stacks.ts';
 import type { Sharing } from '../../types.ts';
@@ -112,27 +112,4 @@ export async function proveSlice(
     const result = results.get(i) as ProvedItem | ZkraftError;
     return result instanceof ZkraftError ? { position, error: packError(result) } : { position, ...result };
   });
-}
-
-type ThreadUsage = () => { readonly user: number; readonly system: number };
-
-const SCHEDULER_FILE = '/proc/thread-self/schedstat';
-
-function fromScheduler(): number | undefined {
-  try {
-    const ns = Number(readFileSync(SCHEDULER_FILE, 'latin1').split(' ')[0]);
-    return Number.isFinite(ns) ? ns / 1e6 : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Returns this thread's CPU time in milliseconds, from Node or from Linux's /proc. Falls back to wall-clock time. */
-export function threadCpuMs(): number {
-  const { threadCpuUsage } = process as { threadCpuUsage?: ThreadUsage };
-  if (threadCpuUsage !== undefined) {
-    const { user, system } = threadCpuUsage.call(process);
-    return (user + system) / 1_000;
-  }
-  return fromScheduler() ?? performance.now();
 }

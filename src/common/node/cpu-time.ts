@@ -1,0 +1,12 @@
+/** The CPU time of the current thread. */
+import { tryReadFile } from './files.ts';
+
+type ThreadUsage = () => { readonly user: number; readonly system: number };
+
+/** Returns this thread's CPU time in milliseconds, from Node or from Linux's /proc. Falls back to wall-clock time. */
+export function threadCpuMs(): number {
+  const usage = (process as { threadCpuUsage?: ThreadUsage }).threadCpuUsage?.();
+  if (usage !== undefined) return (usage.user + usage.system) / 1_000;
+  const ns = Number.parseInt(tryReadFile('/proc/thread-self/schedstat') ?? '', 10);
+  return Number.isFinite(ns) ? ns / 1e6 : performance.now();
+}
