@@ -6,6 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import swagger from '@fastify/swagger';
+import type { FastifyContextConfig, FastifySchema } from 'fastify';
 import { errorFields, serviceErrorResponses, text } from '../api/common.ts';
 import { taskEvent } from '../api/events.ts';
 import { expandVariants, type Schema } from '../api/json-schema.ts';
@@ -50,7 +51,10 @@ const ERROR_RESPONSE = Type.Object(
 /** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
 export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promise<void> {
   await app.register(swagger, {
-    transform: ({ schema, url }) => ({ schema: documentMetadataFilter(schema), url }),
+    transform: ({ schema, url, route }) => ({
+      schema: documentScope(documentMetadataFilter(schema), route.config),
+      url,
+    }),
     transformObject: (generated) => withComponents(Reflect.get(generated, 'openapiObject')),
     openapi: {
       openapi: '3.1.0',
@@ -102,6 +106,13 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
       .header('cache-control', 'public, max-age=300')
       .send(body as never);
   });
+}
+
+/** Ends the description of an operation with the scope that its route requires. */
+function documentScope(schema: FastifySchema, { scope }: FastifyContextConfig = {}): FastifySchema {
+  if (scope === undefined || scope === 'any') return schema;
+  const sentence = `Requires the ${[scope].flat().join(' or ')} scope.`;
+  return { ...schema, description: schema.description ? `${schema.description} ${sentence}` : sentence };
 }
 
 /** Returns the document with its named schemas, parameters and error responses in `components`. */

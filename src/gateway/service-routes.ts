@@ -39,8 +39,7 @@ export const liveSchema = {
 export const metricsSchema = {
   operationId: 'metrics',
   summary: 'Get Prometheus metrics',
-  description:
-    'If authentication is enabled, send metrics.token or an API key with the admin scope as the bearer token.',
+  description: 'If authentication is enabled, the bearer token can be metrics.token instead of an API key.',
   tags: ['service'],
   response: {
     200: { description: 'Metrics in Prometheus text format.', content: { 'text/plain': { schema: Type.String() } } },

@@ -16,8 +16,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       schema: {
         operationId: 'createKey',
         summary: 'Create an API key for any owner',
-        description:
-          'Each request creates another key. Requires the access scope, and also the admin scope if the new key has that scope.',
+        description: 'Each request creates another key. Only a key with the admin scope can grant that scope.',
         tags,
         querystring: noQuery,
         body: schemas.createBody,
@@ -47,8 +46,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       schema: {
         operationId: 'listKeys',
         summary: 'List the API keys of all owners',
-        description:
-          'Includes expired and revoked keys, but not the static keys of auth.keys. Requires the admin scope.',
+        description: 'Includes expired and revoked keys, but not the static keys of auth.keys.',
         tags,
         querystring: schemas.listQuery,
         response: { 200: schemas.listResponse, ...apiErrorResponses() },
@@ -70,8 +68,7 @@ export function addKeyRoutes(api: HttpServer, keys: ApiKeyStore): void {
       schema: {
         operationId: 'revokeKey',
         summary: 'Revoke an API key',
-        description:
-          'Gateways reject the key within seconds. A key that is already revoked is returned unchanged. Requires the admin scope.',
+        description: 'Gateways reject the key within seconds. A key that is already revoked is returned unchanged.',
         tags,
         params: schemas.params,
         querystring: noQuery,

@@ -63,7 +63,7 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
   const schema = {
     operationId: isNetwork ? 'getNetworkStatistics' : 'getStatistics',
     summary: `Get the throughput, latency and queue length of ${isNetwork ? 'all owners' : 'your tasks'} over time`,
-    description: `Deleting a task does not change the statistics. Requires the ${scope} scope.`,
+    description: 'Deleting a task does not change the statistics.',
     tags: ['monitoring'],
     querystring: schemas.statisticsQuery,
     response: { 200: schemas.statisticsResponse, ...apiErrorResponses() },
@@ -87,7 +87,7 @@ function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringD
     summary: 'List your single tasks and batches, newest first',
     description:
       'A batch is one entry with its progress; GET /api/v1/tasks?batch_id=ID lists its items. If next_cursor is present, ' +
-      'pass it as cursor with the same filters to get the next page. Requires the read scope.',
+      'pass it as cursor with the same filters to get the next page.',
     tags: ['tasks'],
     querystring: schemas.submissionsQuery,
     response: { 200: schemas.submissionsResponse, ...apiErrorResponses() },
@@ -112,7 +112,7 @@ function addCountsRoute(api: HttpServer, { monitoring }: MonitoringDependencies)
   const schema = {
     operationId: 'countSubmissions',
     summary: 'Count your single tasks and batches by status',
-    description: `A batch counts once, as in the list of submissions. Each count stops at ${COUNT_MAX}. Requires the read scope.`,
+    description: `A batch counts once, as in the list of submissions. Each count stops at ${COUNT_MAX}.`,
     tags: ['tasks'],
     querystring: schemas.countsQuery,
     response: { 200: schemas.countsResponse, ...apiErrorResponses() },
@@ -127,8 +127,7 @@ function addTaskIdRoute(api: HttpServer, { monitoring }: MonitoringDependencies)
   const schema = {
     operationId: 'resolveTaskId',
     summary: 'Find the ID of one of your tasks or batches by its first characters',
-    description:
-      'The ID of an item starts like that of its batch, so a prefix of both means the batch. Requires the read scope.',
+    description: 'The ID of an item starts like that of its batch, so a prefix of both means the batch.',
     tags: ['tasks'],
     params: schemas.idPrefixParams,
     querystring: noQuery,
@@ -150,7 +149,7 @@ function addHistoryRoute(api: HttpServer, { tasks }: MonitoringDependencies): vo
   const schema = {
     operationId: 'getTaskHistory',
     summary: 'Get the event history of a task, with the worker and the error of each attempt',
-    description: 'Applies to a single task or an item of a batch. Requires the read scope.',
+    description: 'Applies to a single task or an item of a batch.',
     tags: ['tasks'],
     params: taskParams,
     querystring: noQuery,
@@ -181,7 +180,7 @@ function addClusterRoute(api: HttpServer, { monitoring }: MonitoringDependencies
   const schema = {
     operationId: 'getClusterStatus',
     summary: 'Get the Raft members, the leader and the workers',
-    description: 'The leader publishes the status in the database about once a second. Requires the admin scope.',
+    description: 'The leader publishes the status in the database about once a second.',
     tags: ['monitoring'],
     querystring: noQuery,
     response: { 200: schemas.clusterResponse, ...apiErrorResponses() },

@@ -23,7 +23,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         summary: 'Get your proofs, proving time, storage, weight and quotas',
         description:
           'A task counts on the UTC day on which its outcome was stored, and still counts after it is deleted. The quotas are ' +
-          'those in effect, including the defaults; a null daily_proofs_max means no limit. Requires the read scope.',
+          'those in effect, including the defaults; a null daily_proofs_max means no limit.',
         tags: ['owners'],
         querystring: schemas.usageQuery,
         response: {
@@ -55,7 +55,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         operationId: 'listOwners',
         summary: 'List the usage, weight and quotas of all owners',
         description:
-          'Lists, by name, the owners that have a stored API key, settings, tasks, trees, files or usage in the period. Requires the admin scope.',
+          'Lists, by name, the owners that have a stored API key, settings, tasks, trees, files or usage in the period.',
         tags: ['owners'],
         querystring: schemas.listQuery,
         response: {
@@ -83,7 +83,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
         description:
           'Omitted fields keep their values. The owner need not have an API key yet. The leader and the gateways apply the change ' +
           'within seconds. Once dedicated_workers is set, no further input is read for another worker; tasks that a worker already has ' +
-          'run to their end. Changing dedicated_workers requires the access scope. Requires the admin scope for the other fields.',
+          'run to their end. Changing dedicated_workers needs the access scope, and the other fields need the admin scope.',
         tags: ['owners'],
         params: schemas.params,
         querystring: noQuery,

@@ -45,7 +45,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         summary: 'List the workers',
         description:
           'Includes the last 1,000 workers that ended, and unregistered ones that are drained, are quarantined, have sent invalid proofs or joined with a token. ' +
-          'Unlike GET /api/v1/cluster, this route needs a leader. Requires the admin scope.',
+          'Unlike GET /api/v1/cluster, this route needs a leader.',
         tags,
         querystring: schemas.listQuery,
         response: { 200: schemas.listResponse, ...errors() },
@@ -67,7 +67,6 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       schema: {
         operationId: 'getWorker',
         summary: 'Get a worker and the tasks that are assigned to it',
-        description: 'Requires the admin scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -88,7 +87,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
         schema: {
           operationId: `${action}Worker`,
           summary: CHANGES[action],
-          description: `${COMMITTED} Requires the admin scope.`,
+          description: COMMITTED,
           tags,
           params: schemas.params,
           querystring: noQuery,
@@ -110,7 +109,7 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
       schema: {
         operationId: 'revokeWorker',
         summary: 'Permanently remove a worker that joined with a token, and cancel that token',
-        description: `If the invitation is ephemeral, this revokes all its workers. ${COMMITTED} Requires the admin scope.`,
+        description: `If the invitation is ephemeral, this revokes all its workers. ${COMMITTED}`,
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -139,7 +138,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       schema: {
         operationId: 'createInvitation',
         summary: 'Create a join token for new workers',
-        description: `Workers see the private inputs of their tasks. ${COMMITTED} Requires the access scope.`,
+        description: `Workers see the private inputs of their tasks. ${COMMITTED}`,
         tags,
         querystring: noQuery,
         body: schemas.inviteBody,
@@ -173,7 +172,6 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       schema: {
         operationId: 'listInvitations',
         summary: 'List the invitations that have not expired or still have ephemeral workers',
-        description: 'Requires the admin scope.',
         tags,
         querystring: noQuery,
         response: { 200: schemas.invitationsResponse, ...errors() },
@@ -189,7 +187,7 @@ function addInvitationRoutes(api: HttpServer, leader: WorkerRequestStore): void 
       schema: {
         operationId: 'cancelInvitation',
         summary: 'Cancel an invitation',
-        description: `Revokes the workers of an ephemeral invitation. Those of another invitation are not affected. ${COMMITTED} Requires the admin scope.`,
+        description: `Revokes the workers of an ephemeral invitation. Those of another invitation are not affected. ${COMMITTED}`,
         tags,
         params: schemas.invitationParams,
         querystring: noQuery,

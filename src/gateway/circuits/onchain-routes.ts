@@ -37,7 +37,7 @@ export function addOnChainRoutes(
         summary: 'Download the Solidity verifier of a circuit',
         description:
           "The contract is generated from snarkjs's template and is licensed under GPL-3.0. Its header names the circuit, the version and the setup status. With version, it remains " +
-          'available after the version is retired or the circuit is removed. The circuit must have 1 to 243 public signals. Requires the read scope.',
+          'available after the version is retired or the circuit is removed. The circuit must have 1 to 243 public signals.',
         tags: ['circuits'],
         params: circuitParams,
         querystring: versionQuery,
@@ -63,7 +63,7 @@ export function addOnChainRoutes(
       schema: {
         operationId: 'getTaskCalldata',
         summary: 'Get the proof of a completed task as the arguments of a Solidity verifier',
-        description: 'For a batch, use the task_id of one of its results. Requires the read scope.',
+        description: 'For a batch, use the task_id of one of its results.',
         tags: ['tasks'],
         params: taskParams,
         querystring: noQuery,

@@ -20,7 +20,7 @@ import { liveOf } from '../diagnosis.ts';
 import type { CircuitLimits } from '../options.ts';
 import { type LongPollDependencies, longPoll } from '../tasks/long-polls.ts';
 import { INPUT_JSON_LIMITS, inputValuesMax, readWitness } from '../tasks/prove-request.ts';
-import { actorOf, type CircuitRouteDependencies, checkMayChange, REQUIRED_SCOPE } from './routes.ts';
+import { actorOf, BUILT_IN_NOTE, type CircuitRouteDependencies, checkMayChange } from './routes.ts';
 import { type Validators, validationDiskBytes, validationDiskFull } from './validators.ts';
 
 export interface RegistrationRouteDependencies
@@ -184,7 +184,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       schema: {
         operationId: 'addCircuit',
         summary: 'Register a circom circuit, or a new version of one',
-        description: `${REGISTER_STEPS} Requires the circuits scope.`,
+        description: REGISTER_STEPS,
         tags,
         querystring: noQuery,
         body: schemas.addBody,
@@ -205,7 +205,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         summary: 'Add a version of a circuit with another proving key',
         description:
           "The key is verified against the default version's r1cs file and the powers-of-tau file. Earlier versions accept " +
-          `tasks until they are retired. ${REGISTER_STEPS} ${REQUIRED_SCOPE}`,
+          `tasks until they are retired. ${REGISTER_STEPS} ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.circuitParams,
         querystring: noQuery,
@@ -229,7 +229,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
         description:
           'Fails as the uploads, the registration or its validation would fail, as far as the request and the sizes of the files ' +
           'can tell. A file without a digest needs no storage if you have a file of the same size. Changes and reserves ' +
-          `nothing. ${REQUIRED_SCOPE}`,
+          `nothing. ${BUILT_IN_NOTE}`,
         tags,
         querystring: noQuery,
         body: schemas.checkBody,
@@ -289,7 +289,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       schema: {
         operationId: 'getRegistration',
         summary: 'Get the progress or result of a circuit registration',
-        description: 'A finished registration is kept for one day. Requires the circuits scope.',
+        description: 'A finished registration is kept for one day.',
         tags,
         params: schemas.registrationParams,
         querystring: schemas.registrationQuery,
@@ -321,7 +321,7 @@ export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDe
       schema: {
         operationId: 'cancelRegistration',
         summary: 'Cancel a circuit registration',
-        description: 'A registration that has already finished is returned unchanged. Requires the circuits scope.',
+        description: 'A registration that has already finished is returned unchanged.',
         tags,
         params: schemas.registrationParams,
         querystring: noQuery,

@@ -20,7 +20,7 @@ export interface CircuitRouteDependencies {
 
 const tags = ['circuits'];
 const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', 'circuit_preparing', ...codes);
-export const REQUIRED_SCOPE = 'Requires the circuits scope, or the admin scope for a built-in circuit.';
+export const BUILT_IN_NOTE = 'A built-in circuit needs the admin scope.';
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
   addReadRoutes(api, deps);
@@ -188,7 +188,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'suspendCircuit',
         summary: 'Suspend all existing versions of a circuit',
-        description: `New tasks are rejected, and pending tasks wait until the circuit is resumed. The body is optional. ${REQUIRED_SCOPE}`,
+        description: `New tasks are rejected, and pending tasks wait until the circuit is resumed. The body is optional. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.circuitParams,
         querystring: noQuery,
@@ -210,7 +210,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'resumeCircuit',
         summary: 'Resume all suspended versions of a circuit',
-        description: `To let the pending tasks of a removed circuit finish, pass any of its versions. ${REQUIRED_SCOPE}`,
+        description: `To let the pending tasks of a removed circuit finish, pass any of its versions. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.circuitParams,
         querystring: schemas.versionQuery,
@@ -227,7 +227,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'activateCircuitVersion',
         summary: 'Make a version the default for new tasks',
-        description: `Every gateway applies the change within about a second. Existing tasks keep their version. ${REQUIRED_SCOPE}`,
+        description: `Every gateway applies the change within about a second. Existing tasks keep their version. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
@@ -247,7 +247,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'retireCircuitVersion',
         summary: 'Stop accepting tasks for a version that is not the default',
-        description: `Accepted tasks still finish. The files are then removed, except for the verification key. ${REQUIRED_SCOPE}`,
+        description: `Accepted tasks still finish. The files are then removed, except for the verification key. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
@@ -265,7 +265,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
         operationId: 'removeCircuit',
         summary: 'Remove a registered circuit',
         description:
-          'Retires all versions and cancels unfinished registrations. Accepted tasks still finish, unless the circuit is suspended. Verification keys remain available by version. Requires the circuits scope.',
+          'Retires all versions and cancels unfinished registrations. Accepted tasks still finish, unless the circuit is suspended. Verification keys remain available by version.',
         tags,
         params: schemas.circuitParams,
         querystring: noQuery,

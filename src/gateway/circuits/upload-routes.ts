@@ -29,7 +29,7 @@ export function addUploadRoutes(
         description:
           'Repeating the request returns the same upload and the parts that are still missing. If part_bytes leads to smaller parts ' +
           'than an unfinished upload has, a new upload replaces it. The digest is verified when a circuit ' +
-          'is registered with the file. An upload expires 24 hours after its last use. Requires the circuits scope.',
+          'is registered with the file. An upload expires 24 hours after its last use.',
         body: schemas.startBody,
         response: {
           200: schemas.startResponse,
@@ -62,7 +62,7 @@ export function addUploadRoutes(
           summary: 'Send one part of an upload',
           description:
             'Parts can be sent in any order and to any gateway, up to 4 at a time. Content-Length is required. ' +
-            'Sending a stored part again has no effect. Requires the circuits scope.',
+            'Sending a stored part again has no effect.',
           params: schemas.partParams,
           body: schemas.partBody,
           response: {
@@ -100,7 +100,7 @@ export function addUploadRoutes(
         ...common,
         operationId: 'deleteUpload',
         summary: 'Delete an upload',
-        description: 'A circuit that is already registered keeps its files. Requires the circuits scope.',
+        description: 'A circuit that is already registered keeps its files.',
         params: schemas.params,
         response: { 200: successResponse('The upload is deleted.', {}), ...apiErrorResponses('upload_not_found') },
       },

@@ -30,7 +30,7 @@ const schema = {
     'Sends Server-Sent Events. The name of each event is its type, and its data is JSON: {id, type, timestamp, data: {task_id, status, ' +
     'circuit_id, batch_id?, position?, code?, metadata?}}. An event named heartbeat opens the stream and follows at least every 10 seconds; its ID is ' +
     'the current position. To resume on any gateway without a gap, send the last ID that you received. Without an ID, the stream starts ' +
-    'with the next event. Requires the read scope.',
+    'with the next event.',
   headers: schemas.streamHeaders,
   querystring: schemas.streamQuery,
   response: {

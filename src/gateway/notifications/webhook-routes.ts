@@ -30,7 +30,7 @@ const config = { scope: 'webhooks' } as const;
 const operation = (operationId: string, summary: string, description = '') => ({
   operationId,
   summary,
-  description: `${description} Requires the webhooks scope.`.trim(),
+  description,
   tags: ['notifications'],
   querystring: noQuery,
 });

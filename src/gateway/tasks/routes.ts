@@ -113,7 +113,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'Returns 202 once the task is stored. An identical request (same owner, circuit, Merkle paths, external hashes, metadata and stored ' +
           'tree version) returns the existing task with 200, unless fresh is true or that task failed or was cancelled. With ' +
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. If items are invalid, no task is created, ' +
-          'and details.rejected_items lists them all. Requires the submit scope, and with a leaf, row or key in a stored tree also the leaves scope.',
+          'and details.rejected_items lists them all. A leaf, row or key in a stored tree also needs the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -151,7 +151,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'If inputs are invalid, no task is created, and details.rejected_items lists them all. With paths, the gateway ' +
           'replaces each reference $NAME.FIELD at submission, and the response lists the version and root of each tree. Never copy ' +
           'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
-          'wtns_invalid or witness_or_prover_failed if the witness does not satisfy the constraints. Requires the submit scope, and with paths also the leaves scope.',
+          'wtns_invalid or witness_or_prover_failed if the witness does not satisfy the constraints. A request with paths also needs the leaves scope.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -179,7 +179,7 @@ function addTransitionRoute(api: HttpServer, deps: TaskRouteDependencies): void 
           'The tree must be a fixed tree with the zero value 0 and public_leaves. The task is a batch whose items, the links, are proved in ' +
           'parallel. /api/v1/tasks/{id}/results returns the links in order, each with its circuit, its leaves and its calldata. An identical ' +
           'request returns the existing chain with 200, unless fresh is true or that chain failed or was cancelled. To retry one link, ' +
-          'resubmit its task_id. Requires the submit scope.',
+          'resubmit its task_id.',
         tags: ['tasks'],
         querystring: noQuery,
         headers: schemas.submitHeaders,
@@ -262,7 +262,7 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         operationId: 'getTask',
         summary: 'Get the status of a task, and its proof if the task has completed',
         description:
-          'For a batch, returns the number of items in each status instead of a proof. A batch finishes when all its items have finished. Requires the read scope.',
+          'For a batch, returns the number of items in each status instead of a proof. A batch finishes when all its items have finished.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: schemas.waitQuery,
@@ -356,7 +356,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
         summary: 'Get the results of a batch in request order',
         description:
           'Applies to tasks submitted with leaf_indices, items or inputs, and to transition chains. A page stops before the first unfinished item. ' +
-          'To get the next page, pass next_after in the "after" query parameter. The last page has no next_after. Requires the read scope.',
+          'To get the next page, pass next_after in the "after" query parameter. The last page has no next_after.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: schemas.resultsQuery,
@@ -445,7 +445,7 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         summary: 'List your tasks, newest first',
         description:
           'Returns one page of tasks, without their proofs. Batch items are listed individually. If next_cursor is present, pass it ' +
-          'as cursor with the same filters to get the next page. Requires the read scope.',
+          'as cursor with the same filters to get the next page.',
         tags: ['tasks'],
         querystring: schemas.listQuery,
         response: {
@@ -523,7 +523,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         description:
           'Responds once the cancellation is recorded. The task soon becomes cancelled, unless its proof is accepted ' +
           'first; use GET /api/v1/tasks/{id}?wait=20s to get the outcome. Cancelling a batch cancels all its unfinished ' +
-          'items. To cancel one item, use the task_id of that item. Requires the cancel scope.',
+          'items. To cancel one item, use the task_id of that item.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,
@@ -571,8 +571,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
           'The new task has the same statement, circuit version, priority and metadata, even if its stored tree has changed, and gives the ID of the original task in ' +
           'resubmitted_from. Repeating the request returns the same new task with status 200, or resubmits that task if it has also failed or been cancelled. A task can be resubmitted only until ' +
           'its private input is erased (server.task_input_retention). A resubmitted item of a batch or chain replaces the original in the ' +
-          'results of the batch, and the batch is unfinished until the new task finishes. Requires the submit scope, ' +
-          'and the leaves scope for a task that was submitted with paths.',
+          'results of the batch, and the batch is unfinished until the new task finishes. ' +
+          'A task that was submitted with paths also needs the leaves scope.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,
@@ -649,7 +649,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
         summary: 'Delete a finished task or batch',
         description:
           'Deletes the private inputs, proofs, event history and idempotency keys. Audit rows, resubmitted copies of the task and ' +
-          'earlier backups are not affected. A batch can be deleted only as a whole. Requires the cancel scope.',
+          'earlier backups are not affected. A batch can be deleted only as a whole.',
         tags: ['tasks'],
         params: schemas.taskParams,
         querystring: noQuery,

@@ -212,7 +212,7 @@ function addWriteRoutes(
         summary: 'Create an empty Merkle tree',
         description:
           'A tree holds up to 2^24 leaves, or 2^22 entries if it is sparse, and is hashed with Poseidon. With prove_transitions, each change submits its transition chain in the ' +
-          'same transaction, and a change whose chain cannot be submitted is rejected. Requires the trees scope.',
+          'same transaction, and a change whose chain cannot be submitted is rejected.',
         tags,
         querystring: noQuery,
         headers: schemas.writeHeaders,
@@ -262,7 +262,7 @@ function addWriteRoutes(
         operationId: 'setTreeCircuits',
         summary: 'Set the circuit versions that the transition proofs of a tree may use',
         description:
-          'Use this route after a key rotation. It creates no version and does not affect chains that were already submitted. Requires the trees scope.',
+          'Use this route after a key rotation. It creates no version and does not affect chains that were already submitted.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -305,7 +305,7 @@ function addWriteRoutes(
           summary: 'Append leaves to a tree',
           description:
             `Accepts JSON with leaves or with rows to hash, or a text/plain body with one leaf on each of up to ${APPEND_LEAVES_MAX} lines. ` +
-            'A request creates one version. An invalid or incomplete request changes nothing. Requires the trees scope.',
+            'A request creates one version. An invalid or incomplete request changes nothing.',
           tags,
           params: schemas.params,
           querystring: schemas.appendQuery,
@@ -357,7 +357,7 @@ function addWriteRoutes(
         description:
           'A request creates one version. With remove, it sets every position of each member to the zero value of the tree, and changes nothing unless all of them are members. ' +
           'With updates, it sets only the given positions. The other leaves keep their indices. A request that only removes leaves may exceed your quotas, within a reserve. ' +
-          'Requires the trees scope, and with remove also the leaves scope.',
+          'A request with remove also needs the leaves scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -396,7 +396,7 @@ function addWriteRoutes(
         operationId: 'changeEntries',
         summary: 'Insert, replace or delete entries of a sparse tree',
         description:
-          'A request creates one version, and may name each key once. A request that only deletes entries may exceed your storage quota, within a reserve. Requires the trees scope.',
+          'A request creates one version, and may name each key once. A request that only deletes entries may exceed your storage quota, within a reserve.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -434,7 +434,7 @@ function addWriteRoutes(
         summary: 'Drop the last leaves of a tree',
         description:
           'Creates a version with the size and root that the tree would have without those leaves. ' +
-          'A truncation may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions. Requires the trees scope.',
+          'A truncation may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -460,7 +460,7 @@ function addWriteRoutes(
         summary: 'Return a tree to a retained version',
         description:
           'Creates a new version with the leaves or entries, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable. ' +
-          'A rollback may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions. Requires the trees scope.',
+          'A rollback may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -485,7 +485,7 @@ function addWriteRoutes(
         operationId: 'deleteTree',
         summary: 'Delete a tree and all its versions',
         description:
-          'Deletes the encryption key of the tree and erases the private inputs of its tasks. Proofs remain available, and earlier backups still contain the tree. Requires the trees scope.',
+          'Deletes the encryption key of the tree and erases the private inputs of its tasks. Proofs remain available, and earlier backups still contain the tree.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -509,7 +509,7 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       schema: {
         operationId: 'listTrees',
         summary: 'List your trees, newest first',
-        description: 'A tree whose stored root is damaged is listed with a null root. Requires the read scope.',
+        description: 'A tree whose stored root is damaged is listed with a null root.',
         tags,
         querystring: schemas.treesQuery,
         response: { 200: schemas.treesResponse, ...errors() },
@@ -533,7 +533,6 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       schema: {
         operationId: 'getTree',
         summary: 'Get the current version, size and root of a tree',
-        description: 'Requires the read scope.',
         tags,
         params: schemas.params,
         querystring: noQuery,
@@ -550,7 +549,6 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
       schema: {
         operationId: 'listTreeVersions',
         summary: 'List the retained versions of a tree and their roots, newest first',
-        description: 'Requires the read scope.',
         tags,
         params: schemas.params,
         querystring: schemas.versionsQuery,
@@ -576,8 +574,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       schema: {
         operationId: 'getTreeVersion',
         summary: 'Get a version of a tree with its ordered updates, or the keys that it set and deleted',
-        description:
-          'For the leaves of an append, pass the version, start and count to GET /api/v1/trees/{id}/leaves. Requires the leaves scope.',
+        description: 'For the leaves of an append, pass the version, start and count to GET /api/v1/trees/{id}/leaves.',
         tags,
         params: schemas.versionParams,
         querystring: noQuery,
@@ -603,7 +600,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         schema: {
           operationId,
           summary: `Download the ${contents} of a tree`,
-          description: `Streams the ${contents} of one version. ${note} If an error occurs after the response has started, the gateway aborts the connection. Requires the leaves scope.`,
+          description: `Streams the ${contents} of one version. ${note} If an error occurs after the response has started, the gateway aborts the connection.`,
           tags,
           params: schemas.params,
           querystring: schemas.downloadQuery,
@@ -635,7 +632,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
       schema: {
         operationId: 'getPath',
         summary: 'Get the Merkle path of a leaf by its index',
-        description: 'A path reveals the leaf and its neighbouring leaf. Requires the leaves scope.',
+        description: 'A path reveals the leaf and its neighbouring leaf.',
         tags,
         params: schemas.params,
         querystring: schemas.pathQuery,
@@ -662,7 +659,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         summary: 'Get the Merkle path of a leaf by its value or its row, or of a key in a sparse tree',
         description:
           'With leaf or row, returns all positions in the selected version and the path of the first; the zero value never matches. With key, returns 200 whether the key is present or absent; ' +
-          'the path of an absent key can reveal another entry. The leaf, row or key is sent in the body to keep it out of access logs. Requires the leaves scope.',
+          'the path of an absent key can reveal another entry. The leaf, row or key is sent in the body to keep it out of access logs.',
         tags,
         params: schemas.params,
         querystring: noQuery,
