@@ -1,5 +1,5 @@
 /**
- * Generates the SDK's request and response types from the schemas in src/api (`npm run gen:api`).
+ * Generates the SDK's request and response types from the schemas in src/api (`npm run gen`).
  *
  * Every schema with a `title` becomes one declaration. src/api/common.ts describes the annotations, which this script
  * rewrites to the keywords of json-schema-to-typescript.
@@ -21,7 +21,7 @@ const HEADER = `/**
  * The requests and responses of the HTTP API. Timestamps are RFC 3339 in UTC, and responses give field elements as
  * decimal strings.
  *
- * Generated from src/api by \`npm run gen:api\`. Do not edit.
+ * Generated from src/api by \`npm run gen\`. Do not edit.
  */
 import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';

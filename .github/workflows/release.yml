@@ -1,4 +1,4 @@
-# Publishes the release that a tag names. CONTRIBUTING.md has the procedure.
+# Publishes the release that a tag names. docs/releasing.md has the procedure.
 name: Release
 
 on:

@@ -7,7 +7,7 @@ import { groupBy, table } from './page.ts';
 
 export const DESIGN_NOTE = 'docs/design/coordinator.md';
 
-const START = '<!-- Generated from src/tasks/faults.ts by `npm run gen:docs`. Do not edit. -->';
+const START = '<!-- Generated from src/tasks/faults.ts by `npm run gen`. Do not edit. -->';
 const END = '<!-- End of the generated table. -->';
 
 const EFFECTS: Readonly<Record<Exclude<keyof FailureRule, 'fault'>, string>> = {

@@ -1,12 +1,10 @@
 /**
  * Generates docs/reference and the table of failures from the code, and the README's chart from bench/results
- * (`npm run gen:docs`).
- *
- * With `--check`, the script writes nothing and exits with 1 if a page is out of date.
+ * (`npm run gen`).
  */
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chartPage } from './circuits-chart.ts';
@@ -33,16 +31,6 @@ export async function pages(): Promise<ReadonlyMap<string, string>> {
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const check = process.argv.includes('--check');
-  let stale = 0;
-  for (const [path, text] of await pages()) {
-    const file = join(PACKAGE_ROOT, path);
-    mkdirSync(dirname(file), { recursive: true });
-    if (!check) writeFileSync(file, text);
-    else if (readFileSync(file, 'utf8') !== text) {
-      stale += 1;
-      process.stderr.write(`${path} is out of date; run npm run gen:docs\n`);
-    }
-  }
-  process.exit(stale === 0 ? 0 : 1);
+  for (const [path, text] of await pages()) writeFileSync(join(PACKAGE_ROOT, path), text);
+  process.exit(0);
 }

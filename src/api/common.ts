@@ -5,7 +5,7 @@
  * schema's description is appended to the error message. The routes perform the checks that a schema cannot
  * express.
  *
- * `npm run gen:api` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
+ * `npm run gen` turns every schema that has a `title` into a type of the SDK, and descriptions into its doc
  * comments. `x-sdk-type` overrides the type of a value, and `variants` makes the type of an object a union.
  */
 

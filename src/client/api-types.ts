@@ -2,7 +2,7 @@
  * The requests and responses of the HTTP API. Timestamps are RFC 3339 in UTC, and responses give field elements as
  * decimal strings.
  *
- * Generated from src/api by `npm run gen:api`. Do not edit.
+ * Generated from src/api by `npm run gen`. Do not edit.
  */
 import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';

@@ -16,7 +16,7 @@ const markdown = [
 ];
 
 describe('reference pages', () => {
-  it('the committed reference pages match the output of npm run gen:docs', async () => {
+  it('the committed reference pages match the output of npm run gen', async () => {
     for (const [path, text] of await pages()) assert.equal(read(path), text, `${path} is stale`);
   });
 });

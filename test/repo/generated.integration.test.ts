@@ -11,7 +11,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { filesUnder, read } from './source-tree.ts';
 
 describe('the generated gRPC code', () => {
-  it('the committed gRPC code matches the output of npm run gen:proto', () => {
+  it('the committed gRPC code matches the output of npm run gen', () => {
     const out = temporaryDirectory('gen');
     const template = join(out, 'buf.gen.yaml');
     writeFileSync(
@@ -31,7 +31,7 @@ describe('the generated gRPC code', () => {
 });
 
 describe('the generated API types', () => {
-  it('the committed types of the SDK match the output of npm run gen:api', async () => {
+  it('the committed types of the SDK match the output of npm run gen', async () => {
     assert.ok((await apiTypes()) === read(API_TYPES_PATH), `${API_TYPES_PATH} is stale`);
   });
 });
