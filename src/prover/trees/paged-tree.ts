@@ -46,7 +46,7 @@ export interface LeafUpdate {
   readonly leaf: bigint;
 }
 
-/** Number of updates, paths or blocks that an operation handles in one turn of the event loop. */
+/** Number of updates, paths or blocks that an operation handles in one iteration of the event loop. */
 const ITEMS_PER_TURN = 64;
 /** Most significant byte of the scalar field modulus. A 32-byte value with a smaller first byte is a field element. */
 const R_FIRST_BYTE = Number(R >> 248n);

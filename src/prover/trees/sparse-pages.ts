@@ -29,7 +29,7 @@ const PAGE_ID_MAX = 2 ** 31 - 1;
 const WEIGHT_MAX = 32;
 /** Estimated memory for a decoded node, and for its replacement in a change. */
 const NODE_BYTES = 256;
-/** Number of small steps, such as visiting a node, that an operation takes in one turn of the event loop. */
+/** Number of small steps, such as visiting a node, that an operation takes in one iteration of the event loop. */
 const STEPS_PER_TURN = 4_096;
 
 /** Receives the estimated memory that an operation now uses, in bytes. It can throw to end the operation. */

@@ -293,7 +293,7 @@ export class SharedQueue {
     await Promise.all(unneeded.map(({ ended }) => ended));
   }
 
-  /** Requests that arrive in one turn of the event loop are dispatched together. */
+  /** Requests that arrive in one iteration of the event loop are dispatched together. */
   #dispatchSoon(): void {
     if (this.#isDispatchDue) return;
     this.#isDispatchDue = true;
