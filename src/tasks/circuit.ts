@@ -59,7 +59,7 @@ export const SIGNALS_BYTES_MAX = 2_000_000;
 const BOUND_MASK = new RegExp(`^(?:0|[1-9a-f][0-9a-f]{0,${PUBLIC_SIGNALS_MAX / 4 - 1}})$`);
 const INPUT_NAME = /^[\w$.[\]]{1,256}$/;
 const WITNESS_NAME = '';
-/** Number of names and values that `encodeSignals` converts per turn of the event loop. */
+/** Number of names and values that `encodeSignals` converts per iteration of the event loop. */
 const VALUES_PER_TURN = 1_024;
 
 /** The input signals of one task. Inputs that give the same values to the same names have the same encoding. */

@@ -19,7 +19,7 @@ export interface SharedCircuit extends Pick<CircuitArtifacts, 'digest' | 'circui
 const CACHE_BYTES_MAX = 1024 * 1024 * 1024;
 /** Upper limit on `circuitsMax`, needed because `lru-cache` allocates a slot for every possible entry up front. */
 const CACHE_ENTRIES_MAX = 4_096;
-/** Maximum bytes copied per event loop turn, so that copying a large key does not delay timers and I/O. */
+/** Maximum bytes copied per iteration of the event loop, so that copying a large key does not delay timers and I/O. */
 const SLICE_BYTES = 4 * 1024 * 1024;
 
 export class SharedCircuits {
