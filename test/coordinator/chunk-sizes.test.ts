@@ -1,40 +1,19 @@
 /** Tests how the scheduler groups tasks into chunks (tasks leased together) and estimates each worker's speed. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { plannedSize } from '../../src/coordinator/scheduler/chunks.ts';
-import {
-  ChunkPlan,
-  chunkSize,
-  LookaheadBudget,
-  WorkerSpeeds,
-  type WorkerView,
-} from '../../src/coordinator/scheduler/index.ts';
+import { ChunkPlan, chunkSize, LookaheadBudget, WorkerSpeeds } from '../../src/coordinator/scheduler/index.ts';
 import { RELIABILITY } from '../../src/coordinator/scheduler/policy.ts';
 import type { ReadyTask, ScheduledVersion } from '../../src/store/index.ts';
+import { workerView } from './worker-view.ts';
 
-const worker: WorkerView = {
-  id: 'w1',
-  sessionId: 1,
+const worker = workerView('w1', {
   slots: 1,
   freeSlots: 0,
-  protocol: WORKER_PROTOCOL,
-  softwareVersion: '0.1.0',
   chunkMax: 128,
-  memoryBytes: 100,
-  freeBytes: 100,
-  running: new Map(),
-  loadedCircuits: new Set(),
-  isConnected: true,
-  isReserved: false,
-  taskKinds: ['merkle'],
-  cachedCircuits: new Set(),
-  identity: 'w1',
-  invitation: 'token:shared',
   reliability: () => RELIABILITY.proven,
   loadMax: 2,
-  admits: () => true,
-};
+});
 
 const row = (id: number, fields: Partial<ReadyTask> = {}): ReadyTask => ({
   id: String(id),

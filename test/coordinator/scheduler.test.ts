@@ -25,35 +25,13 @@ import { fc } from '../support/fast-check.ts';
 import { SEED } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type FakeRow, FakeStore } from './fake-store.ts';
+import { workerView as worker } from './worker-view.ts';
 
 const DIGEST = 'ab'.repeat(32);
 const OTHER = 'cd'.repeat(32);
 const AGEING_MS = 30_000;
 const policy = createPolicy({ ageingMs: AGEING_MS });
 
-const worker = (id: string, fields: Partial<WorkerView> = {}): WorkerView => ({
-  id,
-  sessionId: 1,
-  slots: 2,
-  freeSlots: 2,
-  protocol: WORKER_PROTOCOL,
-  softwareVersion: '0.1.9',
-  chunkMax: 1,
-  memoryBytes: 100,
-  freeBytes: 100,
-  running: new Map(),
-  loadedCircuits: new Set(),
-  isConnected: true,
-  isReserved: false,
-  taskKinds: ['merkle'],
-  cachedCircuits: new Set<string>(),
-  identity: id,
-  invitation: `certificate:${id}`,
-  reliability: () => RELIABILITY.new,
-  loadMax: 3,
-  admits: () => true,
-  ...fields,
-});
 const PROVEN = { reliability: () => RELIABILITY.proven };
 const task = (fields: Partial<TaskView> = {}): TaskView => ({
   owner: 'alice',

@@ -25,6 +25,7 @@ import { openStore } from '../../src/store/index.ts';
 import { startWorker } from '../../src/worker/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { freePort } from '../support/free-port.ts';
+import { gatewayStores } from '../support/gateway-stores.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { RAFT_TUNING } from '../support/raft-tuning.ts';
@@ -109,15 +110,7 @@ before(async () => {
   const gateway = closeLater(
     await startGateway({
       'server.port': 0,
-      tasks: store.tasks,
-      batches: store.batches,
-      health: store,
-      monitoring: store.monitoring,
-      keys: store.keys,
-      workerRequests: store.workerRequests,
-      artifacts: store.artifacts,
-      trees: store.trees,
-      uploads: store.uploads,
+      ...gatewayStores(store),
       hasher: closeLater(await TreeHasher.create({ threads: 0 })),
       authentication: { mode: 'none' },
       'zkp.merkle_tree_depth': DEPTH,

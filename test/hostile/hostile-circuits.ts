@@ -2,6 +2,7 @@
  * Defines tests that run hostile circuits, inputs and workers against a real gateway, coordinator, database and two
  * honest workers. All zkraft services run in this process.
  */
+
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -33,6 +34,7 @@ import { FakeWorker } from '../coordinator/fake-worker.ts';
 import { TEST_TIMINGS } from '../coordinator/fixture.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { gatewayStores } from '../support/gateway-stores.ts';
 import {
   BENIGN_INPUT,
   type Behaviour,
@@ -92,12 +94,7 @@ async function startNetwork(): Promise<void> {
   const gateway = closeLater(
     await startGateway({
       'server.port': 0,
-      tasks: store.tasks,
-      batches: store.batches,
-      health: store,
-      monitoring: store.monitoring,
-      keys: store.keys,
-      workerRequests: store.workerRequests,
+      ...gatewayStores(store),
       artifacts,
       trees,
       uploads,

@@ -10,6 +10,7 @@ import { type GatewayOptions, startGateway } from '../../src/gateway/index.ts';
 import { createProver, openDirectoryArtifacts, publishCircuit, TreeHasher } from '../../src/prover/internal.ts';
 import { openStore } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
+import { gatewayStores } from '../support/gateway-stores.ts';
 import { diskLog } from '../support/single-node-log.ts';
 import type { ResourceUsage, TargetOptions } from './target.ts';
 
@@ -28,15 +29,7 @@ async function startService(): Promise<Record<string, number>> {
     const hasher = await TreeHasher.create({ threads: 1 });
     const given: GatewayOptions = {
       ...local,
-      tasks: store.tasks,
-      batches: store.batches,
-      health: store,
-      monitoring: store.monitoring,
-      keys: store.keys,
-      workerRequests: store.workerRequests,
-      artifacts: store.artifacts,
-      trees: store.trees,
-      uploads: store.uploads,
+      ...gatewayStores(store),
       hasher,
       authentication: keyed ? { mode: 'keys', keys: [], lookup: store.keys } : { mode: 'none' },
       ...rest,
