@@ -104,8 +104,8 @@ export const isDeletion = ({ method, routeOptions }: FastifyRequest): boolean =>
 /**
  * Returns a function whose result resolves once no connection is waiting to be accepted.
  *
- * Node.js accepts one connection in each turn of the event loop. If one owner's work made every turn long, a new client
- * would wait one such turn for each connection ahead of it. Delaying new work keeps the turns short until the queue of
+ * Node.js accepts one connection in each iteration of the event loop. If one owner's work made every iteration long, a new client
+ * would wait one iteration for each connection ahead of it. Delaying new work keeps the iterations short until the queue of
  * connections is empty.
  */
 function watchAccepts(server: Server): () => Promise<void> | undefined {
