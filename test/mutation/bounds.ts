@@ -474,8 +474,8 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/trees/index.ts',
-        find: 'DELETE FROM data_keys WHERE id = $1',
-        replace: 'WITH returned AS (DELETE FROM removal_reserves) DELETE FROM data_keys WHERE id = $1',
+        find: 'DELETE FROM data_keys WHERE id =',
+        replace: 'WITH returned AS (DELETE FROM removal_reserves) DELETE FROM data_keys WHERE id =',
       },
     ],
   },

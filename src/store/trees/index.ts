@@ -38,8 +38,9 @@ import {
   zeroValueOf,
 } from '../../prover/internal.ts';
 import { writeAudit } from '../audit.ts';
-import type { Database, PoolLimits, Row, Run } from '../database.ts';
+import type { Database, PoolLimits } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
@@ -103,39 +104,56 @@ const INDEX_BYTES = 4;
 /** Memory for the nodes that a change of a sparse tree reads. Random keys in the largest tree need about 40 MiB. */
 const CHANGE_READ_BYTES_MAX = 64 * 2 ** 20;
 
-const VERSION_COLUMNS = `version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
+interface VersionColumns {
+  version: string;
+  size: number;
+  root: Buffer;
+  cursor: Buffer | null;
+  change_type: TreeVersion['change']['type'];
+  change_count: number;
+  to_version: string | null;
+  sequence: string;
+  transition_id: string | null;
+  needs_proof: boolean;
+  sync_base: string | null;
+  member_count: number;
+  row_length: number | null;
+  removed_count: number | null;
+  changed_at: Date;
+}
+
+const VERSION_COLUMNS = sql`version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
   needs_proof, sync_base, member_count, row_length, removed_count, created_at AS changed_at`;
+
+interface TreeColumns {
+  id: string;
+  name: string | null;
+  depth: number | null;
+  zero_value: Buffer | null;
+  public_leaves: boolean;
+  prove_transitions: boolean;
+  circuit_versions: string[] | null;
+  newest_version: string;
+  oldest_version: string;
+  storage_bytes: string;
+  creation_request_hash: Buffer | null;
+  created_at: Date;
+}
+
+type TreeVersionColumns = TreeColumns & VersionColumns;
+
 /**
- * Selects the trees of owner $1 at version $2, or at their current versions if $2 is null. The version columns are null
- * if the requested version is not retained.
+ * Builds a query for an owner's trees at `version`, or at their current versions. The version columns are null if the
+ * requested version is not retained. A current version always is.
  */
-const SELECT_TREES = `
+const selectTrees = (owner: string, version?: number): Sql => sql`
 SELECT t.id, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions, t.version AS newest_version,
   oldest_version, storage_bytes, creation_request_hash, t.created_at, v.*
 FROM trees t LEFT JOIN LATERAL (
   SELECT ${VERSION_COLUMNS} FROM tree_versions
-  WHERE tree_id = t.id AND version = coalesce($2, t.version) AND pruned_at IS NULL LIMIT 1
+  WHERE tree_id = t.id AND version = coalesce(${version}, t.version) AND pruned_at IS NULL LIMIT 1
 ) v ON true
-WHERE owner = $1 AND deleted_at IS NULL`;
-const INSERT_TREE = `
-INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions,
-  creation_key_hash, creation_request_hash, storage_bytes)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, ${VERSION_BYTES}) ON CONFLICT DO NOTHING RETURNING true`;
-const INSERT_VERSION = `
-WITH inserted AS (
-  INSERT INTO tree_versions
-    (tree_id, version, size, root, root_tag, cursor, sequence, change_type, change_count, to_version, updates, pages,
-     key_hash, request_hash, transition_id, needs_proof, sync_base, member_count, row_length, removed_count,
-     removed_indices)
-  VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $15::uuid IS NOT NULL, $17,
-    $18, $19, $20, $21)
-)
-UPDATE trees SET version = $2, storage_bytes = $16 WHERE id = $1`;
-const SELECT_CHANGES = `
-SELECT version, size, change_type, updates FROM tree_versions
-WHERE tree_id = $1 AND version > $2 AND version <= $3 AND pruned_at IS NULL ORDER BY version`;
-const SELECT_BY_KEY = `SELECT ${VERSION_COLUMNS}, request_hash, removed_indices FROM tree_versions WHERE key_hash = $1`;
-const SELECT_BY_ROOT = `SELECT ${VERSION_COLUMNS} FROM tree_versions WHERE root_tag = $1 ORDER BY version DESC LIMIT 1`;
+WHERE owner = ${owner} AND deleted_at IS NULL`;
 
 /**
  * Versioned Merkle trees. A `reference` is a tree's ID or name, and an undefined `version` selects the current version.
@@ -147,13 +165,14 @@ export class TreeStore {
   readonly #writer: Database;
   readonly #keyring: Keyring;
   readonly #pruning = new Sweep();
-  readonly #read: Run = (text, values) => this.#database.query('reading a tree', text, values);
+  readonly #read: Run;
 
   /** `writer` is a separate pool with `TREE_POOL_LIMITS`. */
   constructor(database: Database, writer: Database, keyring: Keyring) {
     this.#database = database;
     this.#writer = writer;
     this.#keyring = keyring;
+    this.#read = database.runner('reading a tree');
   }
 
   /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
@@ -173,17 +192,21 @@ export class TreeStore {
     const requestHash = keyHash && taskKey.mac('tree settings', canonicalHash(settings));
     return this.#database.transaction('creating a tree', async (run) => {
       await lockQuota(run, owner, 'storage');
-      const [earlier] = await run(`${SELECT_TREES} AND creation_key_hash = $3`, [owner, null, keyHash]);
+      const [earlier] = await run(sql<TreeVersionColumns>`${selectTrees(owner)} AND creation_key_hash = ${keyHash}`);
       if (earlier !== undefined) {
-        if (!requestHash?.equals(earlier.creation_request_hash)) throw idempotencyConflict();
+        if (!requestHash?.equals(earlier.creation_request_hash as Buffer)) throw idempotencyConflict();
         const { transition: _ofCurrentVersion, syncBase: _base, ...tree } = metadataOf(earlier);
         return { tree: { ...tree, ...state, cursor: null }, created: false };
       }
       const id = randomUUID();
       const depth = shape.kind === 'lean' ? null : shape.depth;
       const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
-      const values = [id, owner, name, depth, zeroValue, publicLeaves, provesTransitions, circuitVersions];
-      const inserted = await run(INSERT_TREE, [...values, keyHash, requestHash]);
+      const inserted = await run(sql`
+        INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, prove_transitions,
+          circuit_versions, creation_key_hash, creation_request_hash, storage_bytes)
+        VALUES (${id}, ${owner}, ${name}, ${depth}, ${zeroValue}, ${publicLeaves}, ${provesTransitions},
+          ${circuitVersions}, ${keyHash}, ${requestHash}, ${raw(VERSION_BYTES)})
+        ON CONFLICT DO NOTHING RETURNING true`);
       if (inserted.length === 0) {
         throw new ZkraftError('tree_name_taken', `you already have a tree named ${name}`, {
           field: 'name',
@@ -191,7 +214,8 @@ export class TreeStore {
         });
       }
       await checkBytes(run, owner, AUDIT_BYTES, quota);
-      const [count] = await run('SELECT count(*) AS trees FROM trees WHERE owner = $1 AND deleted_at IS NULL', [owner]);
+      const [count] = await run(sql<{ trees: string }>`
+        SELECT count(*) AS trees FROM trees WHERE owner = ${owner} AND deleted_at IS NULL`);
       if (Number(count?.trees) > quota.ownerTreesMax) {
         throw new ZkraftError(
           'storage_quota_exceeded',
@@ -203,7 +227,8 @@ export class TreeStore {
       const empty = { ...state, id, storageBytes: VERSION_BYTES };
       await insertVersion(run, key, empty, { type: 'create', count: 0, pages: [] });
       await audit(run, caller, 'tree.create', id, { name, kind: shape.kind });
-      return { tree: treeOf(await findTree(run, owner, id), key), created: true };
+      const row = (await findTree(run, owner, id)) as TreeVersionColumns;
+      return { tree: treeOf(row, key), created: true };
     });
   }
 
@@ -230,7 +255,8 @@ export class TreeStore {
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
       const requestHash = keyHash && key.mac('tree change', canonicalHash(request));
       if (requestHash !== null) {
-        const [earlier] = await run(SELECT_BY_KEY, [keyHash]);
+        const [earlier] = await run(sql<VersionColumns & { request_hash: Buffer; removed_indices: Buffer | null }>`
+          SELECT ${VERSION_COLUMNS}, request_hash, removed_indices FROM tree_versions WHERE key_hash = ${keyHash}`);
         if (earlier && !requestHash.equals(earlier.request_hash)) throw idempotencyConflict();
         if (earlier) return replayOf({ ...row, ...earlier }, key);
       }
@@ -327,7 +353,7 @@ export class TreeStore {
   setCircuitVersions(caller: TreeCaller, id: string, digests: readonly string[] | null): Promise<StoredTree> {
     const write = async (run: Run): Promise<StoredTree> => {
       await lockTree(run, caller.owner, id);
-      await run('UPDATE trees SET circuit_versions = $2 WHERE id = $1', [id, digests]);
+      await run(sql`UPDATE trees SET circuit_versions = ${digests} WHERE id = ${id}`);
       await audit(run, caller, 'tree.configure', id, { circuit_versions: digests });
       return (await this.#open(run, caller.owner, id)).tree;
     };
@@ -341,17 +367,16 @@ export class TreeStore {
   async delete(caller: TreeCaller, id: string): Promise<void> {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
-      const tasks = await run('SELECT FROM task_trees WHERE tree_id = $1 AND retained_version >= 0 LIMIT 1', [id]);
+      const tasks = await run(sql`SELECT FROM task_trees WHERE tree_id = ${id} AND retained_version >= 0 LIMIT 1`);
       if (tasks.length > 0) {
         throw new ZkraftError('tree_in_use', 'the tree has unfinished tasks', {
           remedy: 'wait for the tasks or cancel them, then delete the tree',
         });
       }
-      await run(
-        'UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL, creation_request_hash = NULL WHERE id = $1',
-        [id],
-      );
-      await run('DELETE FROM data_keys WHERE id = $1', [id]);
+      await run(sql`
+        UPDATE trees SET deleted_at = now(), name = NULL, creation_key_hash = NULL, creation_request_hash = NULL
+        WHERE id = ${id}`);
+      await run(sql`DELETE FROM data_keys WHERE id = ${id}`);
       await audit(run, caller, 'tree.delete', id, {});
     });
     // The deletion is committed, so a failed step is not an error. Periodic maintenance repeats the step.
@@ -373,11 +398,10 @@ export class TreeStore {
   /** Lists trees, newest first. */
   list(owner: string, limit: number, after?: Pick<StoredTree, 'createdAt' | 'id'>): Promise<ListedTree[]> {
     return this.#inSnapshot(async (run) => {
-      const rows = await run(
-        `${SELECT_TREES} AND ($3::timestamptz IS NULL OR (t.created_at, t.id) < ($3, $4::uuid))
-         ORDER BY t.created_at DESC, t.id DESC LIMIT $5`,
-        [owner, null, after?.createdAt, after?.id, limit],
-      );
+      const afterTime = param(after?.createdAt);
+      const rows = await run(sql<TreeVersionColumns>`
+        ${selectTrees(owner)} AND (${afterTime}::timestamptz IS NULL OR (t.created_at, t.id) < (${afterTime}, ${after?.id}::uuid))
+        ORDER BY t.created_at DESC, t.id DESC LIMIT ${limit}`);
       const trees: ListedTree[] = [];
       for (const row of rows) {
         try {
@@ -395,11 +419,9 @@ export class TreeStore {
   async versions(owner: string, reference: string, limit: number, before = Infinity): Promise<TreeVersion[]> {
     const { tree, key, row } = await this.#open(this.#read, owner, reference);
     const end = Math.min(before, tree.version + 1);
-    const rows = await this.#read(
-      `SELECT ${VERSION_COLUMNS} FROM tree_versions
-       WHERE tree_id = $1 AND version >= $2 AND version < $3 AND pruned_at IS NULL ORDER BY version DESC`,
-      [tree.id, end - limit, end],
-    );
+    const rows = await this.#read(sql<VersionColumns>`
+      SELECT ${VERSION_COLUMNS} FROM tree_versions
+      WHERE tree_id = ${tree.id} AND version >= ${end - limit} AND version < ${end} AND pruned_at IS NULL ORDER BY version DESC`);
     return rows.map((version) => versionOf({ ...row, ...version }, key));
   }
 
@@ -412,11 +434,9 @@ export class TreeStore {
     return this.#inSnapshot(async (run) => {
       const { key, row } = await this.#open(run, owner, reference, version);
       if (!['update', 'entries'].includes(row.change_type)) return versionOf(row, key);
-      const [stored] = await run('SELECT updates FROM tree_versions WHERE tree_id = $1 AND version = $2', [
-        row.id,
-        version,
-      ]);
-      const content = key.decrypt(updatesIdentity(row.id, version), stored?.updates);
+      const [stored] = await run(sql<{ updates: Buffer | null }>`
+        SELECT updates FROM tree_versions WHERE tree_id = ${row.id} AND version = ${version}`);
+      const content = key.decrypt(updatesIdentity(row.id, version), stored?.updates as Buffer);
       const change =
         row.change_type === 'update' ? { updates: unpackUpdates(content) } : { entries: unpackEntries(content) };
       return { ...versionOf(row, key), ...change };
@@ -439,7 +459,9 @@ export class TreeStore {
    */
   async history(tree: StoredTree, toVersion: number): Promise<TreeHistory> {
     const key = await this.#keyring.get(tree.id);
-    const rows = await this.#read(SELECT_CHANGES, [tree.id, tree.version, toVersion]);
+    const rows = await this.#read(sql<{ version: string; size: number; change_type: string; updates: Buffer | null }>`
+      SELECT version, size, change_type, updates FROM tree_versions
+      WHERE tree_id = ${tree.id} AND version > ${tree.version} AND version <= ${toVersion} AND pruned_at IS NULL ORDER BY version`);
     if (rows.length !== toVersion - tree.version) throw versionRemoved(tree.version);
     const changes: LeafChange[] = [];
     let { size } = tree;
@@ -449,7 +471,7 @@ export class TreeStore {
       if (row.change_type === 'update') {
         changes.push({
           type: 'update',
-          updates: unpackUpdates(key.decrypt(updatesIdentity(tree.id, version), row.updates)),
+          updates: unpackUpdates(key.decrypt(updatesIdentity(tree.id, version), row.updates as Buffer)),
         });
       } else if (rows[i + 1]?.change_type !== 'append') {
         // Read consecutive appends from the last of their versions. A later update may have replaced those leaves.
@@ -568,7 +590,8 @@ export class TreeStore {
     const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
     const isCurrentRoot = root === tree.root && tree.syncBase === undefined;
     if (root === undefined || isCurrentRoot) return { tree, key };
-    const [match] = await this.#read(SELECT_BY_ROOT, [rootTag(key, root)]);
+    const [match] = await this.#read(sql<VersionColumns>`
+      SELECT ${VERSION_COLUMNS} FROM tree_versions WHERE root_tag = ${rootTag(key, root)} ORDER BY version DESC LIMIT 1`);
     const past = match && treeOf({ ...row, ...match }, key);
     if (past?.root === root) return { tree: past, key };
     throw unknownRoot(tree);
@@ -589,7 +612,7 @@ export class TreeStore {
 
   #inSnapshot<T>(work: (run: Run) => Promise<T>): Promise<T> {
     return this.#database.transaction('reading a tree', async (run) => {
-      await run('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY');
+      await run(sql`SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY`);
       return work(run);
     });
   }
@@ -600,10 +623,11 @@ export class TreeStore {
  * at a time.
  */
 function inOrder(run: Run): Run {
-  let last: Promise<Row[]> = Promise.resolve([]);
-  return (text, values) => {
-    last = last.then(() => run(text, values));
-    return last;
+  let last: Promise<unknown> = Promise.resolve();
+  return (statement) => {
+    const rows = last.then(() => run(statement));
+    last = rows;
+    return rows;
   };
 }
 
@@ -612,8 +636,8 @@ function unknownRoot({ shape, oldestVersion, version }: StoredTree): ZkraftError
     'the tree has not reached it',
     ...(oldestVersion > 0 ? ['its version has been pruned'] : []),
     ...(shape.kind === 'sparse' ? [] : ['it arose within one append or import, of which only the last root is kept']),
-  ];
-  const message = `root is not the root of any retained version (${oldestVersion} to ${version}): ${causes.join(', ')}, or it belongs to another tree`;
+  ].join(', ');
+  const message = `root is not the root of any retained version (${oldestVersion} to ${version}): ${causes}, or it belongs to another tree`;
   const forEachLeaf = shape.kind === 'sparse' ? '' : '. To keep the root after each leaf, append one leaf at a time';
   const remedy = `omit root to use the current version, or choose a root from the tree's versions${forEachLeaf}`;
   return new ZkraftError('tree_version_not_found', message, { field: 'root', remedy });
@@ -634,7 +658,7 @@ async function resolveChange(
 }
 
 /** Returns the result of the earlier request that created the version in `row`. */
-function replayOf(row: Row, key: DataKey): TreeWrite {
+function replayOf(row: TreeVersionColumns & { removed_indices: Buffer | null }, key: DataKey): TreeWrite {
   const tree = treeOf(row, key);
   const packed = row.removed_indices && key.decrypt(removedIdentity(tree.id, tree.version), row.removed_indices);
   return { tree, created: false, removedIndices: packed ? unpackIndices(packed) : undefined };
@@ -728,14 +752,27 @@ async function insertVersion(
   tree: Omit<VersionState, 'cursor'> & Pick<StoredTree, 'id' | 'storageBytes'>,
   { type, count, toVersion, updates, cursor, pages, keyHash, requestHash, removedCount, removedIndices }: ChangeRecord,
 ): Promise<void> {
-  const { id, version, size, shape, root, sequence, transition, storageBytes, syncBase } = tree;
+  const { id, version, size, shape, root, sequence, transition, storageBytes, syncBase, memberCount, rowLength } = tree;
   const encryptedRoot = key.encrypt(rootIdentity(id, version, size, shape), toBytesBE(root));
   // An intermediate version must not hide a complete one with the same root.
   const tag = syncBase === undefined ? rootTag(key, root) : null;
-  const state = [id, version, size, encryptedRoot, tag, cursor, sequence];
-  const change = [type, count, toVersion, updates, pages, keyHash, requestHash, transition?.taskId];
-  const members = [tree.memberCount, tree.rowLength, removedCount, removedIndices];
-  await run(INSERT_VERSION, [...state, ...change, storageBytes, syncBase, ...members]);
+  const treeId = param(id);
+  const newVersion = param(version);
+  const transitionId = param(transition?.taskId);
+  await run(sql`
+    WITH inserted AS (
+      INSERT INTO tree_versions (
+        tree_id, version, size, root, root_tag, cursor, sequence,
+        change_type, change_count, to_version, updates, pages, key_hash, request_hash,
+        transition_id, needs_proof, sync_base,
+        member_count, row_length, removed_count, removed_indices)
+      VALUES (
+        ${treeId}, ${newVersion}, ${size}, ${encryptedRoot}, ${tag}, ${cursor}, ${sequence},
+        ${type}, ${count}, ${toVersion}, ${updates}, ${pages}, ${keyHash}, ${requestHash},
+        ${transitionId}, ${transitionId}::uuid IS NOT NULL, ${syncBase},
+        ${memberCount}, ${rowLength}, ${removedCount}, ${removedIndices})
+    )
+    UPDATE trees SET version = ${newVersion}, storage_bytes = ${storageBytes} WHERE id = ${treeId}`);
 }
 
 function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest): void {
@@ -809,12 +846,10 @@ async function checkBytes(run: Run, owner: string, addedBytes: number, quota: Tr
   if (bytes > quota.ownerBytesMax) throw storageQuotaExceeded(bytes, quota.ownerBytesMax);
 }
 
-async function findTree(run: Run, owner: string, reference: string, version?: number): Promise<Row> {
-  const [row] = await run(`${SELECT_TREES} AND ${isUuid(reference) ? 't.id' : 'name'} = $3`, [
-    owner,
-    version,
-    reference,
-  ]);
+async function findTree(run: Run, owner: string, reference: string, version?: number) {
+  const column = isUuid(reference) ? sql`t.id` : sql`name`;
+  const [row] = await run(sql<TreeVersionColumns | (TreeColumns & { version: null })>`
+    ${selectTrees(owner, version)} AND ${column} = ${reference}`);
   if (row === undefined) throw treeNotFound();
   return row;
 }
@@ -880,12 +915,12 @@ function unpackEntries(bytes: Uint8Array): EntryChanges {
   return { set: Array.from({ length: values.length / 2 }, (_, i) => entryAt(i)), delete: deleted };
 }
 
-function shapeOf({ depth, zero_value: zeroValue }: Row): TreeShape {
-  if (zeroValue !== null) return { kind: 'fixed', depth, zeroValue: fromBytesBE(zeroValue) };
-  return depth === null ? { kind: 'lean' } : { kind: 'sparse', depth };
+function shapeOf({ depth, zero_value: zeroValue }: TreeColumns): TreeShape {
+  if (depth === null) return { kind: 'lean' };
+  return zeroValue === null ? { kind: 'sparse', depth } : { kind: 'fixed', depth, zeroValue: fromBytesBE(zeroValue) };
 }
 
-function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
+function stateOf(row: TreeVersionColumns): Omit<VersionState, 'root' | 'cursor'> {
   const shape = shapeOf(row);
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
   const sync = row.sync_base !== null && { syncBase: Number(row.sync_base) };
@@ -901,7 +936,7 @@ function stateOf(row: Row): Omit<VersionState, 'root' | 'cursor'> {
   };
 }
 
-function decryptState(row: Row, key: DataKey): Pick<VersionState, 'root' | 'cursor'> {
+function decryptState(row: TreeVersionColumns, key: DataKey): Pick<VersionState, 'root' | 'cursor'> {
   const { version, size, shape } = stateOf(row);
   return {
     root: fromBytesBE(key.decrypt(rootIdentity(row.id, version, size, shape), row.root)),
@@ -909,9 +944,12 @@ function decryptState(row: Row, key: DataKey): Pick<VersionState, 'root' | 'curs
   };
 }
 
-const treeOf = (row: Row, key: DataKey): StoredTree => ({ ...metadataOf(row), ...decryptState(row, key) });
+const treeOf = (row: TreeVersionColumns, key: DataKey): StoredTree => ({
+  ...metadataOf(row),
+  ...decryptState(row, key),
+});
 
-const metadataOf = (row: Row): Omit<StoredTree, 'root' | 'cursor'> => ({
+const metadataOf = (row: TreeVersionColumns): Omit<StoredTree, 'root' | 'cursor'> => ({
   ...stateOf(row),
   id: row.id,
   name: row.name,
@@ -923,14 +961,14 @@ const metadataOf = (row: Row): Omit<StoredTree, 'root' | 'cursor'> => ({
   createdAt: row.created_at,
 });
 
-function versionOf(row: Row, key: DataKey): TreeVersion {
-  const { change_type: type, change_count: count } = row;
-  const change = {
-    type,
-    ...(type === 'append' && { start: row.size - count }),
-    ...(type === 'rollback' && { toVersion: Number(row.to_version) }),
-    ...(type !== 'rollback' && type !== 'create' && { count }),
-    ...(row.removed_count !== null && { removed: row.removed_count }),
-  };
-  return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change };
+function versionOf(row: TreeVersionColumns, key: DataKey): TreeVersion {
+  return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change: changeOf(row) };
+}
+
+function changeOf(row: VersionColumns): TreeVersion['change'] {
+  const { change_type: type, change_count: count, removed_count: removed } = row;
+  if (type === 'create') return { type };
+  if (type === 'append') return { type, start: row.size - count, count };
+  if (type === 'rollback') return { type, toVersion: Number(row.to_version) };
+  return type === 'update' && removed !== null ? { type, count, removed } : { type, count };
 }

@@ -11,7 +11,8 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ELEMENT_BYTES, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/internal.ts';
 import type { DataKey } from '../encryption.ts';
-import { checkPageFormat, IS_RETAINED, newestRow, PAGE_FORMAT, type VersionPages } from './pages.ts';
+import { raw, sql } from '../sql.ts';
+import { checkPageFormat, isRetained, newestRow, PAGE_FORMAT, type VersionPages } from './pages.ts';
 import type { StoredTree } from './types.ts';
 
 const BUCKETS = 1_024;
@@ -29,22 +30,8 @@ const ROUND_PAGES = 128;
 /** Number of pages that a loop handles in one turn of the event loop. */
 const PAGES_PER_TURN = 64;
 
-/**
- * For each bucket $3 and tag $4, finds the first occurrence of the tag from address $5 on, in the segments up to $6. Only
- * the $7 bytes from there on leave the database, whatever the size of the row. A row of another format also ends the search.
- */
-const SELECT_MATCHES = `
-SELECT match.* FROM unnest($3::int[], $4::int[], $5::int[]) WITH ORDINALITY AS wanted (bucket, tag, start, n)
-LEFT JOIN LATERAL (
-  SELECT segment, format, skipped + at - 2 AS offset, substring(content FROM skipped + at FOR $7) AS entries
-  FROM generate_series(start / ${ROW_SPAN}, $6) WITH ORDINALITY AS segments (segment, n),
-    LATERAL ${newestRow(`-1 - segment * ${BUCKETS} - bucket`)} p,
-    substring(content FOR 1) AS format,
-    greatest(1, 1 + start - segment * ${ROW_SPAN}) AS skipped,
-    position(int4send(tag) IN substring(content FROM skipped + 1)) AS at
-  WHERE at > 0 OR format NOT IN ('', set_byte('0', 0, ${PAGE_FORMAT})) ORDER BY segments.n LIMIT 1
-) match ON true
-WHERE ${IS_RETAINED} ORDER BY wanted.n`;
+/** Where a tag occurs in the index. All columns are null if it does not occur. */
+type MatchColumns = { segment: number; format: Buffer; offset: number; entries: Buffer } | { segment: null };
 
 /** An entry with its bucket, as a 53-bit number: the bucket, the rest of the tag, and the page's position. */
 type Entry = number;
@@ -171,17 +158,31 @@ export class LookupIndex {
 
   /** Advances each search to the next pages that the index lists for its tag, which are at most `pagesMax`. */
   async #nextPages(searches: readonly Search[], pagesMax: number): Promise<{ search: Search; page: number }[]> {
-    const matches = await this.#pages.select(SELECT_MATCHES, [
-      searches.map(({ entry }) => bucketOf(entry)),
-      searches.map(({ entry }) => tagOf(entry)),
-      searches.map(({ start }) => start),
-      Math.floor(this.#tree.size / SEGMENT_LEAVES),
-      pagesMax * ENTRY_BYTES,
-    ]);
+    const buckets = searches.map(({ entry }) => bucketOf(entry));
+    const tags = searches.map(({ entry }) => tagOf(entry));
+    const starts = searches.map(({ start }) => start);
+    const lastSegment = Math.floor(this.#tree.size / SEGMENT_LEAVES);
+    const bytesMax = pagesMax * ENTRY_BYTES;
+    // Find the first occurrence of each tag in its bucket, from the address `start` on. Only `bytesMax` bytes from there
+    // on leave the database, whatever the size of the row. A row of another format also ends the search.
+    const matches = await this.#pages.select(sql<MatchColumns>`
+      SELECT match.* FROM unnest(${buckets}::int[], ${tags}::int[], ${starts}::int[])
+        WITH ORDINALITY AS wanted (bucket, tag, start, n)
+      LEFT JOIN LATERAL (
+        SELECT segment, format, skipped + at - 2 AS offset, substring(content FROM skipped + at FOR ${bytesMax}) AS entries
+        FROM generate_series(start / ${raw(ROW_SPAN)}, ${lastSegment}) WITH ORDINALITY AS segments (segment, n),
+          LATERAL ${newestRow(sql`-1 - segment * ${raw(BUCKETS)} - bucket`, this.#pages.at)} p,
+          substring(content FOR 1) AS format,
+          greatest(1, 1 + start - segment * ${raw(ROW_SPAN)}) AS skipped,
+          position(int4send(tag) IN substring(content FROM skipped + 1)) AS at
+        WHERE at > 0 OR format NOT IN ('', set_byte('0', 0, ${raw(PAGE_FORMAT)})) ORDER BY segments.n LIMIT 1
+      ) match ON true
+      WHERE ${isRetained(this.#pages.at)} ORDER BY wanted.n`);
     const candidates: { search: Search; page: number }[] = [];
     for (const [i, search] of searches.entries()) {
-      const { segment, format, offset, entries } = matches[i] ?? {};
-      if (segment === null) continue;
+      const match = matches[i] as MatchColumns;
+      if (match.segment === null) continue;
+      const { segment, format, offset, entries } = match;
       checkPageFormat(format);
       search.start = segment * ROW_SPAN + offset + 1;
       // The tag's bytes can also occur across two entries.

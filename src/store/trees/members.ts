@@ -65,7 +65,8 @@ function notAMember({ version, rowLength }: StoredTree, member: MemberRequest): 
     remedy =
       'the tree has no row_length, so its leaves may not be hashes of rows: name the member by its leaf, or check the values';
   } else if (rowLength !== null) {
-    remedy = `each leaf of this tree is the hash of a row of ${plural(rowLength, 'value')}: name the member by its row, or ${remedy}`;
+    const values = plural(rowLength, 'value');
+    remedy = `each leaf of this tree is the hash of a row of ${values}: name the member by its row, or ${remedy}`;
   }
   return new ZkraftError('leaf_not_found', `${field} is not in version ${version} of the tree`, { field, remedy });
 }

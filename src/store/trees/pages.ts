@@ -3,10 +3,10 @@
  * A change inserts new rows and never modifies existing rows. An empty row means that the page does not exist. Any other
  * row starts with a format byte, which covers the layout of the page or of the index.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { invariant, ZkraftError } from '../../common/index.ts';
 import type { PageId, PageReader } from '../../prover/internal.ts';
-import type { Row, Run } from '../database.ts';
 import { checkFormat, type DataKey } from '../encryption.ts';
+import { param, type Run, type Sql, sql } from '../sql.ts';
 
 export const PAGE_FORMAT = 1;
 const FORMAT_BYTE = Buffer.of(PAGE_FORMAT);
@@ -24,30 +24,26 @@ const STATEMENT_PAGES_MAX = 128;
 /** Maximum rows that one statement copies within the database, so that it stays far below the statement timeout. */
 const STATEMENT_COPIES_MAX = 4_096;
 
-/** A subquery that finds the row of a page of tree $1 at a version, with one index probe. */
-export const newestRow = (id: string, version = '$2'): string => `(
-  SELECT coalesce(origin, version) AS origin, content FROM tree_pages
-  WHERE tree_id = $1 AND page_id = ${id} AND version <= ${version} ORDER BY version DESC LIMIT 1)`;
-/** Whether version $2 of tree $1 is retained. If it is not, cleanup may already have removed some of its pages. */
-export const IS_RETAINED = '(SELECT deleted_at IS NULL AND oldest_version <= $2 FROM trees WHERE id = $1)';
+/** A version of a tree, as parameters that a statement can use more than once. */
+interface VersionParameters {
+  readonly treeId: Sql;
+  readonly version: Sql;
+}
 
-const SELECT_PAGES = `
-SELECT wanted.id, origin, content FROM unnest($3::int[]) AS wanted (id)
-LEFT JOIN LATERAL ${newestRow('wanted.id')} p ON true WHERE ${IS_RETAINED}`;
-const INSERT_PAGES = `
-INSERT INTO tree_pages (tree_id, version, page_id, content)
-SELECT $1, $2, id, substring($6::bytea FROM start FOR length)
-FROM unnest($3::int[], $4::int[], $5::int[]) AS page (id, start, length)`;
-/** Lists the pages that were written after version $3 and exist at that version or at $2, with their size at $3. */
-const SELECT_CHANGED = `
-SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(sum(octet_length(past.content)), 0) AS bytes
-FROM (SELECT DISTINCT unnest(pages) AS id FROM tree_versions WHERE tree_id = $1 AND version > $3 AND version <= $2) written
-LEFT JOIN LATERAL ${newestRow('written.id', '$3')} past ON true
-WHERE octet_length(past.content) > 0 OR (SELECT octet_length(content) > 0 FROM ${newestRow('written.id')} present)`;
-const COPY_PAGES = `
-INSERT INTO tree_pages (tree_id, version, page_id, origin, content)
-SELECT $1, $2, wanted.id, origin, coalesce(content, '') FROM unnest($4::int[]) AS wanted (id)
-LEFT JOIN LATERAL ${newestRow('wanted.id', '$3')} p ON true`;
+/** Builds a subquery that finds the row of a page at a version, with one index probe. */
+export const newestRow = (pageId: Sql, { treeId, version }: VersionParameters): Sql => sql`(
+  SELECT coalesce(origin, version) AS origin, content FROM tree_pages
+  WHERE tree_id = ${treeId} AND page_id = ${pageId} AND version <= ${version} ORDER BY version DESC LIMIT 1)`;
+
+/** Builds the condition that a version is retained. If it is not, cleanup may already have removed some of its pages. */
+export const isRetained = ({ treeId, version }: VersionParameters): Sql =>
+  sql`(SELECT deleted_at IS NULL AND oldest_version <= ${version} FROM trees WHERE id = ${treeId})`;
+
+type PageColumns = { id: PageId } & ({ origin: string; content: Buffer } | { origin: null; content: null });
+
+const selectPages = (ids: readonly PageId[], at: VersionParameters) => sql<PageColumns>`
+SELECT wanted.id, origin, content FROM unnest(${ids}::int[]) AS wanted (id)
+LEFT JOIN LATERAL ${newestRow(sql`wanted.id`, at)} p ON true WHERE ${isRetained(at)}`;
 
 export const versionRemoved = (version: number): ZkraftError =>
   new ZkraftError('tree_version_not_found', `version ${version} of the tree was removed during the request`, {
@@ -59,6 +55,7 @@ export const versionRemoved = (version: number): ZkraftError =>
 export class VersionPages {
   /** The IDs and the total size of the rows that have been written. */
   readonly written = { ids: [] as PageId[], bytes: 0 };
+  readonly at: VersionParameters;
   readonly #run: Run;
   readonly #key: DataKey;
   readonly #treeId: string;
@@ -66,6 +63,7 @@ export class VersionPages {
   readonly #decrypted = new Map<PageId, Uint8Array>();
 
   constructor(run: Run, key: DataKey, tree: { readonly id: string; readonly version: number }) {
+    this.at = { treeId: param(tree.id), version: param(tree.version) };
     this.#run = run;
     this.#key = key;
     this.#treeId = tree.id;
@@ -76,7 +74,7 @@ export class VersionPages {
   readonly read: PageReader = async (ids) => {
     const missing = ids.filter((id) => !this.#decrypted.has(id));
     for (const slice of slicesOf(missing, STATEMENT_PAGES_MAX)) {
-      for (const { id, origin, content } of await this.select(SELECT_PAGES, [slice])) {
+      for (const { id, origin, content } of await this.select(selectPages(slice, this.at))) {
         if (content === null) {
           throw new ZkraftError('data_corrupt', 'a page of the tree is missing', {
             remedy: 'restore the database from a backup',
@@ -94,13 +92,13 @@ export class VersionPages {
 
   /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
   async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
-    const rows = ids.length === 0 ? [] : await this.select(SELECT_PAGES, [ids]);
+    const rows = ids.length === 0 ? [] : await this.select(selectPages(ids, this.at));
     return new Map(rows.map(({ id, content }) => [id, contentOf(content ?? Buffer.alloc(0))]));
   }
 
-  /** Runs a query that takes the tree and the version as $1 and $2, and returns rows if and only if `IS_RETAINED` holds. */
-  async select(statement: string, values: readonly unknown[]): Promise<Row[]> {
-    const rows = await this.#run(statement, [this.#treeId, this.#version, ...values]);
+  /** Runs a query that returns rows if and only if `isRetained` holds for this version. */
+  async select<Row extends object>(query: Sql<Row>): Promise<Row[]> {
+    const rows = await this.#run(query);
     if (rows.length === 0) throw versionRemoved(this.#version);
     return rows;
   }
@@ -136,7 +134,10 @@ export class VersionPages {
     });
     this.written.ids.push(...ids);
     this.written.bytes += contents.length;
-    await this.#run(INSERT_PAGES, [this.#treeId, this.#version + 1, ids, starts, lengths, contents]);
+    await this.#run(sql`
+      INSERT INTO tree_pages (tree_id, version, page_id, content)
+      SELECT ${this.#treeId}, ${this.#version + 1}, id, substring(${contents}::bytea FROM start FOR length)
+      FROM unnest(${ids}::int[], ${starts}::int[], ${lengths}::int[]) AS page (id, start, length)`);
   }
 
   /**
@@ -144,10 +145,24 @@ export class VersionPages {
    * leave the database. `admit` first receives their size in bytes, and can reject.
    */
   async restore(version: number, admit: (bytes: number) => Promise<void>): Promise<void> {
-    const [{ ids, bytes }] = (await this.#run(SELECT_CHANGED, [this.#treeId, this.#version, version])) as [Row];
+    const present = this.at;
+    const past = { ...present, version: param(version) };
+    // List the pages that were written after the past version and exist at either version, with their past size.
+    const [changed] = await this.#run(sql<{ ids: PageId[]; bytes: string }>`
+      SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(sum(octet_length(past.content)), 0) AS bytes
+      FROM (SELECT DISTINCT unnest(pages) AS id FROM tree_versions
+            WHERE tree_id = ${present.treeId} AND version > ${past.version} AND version <= ${present.version}) written
+      LEFT JOIN LATERAL ${newestRow(sql`written.id`, past)} past ON true
+      WHERE octet_length(past.content) > 0
+        OR (SELECT octet_length(content) > 0 FROM ${newestRow(sql`written.id`, present)} present)`);
+    invariant(changed, 'an aggregate must return a row');
+    const { ids, bytes } = changed;
     await admit(Number(bytes));
-    for (const slice of slicesOf<PageId>(ids, STATEMENT_COPIES_MAX)) {
-      await this.#run(COPY_PAGES, [this.#treeId, this.#version + 1, version, slice]);
+    for (const slice of slicesOf(ids, STATEMENT_COPIES_MAX)) {
+      await this.#run(sql`
+        INSERT INTO tree_pages (tree_id, version, page_id, origin, content)
+        SELECT ${present.treeId}, ${this.#version + 1}, wanted.id, origin, coalesce(content, '')
+        FROM unnest(${slice}::int[]) AS wanted (id) LEFT JOIN LATERAL ${newestRow(sql`wanted.id`, past)} p ON true`);
       this.written.ids.push(...slice);
     }
     this.written.bytes += Number(bytes);

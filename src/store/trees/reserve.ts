@@ -1,17 +1,13 @@
 /** The reserve with which an owner can remove leaves and roll back beyond its quotas. See "Removals" in docs/design/trees.md. */
 import { ZkraftError } from '../../common/index.ts';
-import type { Run } from '../database.ts';
+import { param, type Run, sql } from '../sql.ts';
 
 /** The reserve of bytes: a share of the storage quota, and a minimum for small quotas. */
 const BYTES = { share: 1 / 16, min: 2 ** 20 };
 /** The reserve of proofs for one UTC day. It covers the largest update, with a circuit that proves four leaves. */
 const DAILY_PROOFS = 1_024;
 
-const TODAY = `(now() AT TIME ZONE 'UTC')::date`;
-const SELECT = `SELECT base_bytes, bytes, proofs * (day = ${TODAY})::int AS proofs FROM removal_reserves WHERE owner = $1`;
-const UPSERT = `
-INSERT INTO removal_reserves (owner, base_bytes, bytes, proofs, day) VALUES ($1, $2, $3, $4, ${TODAY})
-ON CONFLICT (owner) DO UPDATE SET base_bytes = $2, bytes = $3, proofs = $4, day = excluded.day`;
+const TODAY = sql`(now() AT TIME ZONE 'UTC')::date`;
 
 export const reserveBytes = (quotaBytes: number): number => Math.floor(Math.max(BYTES.min, quotaBytes * BYTES.share));
 
@@ -30,7 +26,9 @@ export interface Removal {
  */
 export async function drawReserve(run: Run, owner: string, removal: Removal, quotaBytes: number): Promise<void> {
   const { storedBytes, bytes, proofs } = removal;
-  const [row = { base_bytes: Infinity, bytes: 0, proofs: 0 }] = await run(SELECT, [owner]);
+  const [reserve] = await run(sql<{ base_bytes: string; bytes: string; proofs: number }>`
+    SELECT base_bytes, bytes, proofs * (day = ${TODAY})::int AS proofs FROM removal_reserves WHERE owner = ${owner}`);
+  const row = reserve ?? { base_bytes: Infinity, bytes: 0, proofs: 0 };
   // The base is above the quota if the operator has lowered the quota.
   const baseBytes = Math.max(quotaBytes, Math.min(Number(row.base_bytes), storedBytes));
   // Only bytes that are gone pay the reserve back, and only removals use it.
@@ -53,5 +51,10 @@ export async function drawReserve(run: Run, owner: string, removal: Removal, quo
       },
     );
   }
-  await run(UPSERT, [owner, baseBytes, usedBytes + bytes, row.proofs + proofs]);
+  const next = { baseBytes: param(baseBytes), bytes: param(usedBytes + bytes), proofs: param(row.proofs + proofs) };
+  await run(sql`
+    INSERT INTO removal_reserves (owner, base_bytes, bytes, proofs, day)
+    VALUES (${owner}, ${next.baseBytes}, ${next.bytes}, ${next.proofs}, ${TODAY})
+    ON CONFLICT (owner) DO UPDATE
+    SET base_bytes = ${next.baseBytes}, bytes = ${next.bytes}, proofs = ${next.proofs}, day = excluded.day`);
 }
