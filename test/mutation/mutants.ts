@@ -753,8 +753,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/circuits/blobs/uploads.ts',
-        find: "needsRepair('u.digest', '$2')",
-        replace: "needsRepair('u.digest', '$2, reported.owner')",
+        find: 'needsRepair(sql`u.digest`, param(owner))',
+        replace: 'needsRepair(sql`u.digest`, sql`reported.owner`)',
       },
     ],
   },

@@ -8,9 +8,9 @@ import { fromHex, toHex, ZkraftError } from '../../common/index.ts';
 import type { CircuitCost, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import type { AuditContext } from '../audit.ts';
 import { ago } from '../clock.ts';
-import type { Database, Row, Run } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { raw } from '../sql.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
@@ -18,11 +18,13 @@ import {
   audit,
   type CircuitName,
   type CircuitQuota,
+  type DigestColumn,
   FINISH_REGISTRATION,
   hasDefault,
   insertVersion,
   keyOf,
   lockOwner,
+  ofCircuit,
   requireReady,
   setDefault,
   storableText,
@@ -77,12 +79,33 @@ export interface RegistrationLease {
   readSampleInput(): Promise<string | undefined>;
 }
 
-const COLUMNS = 'id, circuit_id, status, stage, progress, error_code, error_message, version_digest';
+interface RegistrationColumns {
+  id: string;
+  circuit_id: string;
+  status: Registration['status'];
+  stage: string;
+  progress: number;
+  error_code: string | null;
+  error_message: string | null;
+  version_digest: Buffer | null;
+}
+
+const COLUMNS = sql`id, circuit_id, status, stage, progress, error_code, error_message, version_digest`;
 const PRUNE_ROWS_MAX = 200;
 
-const LEASE = `
+interface LeaseColumns {
+  id: string;
+  attempt: number;
+  request: RegistrationRequest;
+  sample_input: Buffer | null;
+  actor: string;
+  request_id: string;
+  key_id: string | null;
+}
+
+const leaseNext = (leaseId: string, leaseMs: number) => sql<LeaseColumns>`
 UPDATE circuit_registrations SET status = 'validating', stage = 'starting', progress = 0, attempt = attempt + 1,
-  lease_id = $1, lease_expires_at = now() + $2 * interval '1 millisecond'
+  lease_id = ${leaseId}, lease_expires_at = now() + ${leaseMs} * interval '1 millisecond'
 WHERE id = (
   SELECT id FROM circuit_registrations r
   WHERE finished_at IS NULL AND (lease_expires_at IS NULL OR lease_expires_at <= now())
@@ -91,20 +114,23 @@ WHERE id = (
   LIMIT 1 FOR UPDATE SKIP LOCKED)
 RETURNING id, attempt, request, sample_input, actor, request_id, key_id`;
 
-/** Unfinished registrations count as circuits and versions, so that a successful validation never exceeds a limit. */
-const USAGE = `
-WITH queued AS (SELECT circuit_id FROM circuit_registrations WHERE owner = $1 AND finished_at IS NULL),
-  ids AS (SELECT circuit_id FROM circuit_versions WHERE owner = $1 AND is_default UNION SELECT circuit_id FROM queued)
-SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::int FROM ids) AS circuits,
-  (SELECT count(*)::int FROM circuit_versions WHERE owner = $1) AS versions, $2 IN (SELECT circuit_id FROM ids) AS is_known`;
+type UsageColumns = { registrations: number; circuits: number; versions: number; is_known: boolean };
 
-const PRUNE = `
+/** Unfinished registrations count as circuits and versions, so that a successful validation never exceeds a limit. */
+const selectUsage = (owner: Sql, circuitId: string) => sql<UsageColumns>`
+WITH queued AS (SELECT circuit_id FROM circuit_registrations WHERE owner = ${owner} AND finished_at IS NULL),
+  ids AS (SELECT circuit_id FROM circuit_versions WHERE owner = ${owner} AND is_default UNION SELECT circuit_id FROM queued)
+SELECT (SELECT count(*)::int FROM queued) AS registrations, (SELECT count(*)::int FROM ids) AS circuits,
+  (SELECT count(*)::int FROM circuit_versions WHERE owner = ${owner}) AS versions,
+  ${circuitId} IN (SELECT circuit_id FROM ids) AS is_known`;
+
+const pruneOld = (retentionMs: number, message: string): Sql => sql`
 WITH old AS (
   SELECT id, finished_at IS NOT NULL AS is_finished FROM circuit_registrations
-  WHERE coalesce(finished_at, created_at) <= ${ago(raw('$1'))}
-  LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED
+  WHERE coalesce(finished_at, created_at) <= ${ago(retentionMs)}
+  LIMIT ${raw(PRUNE_ROWS_MAX)} FOR UPDATE SKIP LOCKED
 ), expired AS (
-  UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = $2,
+  UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = ${message},
     ${FINISH_REGISTRATION}
   WHERE id IN (SELECT id FROM old WHERE NOT is_finished)
 ), deleted AS (
@@ -136,33 +162,32 @@ export class RegistrationStore {
     const id = randomUUID();
     const key = await this.#keyring.tasks();
     const hash = await this.#validationHash(registration);
-    const values = [...keyOf(circuit), hash, by.actor, JSON.stringify(request)];
+    const [owner, circuitId] = keyOf(circuit);
+    const requestJson = JSON.stringify(request);
     const insert = async (run: Run, ciphertext: Buffer | null): Promise<Registration> => {
       await audit(run, circuit, 'register', by, { registration_id: id, ...request.files });
-      const [row] = await run(
-        `INSERT INTO circuit_registrations (owner, circuit_id, validation_hash, actor, request, id, request_id, key_id, sample_input)
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) RETURNING ${COLUMNS}`,
-        [...values, id, by.requestId, by.keyId ?? null, ciphertext],
-      );
-      return registrationOf(row as Row);
+      const [row] = await run(sql<RegistrationColumns>`
+        INSERT INTO circuit_registrations (owner, circuit_id, validation_hash, actor, request, id, request_id, key_id, sample_input)
+        VALUES (${owner}, ${circuitId}, ${hash}, ${by.actor}, ${requestJson}, ${id}, ${by.requestId}, ${by.keyId}, ${ciphertext})
+        RETURNING ${COLUMNS}`);
+      return registrationOf(row as RegistrationColumns);
     };
     const reuse = async (run: Run): Promise<Registration | undefined> => {
       await lockOwner(run, circuit);
-      const isSame = 'owner = $1 AND circuit_id = $2 AND validation_hash = $3';
-      const [queued] = await run(
-        `SELECT ${COLUMNS} FROM circuit_registrations WHERE ${isSame} AND actor = $4 AND request = $5 AND finished_at IS NULL`,
-        values,
-      );
+      const circuitOwner = param(owner);
+      const isSame = sql`owner = ${circuitOwner} AND circuit_id = ${circuitId} AND validation_hash = ${hash}`;
+      const [queued] = await run(sql<RegistrationColumns>`
+        SELECT ${COLUMNS} FROM circuit_registrations
+        WHERE ${isSame} AND actor = ${by.actor} AND request = ${requestJson} AND finished_at IS NULL`);
       if (queued) return registrationOf(queued);
       // Do not reuse a version if the actor has an uncommitted upload of one of the version's files, or if a file needs
       // repair. A new validation commits the uploads, and stores the manifest and the verification key again.
-      const [validated] = await run(
-        `SELECT digest FROM circuit_versions v WHERE ${isSame} AND retired_at IS NULL AND NOT EXISTS (
-           SELECT FROM circuit_files f JOIN uploads u ON u.digest = f.blob_digest
-           WHERE f.version_digest = v.digest AND u.owner = $4 AND u.blob_digest IS NULL)
-         AND NOT EXISTS (SELECT FROM circuit_files f WHERE f.version_digest = v.digest AND ${needsRepair('f.blob_digest', '$1')})`,
-        values.slice(0, 4),
-      );
+      const [validated] = await run(sql<DigestColumn>`
+        SELECT digest FROM circuit_versions v WHERE ${isSame} AND retired_at IS NULL AND NOT EXISTS (
+          SELECT FROM circuit_files f JOIN uploads u ON u.digest = f.blob_digest
+          WHERE f.version_digest = v.digest AND u.owner = ${by.actor} AND u.blob_digest IS NULL)
+        AND NOT EXISTS (
+          SELECT FROM circuit_files f WHERE f.version_digest = v.digest AND ${needsRepair(sql`f.blob_digest`, circuitOwner)})`);
       if (!validated) return undefined;
       await insert(run, null);
       return finish(run, { id, request, by }, toHex(validated.digest));
@@ -190,10 +215,9 @@ export class RegistrationStore {
     // The other limits do not apply to a request that has been validated before.
     const unlimited = Number.POSITIVE_INFINITY;
     await checkQuota(run, circuit, { ...quota, ownerRegistrationsMax: unlimited, ownerVersionsMax: unlimited });
-    const [validated] = await run(
-      'SELECT digest FROM circuit_versions WHERE owner = $1 AND circuit_id = $2 AND validation_hash = $3 AND retired_at IS NULL',
-      [...keyOf(circuit), await this.#validationHash(registration)],
-    );
+    const hash = await this.#validationHash(registration);
+    const [validated] = await run(sql<DigestColumn>`
+      SELECT digest FROM circuit_versions WHERE ${ofCircuit(circuit)} AND validation_hash = ${hash} AND retired_at IS NULL`);
     if (validated && !isStaged) await requireReady(run, toHex(validated.digest));
     await requireRoom(run, registration.by.actor, files, bytesMax);
   }
@@ -204,8 +228,10 @@ export class RegistrationStore {
 
   async find(actor: string, id: string): Promise<Registration | undefined> {
     if (!isUuid(id)) return undefined;
-    const text = `SELECT ${COLUMNS} FROM circuit_registrations WHERE id = $1 AND actor = $2`;
-    const [row] = await this.#database.query('finding a registration', text, [id, actor]);
+    const [row] = await this.#database.query(
+      'finding a registration',
+      sql<RegistrationColumns>`SELECT ${COLUMNS} FROM circuit_registrations WHERE id = ${id} AND actor = ${actor}`,
+    );
     return row && registrationOf(row);
   }
 
@@ -213,11 +239,9 @@ export class RegistrationStore {
   async cancel(id: string, by: AuditContext): Promise<Registration | undefined> {
     if (!isUuid(id)) return undefined;
     await this.#database.transaction('cancelling a registration', async (run) => {
-      const [row] = await run(
-        `UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION}
-         WHERE id = $1 AND actor = $2 AND finished_at IS NULL RETURNING request`,
-        [id, by.actor],
-      );
+      const [row] = await run(sql<{ request: RegistrationRequest }>`
+        UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION}
+        WHERE id = ${id} AND actor = ${by.actor} AND finished_at IS NULL RETURNING request`);
       if (row) await audit(run, row.request.circuit, 'cancel_registration', by, { registration_id: id });
     });
     return this.find(by.actor, id);
@@ -228,7 +252,7 @@ export class RegistrationStore {
     // A gateway that cannot decrypt sample inputs must not use up the attempts of a registration.
     await this.#keyring.check();
     const leaseId = randomUUID();
-    const [row] = await this.#database.query('leasing a registration', LEASE, [leaseId, leaseMs]);
+    const [row] = await this.#database.query('leasing a registration', leaseNext(leaseId, leaseMs));
     if (!row) return undefined;
     const { id, attempt, request, sample_input: ciphertext } = row;
     return {
@@ -246,10 +270,9 @@ export class RegistrationStore {
   async renew({ id, leaseId }: RegistrationLease, leaseMs: number, stage: string, progress: number): Promise<boolean> {
     const rows = await this.#database.query(
       'renewing the lease of a registration',
-      `UPDATE circuit_registrations SET lease_expires_at = now() + $3 * interval '1 millisecond', stage = $4,
-         progress = least(1, greatest(0, $5::real))
-       WHERE id = $1 AND lease_id = $2 RETURNING id`,
-      [id, leaseId, leaseMs, storableText(stage, 128), progress],
+      sql`UPDATE circuit_registrations SET lease_expires_at = now() + ${leaseMs} * interval '1 millisecond',
+            stage = ${storableText(stage, 128)}, progress = least(1, greatest(0, ${progress}::real))
+          WHERE id = ${id} AND lease_id = ${leaseId} RETURNING id`,
     );
     return rows.length > 0;
   }
@@ -258,10 +281,9 @@ export class RegistrationStore {
   async release({ id, leaseId }: RegistrationLease): Promise<void> {
     await this.#database.query(
       'releasing a registration',
-      `UPDATE circuit_registrations SET status = DEFAULT, stage = DEFAULT, progress = DEFAULT, attempt = attempt - 1,
-         lease_id = NULL, lease_expires_at = NULL
-       WHERE id = $1 AND lease_id = $2`,
-      [id, leaseId],
+      sql`UPDATE circuit_registrations SET status = DEFAULT, stage = DEFAULT, progress = DEFAULT, attempt = attempt - 1,
+            lease_id = NULL, lease_expires_at = NULL
+          WHERE id = ${id} AND lease_id = ${leaseId}`,
     );
   }
 
@@ -273,18 +295,15 @@ export class RegistrationStore {
     const { circuit } = lease.request;
     return this.#database.transaction('adding a circuit version', async (run) => {
       await lockOwner(run, circuit);
-      const [held] = await run(
-        'SELECT validation_hash FROM circuit_registrations WHERE id = $1 AND lease_id = $2 FOR UPDATE',
-        [lease.id, lease.leaseId],
-      );
+      const [held] = await run(sql<{ validation_hash: Buffer }>`
+        SELECT validation_hash FROM circuit_registrations WHERE id = ${lease.id} AND lease_id = ${lease.leaseId} FOR UPDATE`);
       if (!held) return false;
       await insertVersion(run, { ...version, ...circuit });
       // A measured cost replaces the stored cost. An estimated cost is stored only if the version has no cost yet.
-      await run(
-        `UPDATE circuit_versions SET validation_hash = $2, cost = CASE WHEN $4 OR cost IS NULL THEN $3::jsonb ELSE cost END
-         WHERE digest = $1`,
-        [fromHex(version.digest), held.validation_hash, JSON.stringify(cost), cost.measured],
-      );
+      await run(sql`
+        UPDATE circuit_versions SET validation_hash = ${held.validation_hash},
+          cost = CASE WHEN ${cost.measured} OR cost IS NULL THEN ${JSON.stringify(cost)}::jsonb ELSE cost END
+        WHERE digest = ${fromHex(version.digest)}`);
       await finish(run, lease, version.digest);
       return true;
     });
@@ -292,11 +311,10 @@ export class RegistrationStore {
 
   fail({ id, leaseId, request, by }: RegistrationLease, { code, message }: NonNullable<Registration['error']>) {
     return this.#database.transaction('recording a failed registration', async (run) => {
-      const [row] = await run(
-        `UPDATE circuit_registrations SET status = 'failed', error_code = $3, error_message = $4, ${FINISH_REGISTRATION}
-         WHERE id = $1 AND lease_id = $2 RETURNING id`,
-        [id, leaseId, code, storableText(message, 4_096)],
-      );
+      const [row] = await run(sql`
+        UPDATE circuit_registrations
+        SET status = 'failed', error_code = ${code}, error_message = ${storableText(message, 4_096)}, ${FINISH_REGISTRATION}
+        WHERE id = ${id} AND lease_id = ${leaseId} RETURNING id`);
       if (row) await audit(run, request.circuit, 'reject', by, { registration_id: id, code });
     });
   }
@@ -308,7 +326,7 @@ export class RegistrationStore {
   async prune(retentionMs: number): Promise<boolean> {
     const message =
       'the registration expired before a gateway validated it; set circuits.validation_memory_bytes_max above 0 on a gateway, and register the files again';
-    const rows = await this.#database.query('pruning registrations', PRUNE, [retentionMs, message]);
+    const rows = await this.#database.query('pruning registrations', pruneOld(retentionMs, message));
     return rows.length === PRUNE_ROWS_MAX;
   }
 }
@@ -320,7 +338,7 @@ async function finish(
   digest: string,
 ): Promise<Registration> {
   const { circuit, isStaged, timeoutMs = null } = request;
-  await run('UPDATE circuit_versions SET timeout_ms = $2 WHERE digest = $1', [fromHex(digest), timeoutMs]);
+  await run(sql`UPDATE circuit_versions SET timeout_ms = ${timeoutMs} WHERE digest = ${fromHex(digest)}`);
   const activated = !isStaged || !(await hasDefault(run, circuit));
   if (activated) {
     // The same files give the same version, which may have been suspended for a reason that still holds.
@@ -329,17 +347,17 @@ async function finish(
   }
   const verb = request.baseDigest === undefined ? 'add' : 'set_key';
   await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
-  const [row] = await run(
-    `UPDATE circuit_registrations SET status = 'ready', stage = 'done', progress = 1, version_digest = $2,
-       ${FINISH_REGISTRATION}
-     WHERE id = $1 RETURNING ${COLUMNS}`,
-    [id, fromHex(digest)],
-  );
-  return registrationOf(row as Row);
+  const [row] = await run(sql<RegistrationColumns>`
+    UPDATE circuit_registrations
+    SET status = 'ready', stage = 'done', progress = 1, version_digest = ${fromHex(digest)}, ${FINISH_REGISTRATION}
+    WHERE id = ${id} RETURNING ${COLUMNS}`);
+  return registrationOf(row as RegistrationColumns);
 }
 
 async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): Promise<void> {
-  const { registrations, circuits, versions, is_known } = (await run(USAGE, keyOf(circuit)))[0] as Row;
+  const [owner, circuitId] = keyOf(circuit);
+  const [usage] = await run(selectUsage(param(owner), circuitId));
+  const { registrations, circuits, versions, is_known } = usage as UsageColumns;
   const check = (subject: string, used: number, max: number, remedy: string): void => {
     if (used < max) return;
     throw new ZkraftError('circuit_limit_exceeded', `the limit on ${subject} is reached (${used} of ${max})`, {
@@ -363,12 +381,12 @@ async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): 
   );
 }
 
-const registrationOf = (row: Row): Registration => ({
+const registrationOf = (row: RegistrationColumns): Registration => ({
   id: row.id,
   circuitId: row.circuit_id,
   status: row.status,
   stage: row.stage,
   progress: row.progress,
-  ...(row.error_code !== null && { error: { code: row.error_code, message: row.error_message } }),
+  ...(row.error_code !== null && { error: { code: row.error_code, message: row.error_message as string } }),
   ...(row.version_digest !== null && { digest: toHex(row.version_digest) }),
 });

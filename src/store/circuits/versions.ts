@@ -16,8 +16,8 @@ import {
 } from '../../prover/internal.ts';
 import { type AuditContext, writeAudit } from '../audit.ts';
 import { ago } from '../clock.ts';
-import type { Database, Row, Run } from '../database.ts';
-import { raw } from '../sql.ts';
+import type { Database } from '../database.ts';
+import { param, type Run, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 
 /** A circuit's identity. A built-in circuit has no owner. */
@@ -64,14 +64,42 @@ export interface CircuitQuota {
 /** Value of the `owner` column for built-in circuits. No API key has an empty name. */
 const BUILT_IN = '';
 const REASON_CHARACTERS_MAX = 1_024;
-const STATE_COLUMNS = 'digest, owner, circuit_id, is_default, suspended_reason, retired_at, created_at';
-const SELECT = `SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions`;
 
-const RELEASE_FILES = `
+interface StateColumns {
+  digest: Buffer;
+  owner: string;
+  circuit_id: string;
+  is_default: boolean;
+  suspended_reason: string | null;
+  retired_at: Date | null;
+  created_at: Date;
+}
+
+const STATE_COLUMNS = sql`digest, owner, circuit_id, is_default, suspended_reason, retired_at, created_at`;
+
+interface VersionColumns extends StateColumns {
+  manifest: PinnedCircuit['manifest'];
+  cost: CircuitCost | null;
+  timeout_ms: number | null;
+}
+
+const selectVersions = (condition: Sql) => sql<VersionColumns>`
+SELECT ${STATE_COLUMNS}, manifest, cost, timeout_ms FROM circuit_versions WHERE ${condition}`;
+
+interface SummaryColumns extends StateColumns {
+  setup: VersionSummary['trustedSetup'];
+  ptau: string | null;
+  ptau_digest: string | null;
+  vkey: string;
+}
+
+export type DigestColumn = { digest: Buffer };
+
+const releaseOneVersion = (graceMs: number): Sql => sql`
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
-    WHERE has_files AND retired_at <= ${ago(raw('$1'))}
+    WHERE has_files AND retired_at <= ${ago(graceMs)}
       AND digest NOT IN (SELECT circuit_digest FROM task_counts GROUP BY 1 HAVING sum(pending + running) > 0)
       AND NOT EXISTS (SELECT FROM circuit_registrations
                       WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))
@@ -83,7 +111,7 @@ WITH released AS (
 SELECT FROM released`;
 
 /** Assignments that every statement makes when it finishes a registration. */
-export const FINISH_REGISTRATION = `finished_at = now(), sample_input = NULL, request = request - 'declarations',
+export const FINISH_REGISTRATION = sql`finished_at = now(), sample_input = NULL, request = request - 'declarations',
   lease_id = NULL, lease_expires_at = NULL`;
 
 /**
@@ -136,7 +164,7 @@ export class CircuitStore implements CircuitRegistry {
   }
 
   async list(): Promise<readonly PinnedCircuit[]> {
-    return (await this.#select(`owner = '' AND is_default ORDER BY circuit_id`, [])).map(pinnedOf);
+    return (await this.#select(sql`owner = '' AND is_default ORDER BY circuit_id`)).map(pinnedOf);
   }
 
   /**
@@ -144,22 +172,20 @@ export class CircuitStore implements CircuitRegistry {
    * default version. `digest` may be a prefix; rejects with `invalid_request` if several versions have that prefix.
    */
   async findVersion(owner: string | undefined, circuitId: string, digest?: string) {
-    const condition = `owner IN ($1, '') AND circuit_id = $2`;
-    const values = [owner ?? BUILT_IN, circuitId];
-    if (digest !== undefined) return await this.#byPrefix(digest, 'circuit_version', condition, values);
-    return (await this.#select(`${condition} AND is_default ORDER BY owner DESC`, values))[0];
+    const condition = sql`owner IN (${owner ?? BUILT_IN}, '') AND circuit_id = ${circuitId}`;
+    if (digest !== undefined) return await this.#byPrefix(digest, 'circuit_version', condition);
+    return (await this.#select(sql`${condition} AND is_default ORDER BY owner DESC`))[0];
   }
 
   /** Like `findVersion`, but searches all built-in circuits. An error names `field`. */
   findBuiltInVersion(digest: string, field: string): Promise<CircuitVersion | undefined> {
-    return this.#byPrefix(digest, field, `owner = ''`, []);
+    return this.#byPrefix(digest, field, sql`owner = ''`);
   }
 
-  async #byPrefix(prefix: string, field: string, condition: string, values: readonly string[]) {
-    const [version, other] = await this.#select(
-      `${condition} AND digest BETWEEN $${values.length + 1} AND $${values.length + 2} ORDER BY digest LIMIT 2`,
-      [...values, ...['0', 'f'].map((digit) => fromHex(prefix.padEnd(64, digit)))],
-    );
+  async #byPrefix(prefix: string, field: string, condition: Sql) {
+    const [lowest, highest] = ['0', 'f'].map((digit) => fromHex(prefix.padEnd(64, digit)));
+    const [version, other] = await this.#select(sql`
+      ${condition} AND digest BETWEEN ${lowest} AND ${highest} ORDER BY digest LIMIT 2`);
     if (version === undefined || other === undefined) return version;
     const message = `${field} ${prefix} is ambiguous: it matches ${version.digest} and ${other.digest}`;
     throw new ZkraftError('invalid_request', message, { field, remedy: 'give more digits' });
@@ -167,19 +193,21 @@ export class CircuitStore implements CircuitRegistry {
 
   /** Lists the default versions of the built-in circuits and the owner's circuits, in ID order. */
   listDefaults(owner: string, afterId: string | undefined, limit: number): Promise<readonly CircuitVersion[]> {
-    const condition = `owner IN ($1, '') AND is_default AND circuit_id > $2 ORDER BY circuit_id LIMIT $3`;
-    return this.#select(condition, [owner, afterId ?? '', limit]);
+    return this.#select(sql`
+      owner IN (${owner}, '') AND is_default AND circuit_id > ${afterId ?? ''} ORDER BY circuit_id LIMIT ${limit}`);
   }
 
   /** Lists all versions of these circuits, newest first. */
   async listVersions(circuits: readonly CircuitName[]): Promise<readonly VersionSummary[]> {
+    const owners = circuits.map(({ owner }) => owner ?? BUILT_IN);
+    const circuitIds = circuits.map(({ circuitId }) => circuitId);
     const rows = await this.#database.query(
       'listing circuit versions',
-      `SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest ->> 'ptauFile' AS ptau,
-         manifest ->> 'ptauDigest' AS ptau_digest, manifest #>> '{files,vkey,digest}' AS vkey
-       FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest($1::text[], $2::text[]))
-       ORDER BY created_at DESC, digest`,
-      [circuits.map(({ owner }) => owner ?? BUILT_IN), circuits.map(({ circuitId }) => circuitId)],
+      sql<SummaryColumns>`
+        SELECT ${STATE_COLUMNS}, manifest ->> 'trustedSetup' AS setup, manifest ->> 'ptauFile' AS ptau,
+          manifest ->> 'ptauDigest' AS ptau_digest, manifest #>> '{files,vkey,digest}' AS vkey
+        FROM circuit_versions WHERE (owner, circuit_id) IN (SELECT * FROM unnest(${owners}::text[], ${circuitIds}::text[]))
+        ORDER BY created_at DESC, digest`,
     );
     return rows.map((row) => ({
       ...stateOf(row),
@@ -192,19 +220,19 @@ export class CircuitStore implements CircuitRegistry {
 
   /** Returns whether any built-in or registered circuit exists. */
   async hasAny(): Promise<boolean> {
-    return (await this.#select('is_default LIMIT 1', [])).length > 0;
+    return (await this.#select(sql`is_default LIMIT 1`)).length > 0;
   }
 
   /** Returns versions of any owner and status by digest. Unknown digests are omitted. */
   async byDigests(digests: readonly string[]): Promise<ReadonlyMap<string, CircuitVersion>> {
-    const versions = await this.#select('digest = ANY($1::bytea[])', [digests.map((digest) => fromHex(digest))]);
+    const versions = await this.#select(sql`digest = ANY(${digests.map((digest) => fromHex(digest))}::bytea[])`);
     return new Map(versions.map((version) => [version.digest, version]));
   }
 
   /** Marks the files of a version as suspect, so that a gateway checks them and a new upload replaces them. */
   async suspectFiles(digest: string): Promise<void> {
-    const text = 'UPDATE circuit_files SET is_suspect = true WHERE version_digest = $1';
-    await this.#database.query('reporting a damaged file', text, [fromHex(digest)]);
+    const update = sql`UPDATE circuit_files SET is_suspect = true WHERE version_digest = ${fromHex(digest)}`;
+    await this.#database.query('reporting a damaged file', update);
   }
 
   /** Suspends one version on behalf of the coordinator. */
@@ -215,22 +243,20 @@ export class CircuitStore implements CircuitRegistry {
 
   /** Suspends every existing version of the circuit. */
   suspend(circuit: CircuitName, reason: string, by: AuditContext, onlyDigest?: string): Promise<void> {
+    const only = param(onlyDigest);
     return this.#change(circuit, 'suspend', by, (run) =>
-      run(
-        `UPDATE circuit_versions SET suspended_reason = $3 WHERE owner = $1 AND circuit_id = $2
-           AND suspended_reason IS NULL AND ($4::text IS NULL OR digest = decode($4, 'hex')) RETURNING digest`,
-        [...keyOf(circuit), storableText(reason, REASON_CHARACTERS_MAX), onlyDigest ?? null],
-      ),
+      run(sql<DigestColumn>`
+        UPDATE circuit_versions SET suspended_reason = ${storableText(reason, REASON_CHARACTERS_MAX)}
+        WHERE ${ofCircuit(circuit)} AND suspended_reason IS NULL AND (${only}::text IS NULL OR digest = decode(${only}, 'hex'))
+        RETURNING digest`),
     );
   }
 
   resume(circuit: CircuitName, by: AuditContext): Promise<void> {
     return this.#change(circuit, 'resume', by, (run) =>
-      run(
-        `UPDATE circuit_versions SET suspended_reason = NULL
-         WHERE owner = $1 AND circuit_id = $2 AND suspended_reason IS NOT NULL RETURNING digest`,
-        keyOf(circuit),
-      ),
+      run(sql<DigestColumn>`
+        UPDATE circuit_versions SET suspended_reason = NULL
+        WHERE ${ofCircuit(circuit)} AND suspended_reason IS NOT NULL RETURNING digest`),
     );
   }
 
@@ -244,32 +270,28 @@ export class CircuitStore implements CircuitRegistry {
 
   /** Closes a version to new tasks. Rejects with `circuit_in_use` if the version is the default. */
   retire(version: CircuitVersion, by: AuditContext): Promise<void> {
-    const values = [fromHex(version.digest)];
+    const digest = fromHex(version.digest);
     return this.#change(version, 'retire', by, async (run) => {
-      if ((await run('SELECT FROM circuit_versions WHERE digest = $1 AND is_default', values)).length > 0) {
+      if ((await run(sql`SELECT FROM circuit_versions WHERE digest = ${digest} AND is_default`)).length > 0) {
         throw new ZkraftError('circuit_in_use', `the default version of ${version.circuitId} cannot be retired`, {
           remedy: 'activate another version first',
         });
       }
-      return run(
-        'UPDATE circuit_versions SET retired_at = now() WHERE digest = $1 AND retired_at IS NULL RETURNING digest',
-        values,
-      );
+      return run(sql<DigestColumn>`
+        UPDATE circuit_versions SET retired_at = now() WHERE digest = ${digest} AND retired_at IS NULL RETURNING digest`);
     });
   }
 
   /** Retires every version and cancels the circuit's unfinished registrations. */
   remove(circuit: CircuitName, by: AuditContext): Promise<void> {
+    const isRemoved = ofCircuit(circuit);
     return this.#change(circuit, 'remove', by, (run) =>
-      run(
-        `WITH cancelled AS (
-           UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION}
-           WHERE owner = $1 AND circuit_id = $2 AND finished_at IS NULL
-         )
-         UPDATE circuit_versions SET retired_at = now(), is_default = false
-         WHERE owner = $1 AND circuit_id = $2 AND retired_at IS NULL RETURNING digest`,
-        keyOf(circuit),
-      ),
+      run(sql<DigestColumn>`
+        WITH cancelled AS (
+          UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION} WHERE ${isRemoved} AND finished_at IS NULL
+        )
+        UPDATE circuit_versions SET retired_at = now(), is_default = false
+        WHERE ${isRemoved} AND retired_at IS NULL RETURNING digest`),
     );
   }
 
@@ -278,15 +300,16 @@ export class CircuitStore implements CircuitRegistry {
    * unfinished task or registration uses. Returns false if there is no such version.
    */
   async releaseFiles(graceMs: number): Promise<boolean> {
-    return (await this.#database.query('releasing the files of retired circuits', RELEASE_FILES, [graceMs])).length > 0;
+    const released = await this.#database.query('releasing the files of retired circuits', releaseOneVersion(graceMs));
+    return released.length > 0;
   }
 
-  async #select(condition: string, values: readonly unknown[]): Promise<CircuitVersion[]> {
-    return (await this.#database.query('reading circuits', `${SELECT} WHERE ${condition}`, values)).map(versionOf);
+  async #select(condition: Sql): Promise<CircuitVersion[]> {
+    return (await this.#database.query('reading circuits', selectVersions(condition))).map(versionOf);
   }
 
   /** Runs `update`, which returns the digests of the changed versions. Writes an audit row if any version changed. */
-  #change(circuit: CircuitName, verb: string, by: AuditContext, update: (run: Run) => Promise<Row[]>): Promise<void> {
+  #change(circuit: CircuitName, verb: string, by: AuditContext, update: (run: Run) => Promise<DigestColumn[]>) {
     return this.#database.transaction('changing a circuit', async (run) => {
       await lockOwner(run, circuit);
       const [first, ...others] = await update(run);
@@ -300,6 +323,10 @@ export class CircuitStore implements CircuitRegistry {
 /** Returns the values of the columns `owner` and `circuit_id`. */
 export const keyOf = ({ owner = BUILT_IN, circuitId }: CircuitName): [string, string] => [owner, circuitId];
 
+/** Builds the condition that a row belongs to a circuit. A statement can use the result more than once. */
+export const ofCircuit = ({ owner = BUILT_IN, circuitId }: CircuitName): Sql =>
+  sql`owner = ${param(owner)} AND circuit_id = ${param(circuitId)}`;
+
 /** Truncates text and replaces NUL characters, which PostgreSQL rejects. */
 export const storableText = (text: string, max: number): string => text.slice(0, max).replaceAll('\0', ' ');
 
@@ -310,39 +337,32 @@ export const audit = (run: Run, circuit: CircuitName, verb: string, by: AuditCon
   writeAudit(run, by, `circuit.${verb}`, keyOf(circuit).filter(Boolean).join('/'), detail);
 
 export async function hasDefault(run: Run, circuit: CircuitName): Promise<boolean> {
-  const text = 'SELECT FROM circuit_versions WHERE owner = $1 AND circuit_id = $2 AND is_default';
-  return (await run(text, keyOf(circuit))).length > 0;
+  return (await run(sql`SELECT FROM circuit_versions WHERE ${ofCircuit(circuit)} AND is_default`)).length > 0;
 }
 
 /** Makes a version the default. Returns its row, or no row if the version already was the default. */
-export async function setDefault(run: Run, circuit: CircuitName, digest: string): Promise<Row[]> {
+export async function setDefault(run: Run, circuit: CircuitName, digest: string): Promise<DigestColumn[]> {
   // The unique index is checked after each row, so a single statement cannot move `is_default` between rows.
-  const values = [...keyOf(circuit), fromHex(digest)];
-  const update = 'UPDATE circuit_versions SET is_default = NOT is_default WHERE owner = $1 AND circuit_id = $2';
-  await run(`${update} AND digest <> $3 AND is_default`, values);
-  return run(`${update} AND digest = $3 AND NOT is_default RETURNING digest`, values);
+  const update = sql`UPDATE circuit_versions SET is_default = NOT is_default WHERE ${ofCircuit(circuit)}`;
+  await run(sql`${update} AND digest <> ${fromHex(digest)} AND is_default`);
+  return run(sql<DigestColumn>`${update} AND digest = ${fromHex(digest)} AND NOT is_default RETURNING digest`);
 }
 
 /** Inserts a version or restores a retired version, and records the version's blobs in `circuit_files`. */
 export async function insertVersion(run: Run, version: PinnedCircuit & CircuitName): Promise<void> {
-  const { digest, manifest } = version;
-  await run(
-    `INSERT INTO circuit_versions AS v (owner, circuit_id, digest, manifest) VALUES ($1, $2, $3, $4)
-     ON CONFLICT (digest) DO UPDATE SET retired_at = NULL, suspended_reason = NULL, has_files = true
-     WHERE v.retired_at IS NOT NULL`,
-    [...keyOf(version), fromHex(digest), JSON.stringify(manifest)],
-  );
-  await run(
-    `INSERT INTO circuit_files (version_digest, blob_digest, owner, bytes)
-     SELECT $1, file, counted.* FROM unnest($2::bytea[]) AS file LEFT JOIN LATERAL (
-       SELECT $3::text, bytes FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = file AND NOT permanent
-     ) AS counted ON true ON CONFLICT DO NOTHING`,
-    [
-      fromHex(digest),
-      [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest)),
-      keyOf(version)[0],
-    ],
-  );
+  const { owner = BUILT_IN, circuitId, manifest } = version;
+  const digest = fromHex(version.digest);
+  const files = [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest));
+  await run(sql`
+    INSERT INTO circuit_versions AS v (owner, circuit_id, digest, manifest)
+    VALUES (${owner}, ${circuitId}, ${digest}, ${JSON.stringify(manifest)})
+    ON CONFLICT (digest) DO UPDATE SET retired_at = NULL, suspended_reason = NULL, has_files = true
+    WHERE v.retired_at IS NOT NULL`);
+  await run(sql`
+    INSERT INTO circuit_files (version_digest, blob_digest, owner, bytes)
+    SELECT ${digest}, file, counted.* FROM unnest(${files}::bytea[]) AS file LEFT JOIN LATERAL (
+      SELECT ${owner}::text, bytes FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = file AND NOT permanent
+    ) AS counted ON true ON CONFLICT DO NOTHING`);
 }
 
 /** Returns an error that explains why a version accepts no new tasks, or undefined if the version is ready. */
@@ -361,7 +381,7 @@ export function statusError({ status, circuitId, digest, suspendedReason }: Circ
 
 /** Returns the `statusError` of the version with this digest. */
 export async function readinessError(run: Run, digest: string): Promise<ZkraftError | undefined> {
-  const [row] = await run(`${SELECT} WHERE digest = $1`, [fromHex(digest)]);
+  const [row] = await run(selectVersions(sql`digest = ${fromHex(digest)}`));
   return row && statusError(versionOf(row));
 }
 
@@ -373,7 +393,7 @@ export async function requireReady(run: Run, digest: string): Promise<void> {
 
 const pinnedOf = ({ circuitId, digest, manifest }: CircuitVersion): PinnedCircuit => ({ circuitId, digest, manifest });
 
-const stateOf = (row: Row): Omit<VersionSummary, 'trustedSetup' | 'verificationKeyId'> => ({
+const stateOf = (row: StateColumns): Omit<VersionSummary, 'trustedSetup' | 'verificationKeyId'> => ({
   ...(row.owner !== BUILT_IN && { owner: row.owner }),
   circuitId: row.circuit_id,
   digest: toHex(row.digest),
@@ -382,7 +402,7 @@ const stateOf = (row: Row): Omit<VersionSummary, 'trustedSetup' | 'verificationK
   createdAt: row.created_at,
 });
 
-const versionOf = (row: Row): CircuitVersion => ({
+const versionOf = (row: VersionColumns): CircuitVersion => ({
   ...stateOf(row),
   manifest: row.manifest,
   cost: row.cost ?? estimateCost(row.manifest),

@@ -9,7 +9,8 @@ import {
   uniformChunks,
   verifyChunks,
 } from '../../../prover/internal.ts';
-import type { Database, Run } from '../../database.ts';
+import type { Database } from '../../database.ts';
+import { param, type Run, sql } from '../../sql.ts';
 import { needsRepair, recordCheck, showsDamage } from './damage.ts';
 import type { Objects, StoredObject } from './objects.ts';
 
@@ -23,13 +24,14 @@ export { UploadStore } from './uploads.ts';
  * a permanent copy only if it is damaged or suspect.
  */
 export class PgBlobStore implements BlobStore {
-  readonly #database: Database;
   readonly #objects: Objects;
-  readonly #run: Run = (text, values) => this.#database.query('checking a blob', text, values);
+  readonly #store: Run;
+  readonly #check: Run;
 
   constructor(database: Database, objects: Objects) {
-    this.#database = database;
     this.#objects = objects;
+    this.#store = database.runner('storing a blob');
+    this.#check = database.runner('checking a blob');
   }
 
   async put(bytes: Uint8Array): Promise<string> {
@@ -40,28 +42,24 @@ export class PgBlobStore implements BlobStore {
 
   async write(file: ManifestFile, chunks: ByteChunks): Promise<void> {
     const id = randomUUID();
-    const digest = fromHex(file.digest);
-    const [created] = await this.#database.query(
-      'storing a blob',
-      `INSERT INTO blob_objects (id, bytes, keep_until) SELECT $1, $2, now() + interval '1 day'
-       WHERE NOT EXISTS (SELECT FROM blobs WHERE digest = $3 AND permanent) OR ${needsRepair('$3')} RETURNING id`,
-      [id, file.bytes, digest],
-    );
+    const digest = param(fromHex(file.digest));
+    const [created] = await this.#store(sql`
+      INSERT INTO blob_objects (id, bytes, keep_until) SELECT ${id}, ${file.bytes}, now() + interval '1 day'
+      WHERE NOT EXISTS (SELECT FROM blobs WHERE digest = ${digest} AND permanent) OR ${needsRepair(digest)} RETURNING id`);
     if (!created) return;
     await this.#objects.writeChunks(id, 0, verifyChunks(file, chunks));
-    await this.#database.query(
-      'storing a blob',
-      `INSERT INTO blobs (digest, object_id, permanent) VALUES ($1, $2, true)
-       ON CONFLICT (digest) DO UPDATE SET object_id = $2, permanent = true WHERE NOT blobs.permanent OR ${needsRepair('$1')}`,
-      [digest, id],
-    );
+    const objectId = param(id);
+    await this.#store(sql`
+      INSERT INTO blobs (digest, object_id, permanent) VALUES (${digest}, ${objectId}, true)
+      ON CONFLICT (digest) DO UPDATE SET object_id = ${objectId}, permanent = true
+      WHERE NOT blobs.permanent OR ${needsRepair(digest)}`);
     // The object counts against no quota, so cleanup must not keep it once a repair has replaced it.
-    await this.#run('UPDATE blob_objects SET keep_until = DEFAULT WHERE id = $1', [id]);
-    await recordCheck(this.#run, id, false);
+    await this.#check(sql`UPDATE blob_objects SET keep_until = DEFAULT WHERE id = ${id}`);
+    await recordCheck(this.#check, id, false);
   }
 
   async needsRepair(digest: string): Promise<boolean> {
-    return (await this.#run(`SELECT WHERE ${needsRepair('$1')}`, [fromHex(digest)])).length > 0;
+    return (await this.#check(sql`SELECT WHERE ${needsRepair(param(fromHex(digest)))}`)).length > 0;
   }
 
   async has(digest: string): Promise<boolean> {
@@ -98,7 +96,7 @@ export class PgBlobStore implements BlobStore {
   async get(digest: string): Promise<Uint8Array> {
     const object = await this.#require(digest);
     return collectChunks({ digest, bytes: object.bytes }, this.read(digest)).catch(async (error) => {
-      if (showsDamage(error)) await recordCheck(this.#run, object.id, true);
+      if (showsDamage(error)) await recordCheck(this.#check, object.id, true);
       throw error;
     });
   }

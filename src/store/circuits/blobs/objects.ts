@@ -7,7 +7,8 @@
 import { escapeLiteral } from 'pg';
 import { SharedResource, ZkraftError } from '../../../common/index.ts';
 import { type ByteChunks, CHUNK_BYTES, uniformChunks } from '../../../prover/internal.ts';
-import type { Database, Row } from '../../database.ts';
+import type { Database } from '../../database.ts';
+import { param, sql } from '../../sql.ts';
 import { IS_UNUSED_OBJECT } from '../../storage.ts';
 import type { S3Bucket } from './s3.ts';
 
@@ -19,7 +20,15 @@ export interface StoredObject {
   readonly s3UploadId: string | null;
 }
 
-export const objectOf = (row: Row): StoredObject => ({
+/** The columns of `blob_objects` that `objectOf` reads. */
+export interface ObjectColumns {
+  id: string;
+  bytes: string;
+  s3_key: string | null;
+  s3_upload_id: string | null;
+}
+
+export const objectOf = (row: ObjectColumns): StoredObject => ({
   id: row.id,
   bytes: Number(row.bytes),
   s3Key: row.s3_key,
@@ -71,8 +80,7 @@ export class Objects {
   async ofBlob(digest: Uint8Array): Promise<StoredObject | undefined> {
     const [row] = await this.#database.query(
       'looking for a blob',
-      'SELECT o.* FROM blobs b JOIN blob_objects o ON o.id = b.object_id WHERE b.digest = $1',
-      [digest],
+      sql<ObjectColumns>`SELECT o.* FROM blobs b JOIN blob_objects o ON o.id = b.object_id WHERE b.digest = ${digest}`,
     );
     return row && objectOf(row);
   }
@@ -91,9 +99,8 @@ export class Objects {
     for await (const chunk of uniformChunks(chunks)) {
       await this.#database.query(
         'storing a blob',
-        `INSERT INTO blob_chunks (object_id, seq, content)
-         SELECT id, $2, $3 FROM blob_objects WHERE id = $1 FOR KEY SHARE ON CONFLICT DO NOTHING`,
-        [id, seq, chunk],
+        sql`INSERT INTO blob_chunks (object_id, seq, content)
+            SELECT id, ${seq}, ${chunk} FROM blob_objects WHERE id = ${id} FOR KEY SHARE ON CONFLICT DO NOTHING`,
       );
       seq += 1;
     }
@@ -143,34 +150,28 @@ export class Objects {
    * that owners take turns. Returns whether there was such an object.
    */
   async removeUnused(onlyId?: string): Promise<boolean> {
-    const query = (text: string, ...values: unknown[]) => this.#database.query('deleting an unused file', text, values);
+    const run = this.#database.runner('deleting an unused file');
+    const only = param(onlyId);
     // Postpone the next attempt on an S3 object, so that an object that cannot be deleted does not block the others.
-    const [row] = await query(
-      `UPDATE blob_objects SET keep_until = CASE WHEN s3_key IS NULL THEN keep_until ELSE now() + interval '5 minutes' END
-       WHERE id = (
-         SELECT id FROM blob_objects o WHERE keep_until <= now() AND (s3_key IS NULL OR $1)
-           AND ($2::uuid IS NULL OR id = $2) AND ${IS_UNUSED_OBJECT}
-         ORDER BY md5(uploader || now()), keep_until LIMIT 1 FOR UPDATE SKIP LOCKED)
-       RETURNING *`,
-      this.#bucket !== undefined,
-      onlyId,
-    );
+    const [row] = await run(sql<ObjectColumns>`
+      UPDATE blob_objects SET keep_until = CASE WHEN s3_key IS NULL THEN keep_until ELSE now() + interval '5 minutes' END
+      WHERE id = (
+        SELECT id FROM blob_objects o WHERE keep_until <= now() AND (s3_key IS NULL OR ${this.usesS3})
+          AND (${only}::uuid IS NULL OR id = ${only}) AND ${IS_UNUSED_OBJECT}
+        ORDER BY md5(uploader || now()), keep_until LIMIT 1 FOR UPDATE SKIP LOCKED)
+      RETURNING *`);
     if (!row) return false;
-    const { id, s3Key, s3UploadId } = objectOf(row);
+    const { s3Key, s3UploadId } = objectOf(row);
     if (s3Key !== null && s3UploadId !== null) {
       await this.bucket.abortUpload(s3Key, s3UploadId);
       await this.bucket.remove(s3Key);
     }
-    await query(
-      `DELETE FROM blob_chunks WHERE object_id = $1
-       AND seq IN (SELECT seq FROM blob_chunks WHERE object_id = $1 LIMIT $2 FOR UPDATE SKIP LOCKED)`,
-      id,
-      DELETE_CHUNKS_MAX,
-    );
-    await query(
-      'DELETE FROM blob_objects WHERE id = $1 AND NOT EXISTS (SELECT FROM blob_chunks WHERE object_id = $1)',
-      id,
-    );
+    const id = param(row.id);
+    await run(sql`
+      DELETE FROM blob_chunks WHERE object_id = ${id}
+      AND seq IN (SELECT seq FROM blob_chunks WHERE object_id = ${id} LIMIT ${DELETE_CHUNKS_MAX} FOR UPDATE SKIP LOCKED)`);
+    await run(sql`
+      DELETE FROM blob_objects WHERE id = ${id} AND NOT EXISTS (SELECT FROM blob_chunks WHERE object_id = ${id})`);
     return true;
   }
 }

@@ -15,12 +15,12 @@ import {
   verifyBlob,
 } from '../../../prover/internal.ts';
 import { ago } from '../../clock.ts';
-import type { Database, Run } from '../../database.ts';
+import type { Database } from '../../database.ts';
 import { isDiskFull } from '../../pg-errors.ts';
-import { raw } from '../../sql.ts';
+import { param, type Run, raw, type Sql, sql } from '../../sql.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type BlobCheck, checkSuspectBlob, needsRepair, recordCheck, showsDamage } from './damage.ts';
-import { type Objects, objectOf, type StoredObject } from './objects.ts';
+import { type ObjectColumns, type Objects, objectOf, type StoredObject } from './objects.ts';
 
 /** The default and largest size of an upload's parts. */
 export const UPLOAD_PART_BYTES = 8 * 2 ** 20;
@@ -43,11 +43,13 @@ const UNUSED_RETENTION_MS = 24 * 3_600_000;
 const REMOVE_STEPS_MAX = 8;
 
 /** Counts an owner's uploads, including the deleted ones whose objects have not been removed yet. */
-const COUNT = `SELECT count(*)::int AS uploads FROM (
-  SELECT id FROM uploads WHERE owner = $1 UNION SELECT id FROM blob_objects WHERE uploader = $1 AND NOT is_blob) AS objects`;
+const countUploads = (owner: Sql) => sql<{ uploads: number }>`
+SELECT count(*)::int AS uploads FROM (
+  SELECT id FROM uploads WHERE owner = ${owner}
+  UNION SELECT id FROM blob_objects WHERE uploader = ${owner} AND NOT is_blob) AS objects`;
 
 /** An object that a repair makes unused counts against no quota. The repair then needs no room, and shows in nobody's usage. */
-const RELEASE_QUOTA = 'UPDATE blob_objects SET uploader = NULL WHERE id = $1';
+const releaseQuota = (id: string | null): Sql => sql`UPDATE blob_objects SET uploader = NULL WHERE id = ${id}`;
 
 interface UploadObject extends StoredObject {
   readonly isVerified: boolean;
@@ -62,12 +64,13 @@ export class UploadStore {
   readonly #database: Database;
   readonly #objects: Objects;
   readonly #blobs: Pick<BlobStore, 'write'>;
-  readonly #run: Run = (text, values) => this.#database.query('accessing an upload', text, values);
+  readonly #run: Run;
 
   constructor(database: Database, objects: Objects, blobs: Pick<BlobStore, 'write'>) {
     this.#database = database;
     this.#objects = objects;
     this.#blobs = blobs;
+    this.#run = database.runner('accessing an upload');
   }
 
   /**
@@ -100,10 +103,8 @@ export class UploadStore {
     }
     if (upload.s3Key !== null && upload.s3UploadId === null) {
       const s3UploadId = await this.#objects.bucket.startUpload(upload.s3Key);
-      const [recorded] = await this.#run(
-        'UPDATE blob_objects SET s3_upload_id = $2 WHERE id = $1 AND s3_upload_id IS NULL RETURNING id',
-        [upload.id, s3UploadId],
-      );
+      const [recorded] = await this.#run(sql`
+        UPDATE blob_objects SET s3_upload_id = ${s3UploadId} WHERE id = ${upload.id} AND s3_upload_id IS NULL RETURNING id`);
       if (!recorded) await this.#objects.bucket.abortUpload(upload.s3Key, s3UploadId);
     }
     return { id: upload.id, partBytes: upload.partBytes, missingParts: (await this.#partsOf(upload)).missing };
@@ -120,8 +121,8 @@ export class UploadStore {
     await lockQuota(run, owner, 'storage');
     const existing = await touch(run, owner, 'digest', digest);
     if (existing) return existing;
-    const [usage] = await run(COUNT, [owner]);
-    if (usage?.uploads >= OWNER_UPLOADS_MAX) {
+    const [usage] = await run(countUploads(param(owner)));
+    if (usage && usage.uploads >= OWNER_UPLOADS_MAX) {
       throw new ZkraftError(
         'storage_quota_exceeded',
         `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached`,
@@ -130,18 +131,11 @@ export class UploadStore {
     }
     const id = randomUUID();
     const s3Key = this.#objects.s3KeyOf(id);
-    await run('INSERT INTO blob_objects (id, bytes, s3_key, uploader) VALUES ($1, $2, $3, $4)', [
-      id,
-      file.bytes,
-      s3Key,
-      owner,
-    ]);
-    await run('INSERT INTO uploads (id, owner, digest, part_bytes) VALUES ($1, $2, $3, $4)', [
-      id,
-      owner,
-      digest,
-      partBytes,
-    ]);
+    await run(sql`
+      INSERT INTO blob_objects (id, bytes, s3_key, uploader) VALUES (${id}, ${file.bytes}, ${s3Key}, ${owner})`);
+    await run(
+      sql`INSERT INTO uploads (id, owner, digest, part_bytes) VALUES (${id}, ${owner}, ${digest}, ${partBytes})`,
+    );
     // Measure after the insert, because a file that one of the owner's circuits already has counts only once.
     const bytes = await storedBytes(run, owner);
     if (bytes > ownerBytesMax) throw storageQuotaExceeded(bytes, ownerBytesMax);
@@ -153,7 +147,7 @@ export class UploadStore {
     const upload = await touch(this.#run, owner, 'id', id);
     if (!upload) throw notFound(id);
     checkPart(upload, part, bytes);
-    const [stored] = await this.#run('SELECT FROM upload_parts WHERE upload_id = $1 AND part = $2', [id, part]);
+    const [stored] = await this.#run(sql`SELECT FROM upload_parts WHERE upload_id = ${id} AND part = ${part}`);
     if (stored) {
       for await (const _ of chunks);
       return;
@@ -174,17 +168,15 @@ export class UploadStore {
         return null;
       });
     }
-    const [found] = await this.#run(
-      `WITH upload AS (SELECT id FROM uploads WHERE id = $1 FOR KEY SHARE),
-       added AS (INSERT INTO upload_parts (upload_id, part, etag) SELECT id, $2, $3 FROM upload ON CONFLICT DO NOTHING)
-       SELECT id FROM upload`,
-      [id, part, etag],
-    );
+    const [found] = await this.#run(sql`
+      WITH upload AS (SELECT id FROM uploads WHERE id = ${id} FOR KEY SHARE),
+      added AS (INSERT INTO upload_parts (upload_id, part, etag) SELECT id, ${part}, ${etag} FROM upload ON CONFLICT DO NOTHING)
+      SELECT id FROM upload`);
     if (!found) throw notFound(id);
   }
 
   async remove(owner: string, id: string): Promise<void> {
-    const [row] = await this.#run('DELETE FROM uploads WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]);
+    const [row] = await this.#run(sql`DELETE FROM uploads WHERE owner = ${owner} AND id = ${id} RETURNING id`);
     if (!row) throw notFound(id);
     await this.#removeObject(id);
   }
@@ -234,11 +226,10 @@ export class UploadStore {
     }
     // Keep the object of an existing blob, unless it is damaged, suspect or has disappeared from S3. Never read it here,
     // because the duration would show that another owner has the file.
-    const [row] = await this.#run(
-      `SELECT o.*, permanent, ${needsRepair('$1')} AS needs_repair
-       FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = $1`,
-      [fromHex(digest)],
-    );
+    const blobDigest = param(fromHex(digest));
+    const [row] = await this.#run(sql<ObjectColumns & { permanent: boolean; needs_repair: boolean }>`
+      SELECT o.*, permanent, ${needsRepair(blobDigest)} AS needs_repair
+      FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = ${blobDigest}`);
     // For the same reason, ask S3 about the upload if there is no blob.
     const isLost = await this.#objects.isLost(row ? objectOf(row) : upload);
     const replacedId = row && (isLost || row.needs_repair) ? row.id : null;
@@ -246,39 +237,34 @@ export class UploadStore {
     if (replacedId && row?.permanent) await this.#blobs.write({ digest, bytes }, this.#objects.read(upload, 0, owner));
     await this.#database.transaction('committing an upload', async (run) => {
       if (!(await touch(run, owner, 'id', id))) throw notFound(digest);
-      await run(
-        `INSERT INTO blobs (digest, object_id) VALUES ($1, $2)
-         ON CONFLICT (digest) DO UPDATE SET object_id = $2 WHERE blobs.object_id = $3 AND NOT blobs.permanent`,
-        [fromHex(digest), id, replacedId],
-      );
-      await run(`${RELEASE_QUOTA} AND NOT is_blob`, [replacedId]);
+      const objectId = param(id);
+      await run(sql`
+        INSERT INTO blobs (digest, object_id) VALUES (${blobDigest}, ${objectId})
+        ON CONFLICT (digest) DO UPDATE SET object_id = ${objectId} WHERE blobs.object_id = ${replacedId} AND NOT blobs.permanent`);
+      await run(sql`${releaseQuota(replacedId)} AND NOT is_blob`);
       await recordCheck(run, id, false);
-      await run('UPDATE uploads SET blob_digest = digest WHERE id = $1', [id]);
+      await run(sql`UPDATE uploads SET blob_digest = digest WHERE id = ${id}`);
     });
     return id;
   }
 
-  /** See `checkSuspectBlob` in src/store/circuits/blobs/damage.ts. */
   checkSuspectBlob(): Promise<BlobCheck | undefined> {
     return checkSuspectBlob(this.#database.runner('checking a blob'), this.#objects);
   }
 
   /** Deletes some expired uploads and unreferenced blobs. Returns whether more may remain. */
   async removeUnused(): Promise<boolean> {
-    const uploads = await this.#run(
-      `DELETE FROM uploads WHERE id IN (
-         SELECT id FROM uploads WHERE used_at <= ${ago(raw('$1'))} LIMIT $2 FOR UPDATE SKIP LOCKED) RETURNING 1`,
-      [UNUSED_RETENTION_MS, DELETE_ROWS_MAX],
-    );
+    const uploads = await this.#run(sql`
+      DELETE FROM uploads WHERE id IN (
+        SELECT id FROM uploads WHERE used_at <= ${ago(UNUSED_RETENTION_MS)}
+        LIMIT ${DELETE_ROWS_MAX} FOR UPDATE SKIP LOCKED) RETURNING 1`);
     // If a reference is added concurrently, its foreign key makes this statement fail and the blob remains.
-    const blobs = await this.#run(
-      `DELETE FROM blobs WHERE digest IN (
-         SELECT digest FROM blobs b WHERE NOT permanent
-           AND NOT EXISTS (SELECT FROM circuit_files WHERE blob_digest = b.digest)
-           AND NOT EXISTS (SELECT FROM uploads WHERE blob_digest = b.digest)
-         LIMIT $1 FOR UPDATE SKIP LOCKED) RETURNING 1`,
-      [DELETE_ROWS_MAX],
-    );
+    const blobs = await this.#run(sql`
+      DELETE FROM blobs WHERE digest IN (
+        SELECT digest FROM blobs b WHERE NOT permanent
+          AND NOT EXISTS (SELECT FROM circuit_files WHERE blob_digest = b.digest)
+          AND NOT EXISTS (SELECT FROM uploads WHERE blob_digest = b.digest)
+        LIMIT ${DELETE_ROWS_MAX} FOR UPDATE SKIP LOCKED) RETURNING 1`);
     return (await this.#objects.removeUnused()) || uploads.length + blobs.length > 0;
   }
 
@@ -295,10 +281,12 @@ export class UploadStore {
   }
 
   async #partsOf(upload: UploadObject): Promise<{ missing: number[]; etags: string[] }> {
-    const rows = await this.#run('SELECT part, etag FROM upload_parts WHERE upload_id = $1 ORDER BY part', [upload.id]);
+    const rows = await this.#run(sql<{ part: number; etag: string | null }>`
+      SELECT part, etag FROM upload_parts WHERE upload_id = ${upload.id} ORDER BY part`);
     const stored = new Set(rows.map(({ part }) => part));
     const missing = [...Array(partCountOf(upload)).keys()].filter((part) => !stored.has(part));
-    return { missing, etags: rows.map(({ etag }) => etag) };
+    // Only the parts in S3 have an ETag, and only S3 needs them.
+    return { missing, etags: rows.map(({ etag }) => etag as string) };
   }
 
   /**
@@ -306,29 +294,25 @@ export class UploadStore {
    * the blob, because that shows whether another owner had the file first.
    */
   async #discardForRepair(owner: string, upload: StoredObject): Promise<void> {
-    const [inDoubt] = await this.#run(
-      `SELECT FROM uploads u JOIN blob_objects o USING (id)
-       WHERE id = $1 AND (o.is_damaged OR ${needsRepair('u.digest', '$2')})`,
-      [upload.id, owner],
-    );
+    const [inDoubt] = await this.#run(sql`
+      SELECT FROM uploads u JOIN blob_objects o USING (id)
+      WHERE id = ${upload.id} AND (o.is_damaged OR ${needsRepair(sql`u.digest`, param(owner))})`);
     if (!inDoubt && !(await this.#objects.isLost(upload))) return;
-    await this.#run(RELEASE_QUOTA, [upload.id]);
+    await this.#run(releaseQuota(upload.id));
     await this.#discard(upload.id);
   }
 
   /** Deletes an upload and returns whether it existed. */
   async #discard(id: string): Promise<boolean> {
-    return (await this.#run('DELETE FROM uploads WHERE id = $1 RETURNING id', [id])).length > 0;
+    return (await this.#run(sql`DELETE FROM uploads WHERE id = ${id} RETURNING id`)).length > 0;
   }
 }
 
 /** Finds one of an owner's uploads and postpones its expiry. */
 async function touch(run: Run, owner: string, by: 'id' | 'digest', value: unknown): Promise<UploadObject | undefined> {
-  const [row] = await run(
-    `UPDATE uploads u SET used_at = now() FROM blob_objects o
-     WHERE o.id = u.id AND u.owner = $1 AND u.${by} = $2 RETURNING o.*, u.blob_digest, u.part_bytes`,
-    [owner, value],
-  );
+  const [row] = await run(sql<ObjectColumns & { blob_digest: Buffer | null; part_bytes: number }>`
+    UPDATE uploads u SET used_at = now() FROM blob_objects o
+    WHERE o.id = u.id AND u.owner = ${owner} AND u.${raw(by)} = ${value} RETURNING o.*, u.blob_digest, u.part_bytes`);
   return row && { ...objectOf(row), isVerified: row.blob_digest !== null, partBytes: row.part_bytes };
 }
 
