@@ -4,8 +4,8 @@
  */
 
 import type { AuditContext } from '../audit.ts';
-import type { Database, Row } from '../database.ts';
-import { raw } from '../sql.ts';
+import type { Database } from '../database.ts';
+import { param, type Sql, sql } from '../sql.ts';
 import { type StorageColumns, type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
 
 /** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
@@ -49,55 +49,50 @@ export interface OwnerQuota extends Omit<OwnerSettings, 'weight' | 'dedicatedWor
   readonly dailyProofs: number;
 }
 
-/** Builds a query for the settings, storage and usage from day $1 to day $2 of the owners that `names` selects. */
-const usageQuery = (names: string): string => `
+type LimitColumns = Record<'pending_proofs_max' | 'daily_proofs_max', number | null>;
+type SettingsColumns = LimitColumns & { weight: number; dedicated_workers: boolean | null };
+type TotalsColumns = Record<'proofs' | 'failed' | 'cancelled' | 'proving_ms', string | null>;
+type UsageColumns = { owner: string } & SettingsColumns & TotalsColumns & StorageColumns;
+type QuotaColumns = LimitColumns & { daily_proofs: string | null };
+
+const isDayIn = ({ from, to }: DayRange): Sql => sql`day BETWEEN ${param(from)} AND ${param(to)}`;
+
+/** Builds a query for the settings, storage and usage of the owners that `names` selects. */
+const usageQuery = (names: Sql, isInRange: Sql) => sql<UsageColumns>`
 WITH names AS (${names})
 SELECT owner, coalesce(weight, 1) AS weight, dedicated_workers, pending_proofs_max, daily_proofs_max, proofs, failed,
   cancelled, proving_ms, storage.*
 FROM names LEFT JOIN owners USING (owner)
 LEFT JOIN (
   SELECT owner, sum(proofs) AS proofs, sum(failed) AS failed, sum(cancelled) AS cancelled, sum(proving_ms) AS proving_ms
-  FROM owner_usage WHERE owner = ANY(ARRAY(TABLE names)) AND day BETWEEN $1 AND $2 GROUP BY owner
+  FROM owner_usage WHERE owner = ANY(ARRAY(TABLE names)) AND ${isInRange} GROUP BY owner
 ) AS totals USING (owner)
-CROSS JOIN LATERAL (${storageQuery(raw('names.owner'))}) AS storage
+CROSS JOIN LATERAL (${storageQuery(sql`names.owner`)}) AS storage
 ORDER BY names.owner`;
 
-const USAGE = usageQuery('SELECT $3::text AS owner');
-
-const LIST = usageQuery(`
-  SELECT owner FROM (
-    SELECT owner FROM owners UNION SELECT name FROM api_keys UNION SELECT owner FROM trees WHERE deleted_at IS NULL
-    UNION SELECT owner FROM owner_usage WHERE day BETWEEN $1 AND $2
-    UNION SELECT owner FROM uploads UNION SELECT owner FROM circuit_versions
-    UNION SELECT owner FROM owner_storage GROUP BY owner HAVING sum(task_bytes) > 0
-  ) AS known WHERE owner > $3 ORDER BY owner LIMIT $4`);
-
-const DAILY = `
-SELECT to_char(day, 'YYYY-MM-DD') AS day, proofs, failed, cancelled, proving_ms FROM owner_usage
-WHERE owner = $3 AND day BETWEEN $1 AND $2 ORDER BY 1`;
-
-/** Applies the changes in $2, a JSON object keyed by column name. A column that is absent from it keeps its value. */
-const UPDATE = `
+/** Applies `changes`, a JSON object keyed by column name. A column that is absent from it keeps its value. */
+const updateOwner = ({ owner, changes, by }: { owner: Sql; changes: Sql; by: AuditContext }) => sql<SettingsColumns>`
 WITH changed AS (
-  INSERT INTO owners
-  SELECT * FROM jsonb_populate_record(NULL::owners, jsonb_build_object('owner', $1::text, 'weight', 1, 'dedicated_workers', false) || $2::jsonb)
+  INSERT INTO owners SELECT * FROM jsonb_populate_record(
+    NULL::owners, jsonb_build_object('owner', ${owner}::text, 'weight', 1, 'dedicated_workers', false) || ${changes}::jsonb)
   ON CONFLICT (owner) DO UPDATE SET (weight, dedicated_workers, pending_proofs_max, daily_proofs_max) =
-    (SELECT weight, dedicated_workers, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, $2::jsonb))
+    (SELECT weight, dedicated_workers, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, ${changes}::jsonb))
   RETURNING *
 ), audited AS (
-  INSERT INTO audit (actor, action, target, request_id, detail) VALUES ($3, 'owner.update', $1, $4, $2::jsonb)
+  INSERT INTO audit (actor, action, target, request_id, detail)
+  VALUES (${by.actor}, 'owner.update', ${owner}, ${by.requestId}, ${changes}::jsonb)
 )
 SELECT * FROM changed`;
 
 /** Reads the finished and unfinished tasks in one snapshot, so that a task that is finishing counts exactly once. */
-const QUOTA = `
+const quotaQuery = (owner: Sql, defaultDailyMax: number | null) => sql<QuotaColumns>`
 SELECT pending_proofs_max, daily.max AS daily_proofs_max, CASE WHEN daily.max IS NOT NULL THEN
   coalesce((SELECT proofs + failed + cancelled FROM owner_usage
-            WHERE owner = $1 AND day = (now() AT TIME ZONE 'UTC')::date), 0)
-    + coalesce((SELECT sum(pending + running) FROM task_counts WHERE owner = $1), 0)
+            WHERE owner = ${owner} AND day = (now() AT TIME ZONE 'UTC')::date), 0)
+    + coalesce((SELECT sum(pending + running) FROM task_counts WHERE owner = ${owner}), 0)
   END AS daily_proofs
-FROM (SELECT $1::text AS owner) AS given LEFT JOIN owners USING (owner)
-CROSS JOIN LATERAL (SELECT coalesce(daily_proofs_max, $2) AS max) AS daily`;
+FROM (SELECT ${owner}::text AS owner) AS given LEFT JOIN owners USING (owner)
+CROSS JOIN LATERAL (SELECT coalesce(daily_proofs_max, ${defaultDailyMax}) AS max) AS daily`;
 
 /** Settings and usage of owners. Any name is an owner, whether or not it has an API key or tasks. */
 export class OwnerStore {
@@ -107,20 +102,32 @@ export class OwnerStore {
     this.#database = database;
   }
 
-  async usage(owner: string, { from, to }: DayRange): Promise<OwnerUsage> {
-    const [row] = await this.#database.query('reading usage', USAGE, [from, to, owner]);
-    return usageOf(row as Row);
+  async usage(owner: string, days: DayRange): Promise<OwnerUsage> {
+    const names = sql`SELECT ${owner}::text AS owner`;
+    const [row] = await this.#database.query('reading usage', usageQuery(names, isDayIn(days)));
+    return usageOf(row as UsageColumns);
   }
 
   /** Returns the totals of each day on which a task of the owner finished, oldest first. */
-  async dailyUsage(owner: string, { from, to }: DayRange) {
-    const rows = await this.#database.query('reading daily usage', DAILY, [from, to, owner]);
-    return rows.map((row) => ({ day: row.day as string, ...totalsOf(row) }));
+  async dailyUsage(owner: string, days: DayRange) {
+    const statement = sql<TotalsColumns & { day: string }>`
+      SELECT to_char(day, 'YYYY-MM-DD') AS day, proofs, failed, cancelled, proving_ms FROM owner_usage
+      WHERE owner = ${owner} AND ${isDayIn(days)} ORDER BY 1`;
+    const rows = await this.#database.query('reading daily usage', statement);
+    return rows.map((row) => ({ day: row.day, ...totalsOf(row) }));
   }
 
   /** Lists the owners that follow `after` by name and have an API key, settings, usage, tasks, trees or files. */
-  async list({ from, to }: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
-    return (await this.#database.query('listing owners', LIST, [from, to, after ?? '', limit])).map(usageOf);
+  async list(days: DayRange, after: string | undefined, limit: number): Promise<readonly OwnerUsage[]> {
+    const isInRange = isDayIn(days);
+    const names = sql`
+      SELECT owner FROM (
+        SELECT owner FROM owners UNION SELECT name FROM api_keys UNION SELECT owner FROM trees WHERE deleted_at IS NULL
+        UNION SELECT owner FROM owner_usage WHERE ${isInRange}
+        UNION SELECT owner FROM uploads UNION SELECT owner FROM circuit_versions
+        UNION SELECT owner FROM owner_storage GROUP BY owner HAVING sum(task_bytes) > 0
+      ) AS known WHERE owner > ${after ?? ''} ORDER BY owner LIMIT ${limit}`;
+    return (await this.#database.query('listing owners', usageQuery(names, isInRange))).map(usageOf);
   }
 
   /** Changes the given settings and writes an audit row. */
@@ -132,8 +139,9 @@ export class OwnerStore {
       pending_proofs_max: pendingProofsMax,
       daily_proofs_max: dailyProofsMax,
     });
-    const [row] = await this.#database.query('updating an owner', UPDATE, [owner, columns, by.actor, by.requestId]);
-    return settingsOf(row as Row);
+    const statement = updateOwner({ owner: param(owner), changes: param(columns), by });
+    const [row] = await this.#database.query('updating an owner', statement);
+    return settingsOf(row as SettingsColumns);
   }
 
   /** Returns the bytes that count against the owner's storage quota. */
@@ -143,33 +151,33 @@ export class OwnerStore {
 
   /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
   async quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota> {
-    const [row] = await this.#database.query('reading a quota', QUOTA, [owner, defaultDailyMax]);
-    return { ...limitsOf(row as Row), dailyProofs: Number(row?.daily_proofs) };
+    const [row] = await this.#database.query('reading a quota', quotaQuery(param(owner), defaultDailyMax));
+    return { ...limitsOf(row as QuotaColumns), dailyProofs: Number(row?.daily_proofs) };
   }
 }
 
-const limitsOf = (row: Row) => ({
-  pendingProofsMax: row.pending_proofs_max as number | null,
-  dailyProofsMax: row.daily_proofs_max as number | null,
+const limitsOf = (row: LimitColumns) => ({
+  pendingProofsMax: row.pending_proofs_max,
+  dailyProofsMax: row.daily_proofs_max,
 });
 
-const settingsOf = (row: Row): OwnerSettings => ({
-  weight: row.weight as number,
+const settingsOf = (row: SettingsColumns): OwnerSettings => ({
+  weight: row.weight,
   dedicatedWorkers: row.dedicated_workers === true,
   ...limitsOf(row),
 });
 
 /** Converts sums, which are NULL if there are no rows. */
-const totalsOf = (row: Row): UsageTotals => ({
+const totalsOf = (row: TotalsColumns): UsageTotals => ({
   proofs: Number(row.proofs),
   failed: Number(row.failed),
   cancelled: Number(row.cancelled),
   provingMs: Number(row.proving_ms),
 });
 
-const usageOf = (row: Row): OwnerUsage => ({
-  owner: row.owner as string,
+const usageOf = (row: UsageColumns): OwnerUsage => ({
+  owner: row.owner,
   ...settingsOf(row),
   ...totalsOf(row),
-  ...storageOf(row as StorageColumns),
+  ...storageOf(row),
 });

@@ -18,6 +18,7 @@ import {
 import { type AuditContext, writeAudit } from '../audit.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
+import { raw, sql } from '../sql.ts';
 import type { WorkerStatus } from './monitoring.ts';
 
 /** A worker and the tasks that are assigned to it, as the API describes them. */
@@ -93,27 +94,27 @@ const POLL_MS = { min: 10, max: 250 };
 const CHANNEL = 'zkraft_worker_requests';
 
 /** Inserts a request, and deletes the rows that gateways have abandoned. */
-const INSERT = `
+const insertRequest = (action: WorkerAction, args: object) => sql<{ id: string }>`
 WITH abandoned AS (
   DELETE FROM worker_requests WHERE id IN (
     SELECT id FROM worker_requests WHERE expires_at < now() - interval '1 minute' FOR UPDATE SKIP LOCKED)
 )
 INSERT INTO worker_requests (action, args, expires_at)
-SELECT $1, $2, now() + interval '${WORKER_REQUEST_WAIT_MS} milliseconds'
-WHERE (SELECT count(*) FROM worker_requests WHERE expires_at > now()) < ${REQUESTS_MAX}
-RETURNING id, pg_notify('${CHANNEL}', '')`;
+SELECT ${action}, ${JSON.stringify(args)}, now() + interval '${raw(WORKER_REQUEST_WAIT_MS)} milliseconds'
+WHERE (SELECT count(*) FROM worker_requests WHERE expires_at > now()) < ${raw(REQUESTS_MAX)}
+RETURNING id, pg_notify('${raw(CHANNEL)}', '')`;
 
 /** Deletes a request that has a response, or that expired unclaimed. The row lock orders this and a concurrent claim. */
-const TAKE = `
-DELETE FROM worker_requests WHERE id = $1 AND (response IS NOT NULL OR (NOT is_claimed AND expires_at <= now()))
+const takeRequest = (id: string) => sql<{ response: WorkerResponse | null }>`
+DELETE FROM worker_requests WHERE id = ${id} AND (response IS NOT NULL OR (NOT is_claimed AND expires_at <= now()))
 RETURNING response`;
 
-const CLAIM = `
+const claimRequests = (clusterId: string, term: number) => sql<WorkerRequest>`
 WITH claimed AS (
   UPDATE worker_requests SET is_claimed = true
   WHERE NOT is_claimed AND expires_at > now() AND EXISTS (
-    SELECT FROM cluster WHERE cluster_id = $1 AND NOT EXISTS (
-      SELECT FROM cluster_status AS stored WHERE (stored.generation, stored.term) > (cluster.generation, $2)))
+    SELECT FROM cluster WHERE cluster_id = ${clusterId} AND NOT EXISTS (
+      SELECT FROM cluster_status AS stored WHERE (stored.generation, stored.term) > (cluster.generation, ${term})))
   RETURNING id, action, args
 )
 SELECT * FROM claimed ORDER BY id`;
@@ -138,14 +139,14 @@ export class WorkerRequestStore {
     audit?: AuditContext & { readonly target: string; readonly detail?: object },
   ): Promise<WorkerResult<Action>> {
     const id = await this.#database.transaction('storing a worker request', async (run) => {
-      const [inserted] = await run(INSERT, [action, JSON.stringify(args)]);
+      const [inserted] = await run(insertRequest(action, args));
       if (inserted === undefined) {
         throw new ZkraftError('overloaded', `${REQUESTS_MAX} worker requests are waiting for the leader`, {
           remedy: 'retry later',
         });
       }
       if (audit !== undefined) await writeAudit(run, audit, `worker.${action}`, audit.target, audit.detail);
-      return inserted.id as string;
+      return inserted.id;
     });
     const response = await this.#awaitResponse(id);
     if ('error' in response) throw ZkraftError.fromJSON(response.error);
@@ -157,7 +158,7 @@ export class WorkerRequestStore {
     for (let pollMs = POLL_MS.min; performance.now() < endMs; pollMs = Math.min(2 * pollMs, POLL_MS.max)) {
       await sleep(pollMs);
       try {
-        const [taken] = await this.#database.query("reading the leader's response", TAKE, [id]);
+        const [taken] = await this.#database.query("reading the leader's response", takeRequest(id));
         if (taken !== undefined) return taken.response ?? { error: noLeaderError() };
       } catch (error) {
         // Do not report a database error, which would invite a retry although the leader may be applying the request.
@@ -177,12 +178,12 @@ export class WorkerRequestStore {
    * a leader of a later term has published its status.
    */
   async claim(clusterId: string, term: number): Promise<readonly WorkerRequest[]> {
-    return (await this.#database.query('claiming worker requests', CLAIM, [clusterId, term])) as WorkerRequest[];
+    return await this.#database.query('claiming worker requests', claimRequests(clusterId, term));
   }
 
   async respond(id: string, response: WorkerResponse): Promise<void> {
-    const text = 'UPDATE worker_requests SET response = $2 WHERE id = $1';
-    await this.#database.query('responding to a worker request', text, [id, JSON.stringify(response)]);
+    const statement = sql`UPDATE worker_requests SET response = ${JSON.stringify(response)} WHERE id = ${id}`;
+    await this.#database.query('responding to a worker request', statement);
   }
 }
 
