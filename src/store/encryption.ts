@@ -5,7 +5,8 @@
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, randomFillSync } from 'node:crypto';
 import { FairCache, ZkraftError } from '../common/index.ts';
-import type { Database, Row, Run } from './database.ts';
+import type { Database } from './database.ts';
+import { type Run, raw, type Sql, sql } from './sql.ts';
 
 const CIPHER = 'aes-256-gcm';
 /** First byte of every record. A SQL migration cannot rewrite a record, so later releases must keep reading this format. */
@@ -146,33 +147,33 @@ const REFRESH_MS = 2_000;
 const TREE_KEYS_CACHED_MAX = 10_000;
 const ROTATION_ROWS_MAX = 500;
 
-const SELECT_KEY = 'SELECT id, master_key_id, wrapped FROM data_keys WHERE id = $1';
-const INSERT_KEY = 'INSERT INTO data_keys (id, master_key_id, wrapped, fingerprint) VALUES ($1, $2, $3, $4)';
+interface DataKeyColumns {
+  id: string;
+  master_key_id: string;
+  wrapped: Buffer;
+}
+
+const selectKey = (id: string) =>
+  sql<DataKeyColumns>`SELECT id, master_key_id, wrapped FROM data_keys WHERE id = ${id}`;
 /** Reads the task key and the IDs of all master keys in use, with one index probe for each master key. */
-const SELECT_TASK_KEY = `
+const SELECT_TASK_KEY = sql<DataKeyColumns & { used_ids: string[] }>`
 WITH RECURSIVE used (id) AS (
   SELECT min(master_key_id) FROM data_keys
   UNION ALL
   SELECT (SELECT min(master_key_id) FROM data_keys WHERE master_key_id > used.id) FROM used WHERE used.id IS NOT NULL
 )
 SELECT id, master_key_id, wrapped, ARRAY(SELECT id FROM used WHERE id IS NOT NULL) AS used_ids
-FROM data_keys WHERE id = '${TASK_KEY_ID}'`;
-const COUNT_KEYS = `
-SELECT master_key_id, count(*)::int AS count, bool_or(id = '${TASK_KEY_ID}') AS active
+FROM data_keys WHERE id = '${raw(TASK_KEY_ID)}'`;
+const COUNT_KEYS = sql<{ master_key_id: string; count: number; active: boolean }>`
+SELECT master_key_id, count(*)::int AS count, bool_or(id = '${raw(TASK_KEY_ID)}') AS active
 FROM data_keys GROUP BY 1 ORDER BY 1`;
-const SELECT_TO_REWRAP = `
-SELECT id, master_key_id, wrapped FROM data_keys WHERE master_key_id <> $1 AND id >= $2
-ORDER BY id LIMIT ${ROTATION_ROWS_MAX}`;
-const REWRAP = `
-UPDATE data_keys k SET master_key_id = $1, wrapped = n.wrapped
-FROM unnest($2::uuid[], $3::bytea[]) AS n (id, wrapped) WHERE k.id = n.id`;
 
 /**
  * Creates, unwraps and caches data keys. A method that needs a master key that is not configured rejects with
  * `encryption_key_missing` or `encryption_key_wrong`.
  */
 export class Keyring {
-  readonly #database: Database;
+  readonly #run: Run;
   /** Master keys by ID, in the configured order. */
   readonly #masterKeys: ReadonlyMap<string, DataKey>;
   /**
@@ -186,7 +187,7 @@ export class Keyring {
   #creating: Promise<DataKey> | undefined;
 
   constructor(database: Database, masterKeys: readonly Uint8Array[] = []) {
-    this.#database = database;
+    this.#run = database.runner('accessing the data keys');
     this.#masterKeys = new Map(masterKeys.map((secret) => [masterKeyId(secret), new DataKey(secret)]));
   }
 
@@ -222,8 +223,8 @@ export class Keyring {
 
   /** Like `tasks`, but reads or creates the key in the transaction of `run`, which may be rolled back. */
   async tasksWithin(run: Run): Promise<DataKey> {
-    const read = async () => (await run(SELECT_KEY, [TASK_KEY_ID]))[0];
-    const row = (await read()) ?? ((await this.#insertTaskKey(run).then(read)) as Row);
+    const read = async () => (await run(selectKey(TASK_KEY_ID)))[0];
+    const row = (await read()) ?? ((await this.#insertTaskKey(run).then(read)) as DataKeyColumns);
     return new DataKey(this.#unwrap(row));
   }
 
@@ -233,10 +234,10 @@ export class Keyring {
    */
   async create(id: string, run: Run): Promise<DataKey> {
     // The lock makes a concurrent rotation wait for this transaction, so that the rotation sees the new key.
-    const lockTaskKey = async () => (await run(`${SELECT_KEY} FOR SHARE`, [TASK_KEY_ID]))[0];
-    const row = (await lockTaskKey()) ?? ((await this.#insertTaskKey(run).then(lockTaskKey)) as Row);
+    const lockTaskKey = async () => (await run(sql<DataKeyColumns>`${selectKey(TASK_KEY_ID)} FOR SHARE`))[0];
+    const row = (await lockTaskKey()) ?? ((await this.#insertTaskKey(run).then(lockTaskKey)) as DataKeyColumns);
     const secret = randomBytes(KEY_BYTES);
-    await run(INSERT_KEY, this.#rowValues(id, row.master_key_id, secret));
+    await run(this.#insertion(id, row.master_key_id, secret));
     return new DataKey(secret);
   }
 
@@ -247,7 +248,7 @@ export class Keyring {
   async get(id: string, owner?: string, run: Run = this.#run): Promise<DataKey> {
     const cached = this.#treeKeys.get(id);
     if (cached !== undefined) return cached;
-    const [row] = await run(SELECT_KEY, [id]);
+    const [row] = await run(selectKey(id));
     if (row === undefined) throw new ZkraftError('tree_not_found', `tree ${id} was deleted`);
     const key = new DataKey(this.#unwrap(row));
     this.#treeKeys.set(id, key, owner);
@@ -268,7 +269,7 @@ export class Keyring {
 
   /** Lists the configured master keys in order, followed by any others that the database uses. */
   async status(): Promise<MasterKeyStatus[]> {
-    const used = new Map<string, Row>((await this.#run(COUNT_KEYS)).map((row) => [row.master_key_id, row]));
+    const used = new Map((await this.#run(COUNT_KEYS)).map((row) => [row.master_key_id, row]));
     return [...new Set([...this.#masterKeys.keys(), ...used.keys()])].map((id) => ({
       id,
       configured: this.#masterKeys.has(id),
@@ -289,22 +290,25 @@ export class Keyring {
     // that is created just before that update, so repeat the scan until no key is left to rewrap.
     for (let count = 0, fromId = TASK_KEY_ID; ; ) {
       signal?.throwIfAborted();
-      const rows = await this.#run(SELECT_TO_REWRAP, [targetId, fromId]);
+      const rows = await this.#run(sql<DataKeyColumns>`
+        SELECT id, master_key_id, wrapped FROM data_keys WHERE master_key_id <> ${targetId} AND id >= ${fromId}
+        ORDER BY id LIMIT ${raw(ROTATION_ROWS_MAX)}`);
       if (rows.length === 0 && fromId === TASK_KEY_ID) return count;
+      const ids = rows.map((row) => row.id);
       const wrapped = rows.map((row) => this.#wrap(row.id, targetId, this.#unwrap(row)));
-      await this.#run(REWRAP, [targetId, rows.map((row) => row.id), wrapped]);
+      await this.#run(sql`
+        UPDATE data_keys k SET master_key_id = ${targetId}, wrapped = n.wrapped
+        FROM unnest(${ids}::uuid[], ${wrapped}::bytea[]) AS n (id, wrapped) WHERE k.id = n.id`);
       count += rows.length;
       fromId = rows.at(-1)?.id ?? TASK_KEY_ID;
     }
   }
 
-  readonly #run: Run = (text, values) => this.#database.query('accessing the data keys', text, values);
-
   async #readTaskKey(): Promise<DataKey | undefined> {
     const [row] = await this.#run(SELECT_TASK_KEY);
     this.#taskKey = undefined;
     if (row === undefined) return undefined;
-    if (!row.used_ids.every((id: string) => this.#masterKeys.has(id))) this.#treeKeys.clear();
+    if (!row.used_ids.every((id) => this.#masterKeys.has(id))) this.#treeKeys.clear();
     checkMasterKeys('the database', row.used_ids, [...this.#masterKeys.keys()]);
     this.#taskKey = new DataKey(this.#unwrap(row));
     this.#refreshAtMs = performance.now() + REFRESH_MS;
@@ -312,19 +316,20 @@ export class Keyring {
   }
 
   async #insertTaskKey(run: Run): Promise<void> {
-    const values = this.#rowValues(TASK_KEY_ID, this.#firstMasterKeyId(), randomBytes(KEY_BYTES));
-    await run(`${INSERT_KEY} ON CONFLICT DO NOTHING`, values);
+    const insertion = this.#insertion(TASK_KEY_ID, this.#firstMasterKeyId(), randomBytes(KEY_BYTES));
+    await run(sql`${insertion} ON CONFLICT DO NOTHING`);
   }
 
-  #rowValues(id: string, masterId: string, secret: Uint8Array): unknown[] {
-    return [id, masterId, this.#wrap(id, masterId, secret), new DataKey(secret).fingerprint];
+  #insertion(id: string, masterId: string, secret: Uint8Array): Sql {
+    return sql`INSERT INTO data_keys (id, master_key_id, wrapped, fingerprint)
+      VALUES (${id}, ${masterId}, ${this.#wrap(id, masterId, secret)}, ${new DataKey(secret).fingerprint})`;
   }
 
   #wrap(id: string, masterId: string, secret: Uint8Array): Buffer {
     return this.#masterKey(masterId).encrypt(`data_keys/${id}`, secret);
   }
 
-  #unwrap(row: Row): Buffer {
+  #unwrap(row: DataKeyColumns): Buffer {
     return this.#masterKey(row.master_key_id).decrypt(`data_keys/${row.id}`, row.wrapped);
   }
 

@@ -7,8 +7,9 @@
 
 import { ZkraftError } from '../../common/index.ts';
 import { cutoffTime } from '../clock.ts';
-import type { Database, Row, Run } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import type { Metadata } from '../tasks/metadata.ts';
 
@@ -46,25 +47,36 @@ const PAGE_BYTES_MAX = 256 * 1024;
 const PRUNE_OWNERS_MAX = 100;
 const PRUNE_ROWS_MAX = 300;
 
-const ID = `seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
-const READ = `SELECT ${ID}, * FROM (
-  SELECT *, sum(storage_bytes) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes FROM events
-  WHERE owner = $1 AND seq >= $2 ORDER BY seq LIMIT $3) AS page
-WHERE page_bytes <= ${PAGE_BYTES_MAX} ORDER BY seq`;
+const ID = sql`seq || '-' || (extract(epoch FROM created_at) * 1000000)::bigint AS id`;
+
+interface EventColumns {
+  id: string;
+  subject: (typeof SUBJECTS)[number];
+  status: (typeof OUTCOMES)[number];
+  created_at: Date;
+  task_id: string;
+  circuit_id: string;
+  batch_id: string | null;
+  /** Null exactly if `batch_id` is. */
+  position: number | null;
+  error_code: string | null;
+  metadata: Metadata | null;
+}
+
 /**
  * An event is deleted only when its successor is old too, because a client that resumes after the event needs the row.
  * Each owner's newest event therefore remains, and the trigger numbers the next event from it. Events are deleted in the
  * order of their numbers, so that no gap appears if the clock has stepped backwards.
  *
- * The owners that follow $2 are examined separately and in random order, so that the events that one owner's webhook holds back, or one
- * owner's backlog, cannot keep the events of others from expiring.
+ * The owners that follow `afterOwner` are examined separately and in random order, so that the events that one owner's
+ * webhook holds back, or one owner's backlog, cannot keep the events of others from expiring.
  */
-const PRUNE = `
+const pruneEvents = (before: Sql, afterOwner: string) => sql<SweepStep>`
 WITH RECURSIVE known (owner, number) AS (
-  SELECT $2::text, 0
+  SELECT ${afterOwner}::text, 0
   UNION ALL
   SELECT (SELECT owner FROM events WHERE owner > known.owner ORDER BY owner LIMIT 1), number + 1
-  FROM known WHERE known.owner IS NOT NULL AND number < ${PRUNE_OWNERS_MAX}
+  FROM known WHERE known.owner IS NOT NULL AND number < ${raw(PRUNE_OWNERS_MAX)}
 ), shuffled AS MATERIALIZED (
   SELECT owner, (SELECT min(event_seq) FROM webhooks WHERE owner = known.owner AND enabled) AS delivered_seq
   FROM known WHERE number > 0 ORDER BY random()
@@ -73,16 +85,18 @@ WITH RECURSIVE known (owner, number) AS (
     SELECT found.ctid FROM shuffled, LATERAL (
       SELECT seq FROM (
         SELECT seq FROM (
-          SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < $1
-          ORDER BY created_at, seq LIMIT (SELECT ${PRUNE_ROWS_MAX})) AS oldest
+          SELECT seq FROM events WHERE owner = shuffled.owner AND created_at < ${before}
+          ORDER BY created_at, seq LIMIT (SELECT ${raw(PRUNE_ROWS_MAX)})) AS oldest
         WHERE seq <= coalesce(delivered_seq, seq) ORDER BY seq DESC OFFSET 0) AS old
-      WHERE (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < $1 LIMIT 1
+      WHERE (SELECT created_at FROM events WHERE owner = shuffled.owner AND seq = old.seq + 1) < ${before} LIMIT 1
     ) AS newest, LATERAL (
-      SELECT ctid FROM events WHERE owner = shuffled.owner AND seq <= newest.seq ORDER BY seq LIMIT (SELECT ${PRUNE_ROWS_MAX})) AS found
-    LIMIT ${2 * PRUNE_ROWS_MAX}))
+      SELECT ctid FROM events WHERE owner = shuffled.owner AND seq <= newest.seq
+      ORDER BY seq LIMIT (SELECT ${raw(PRUNE_ROWS_MAX)})) AS found
+    LIMIT ${raw(2 * PRUNE_ROWS_MAX)}))
   RETURNING 1
 )
-SELECT (SELECT owner FROM known WHERE number = ${PRUNE_OWNERS_MAX}) AS last, count(*) >= ${PRUNE_ROWS_MAX} AS "hasMore" FROM deleted`;
+SELECT (SELECT owner FROM known WHERE number = ${raw(PRUNE_OWNERS_MAX)}) AS last,
+  count(*) >= ${raw(PRUNE_ROWS_MAX)} AS "hasMore" FROM deleted`;
 
 export class EventStore {
   readonly #run: Run;
@@ -96,7 +110,8 @@ export class EventStore {
 
   /** Returns the position after the owner's newest event. */
   async head(owner: string): Promise<string> {
-    const [row] = await this.#run(`SELECT ${ID} FROM events WHERE owner = $1 ORDER BY seq DESC LIMIT 1`, [owner]);
+    const [row] = await this.#run(sql<{ id: string }>`
+      SELECT ${ID} FROM events WHERE owner = ${owner} ORDER BY seq DESC LIMIT 1`);
     return row?.id ?? STREAM_START;
   }
 
@@ -129,8 +144,8 @@ export class EventStore {
 
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const before = await cutoffTime(this.#run, retentionMs);
-    return await this.#pruning.advance(async (after) => (await this.#run(PRUNE, [before, after]))[0] as SweepStep);
+    const before = param(await cutoffTime(this.#run, retentionMs));
+    return await this.#pruning.advance(async (after) => (await this.#run(pruneEvents(before, after)))[0] as SweepStep);
   }
 }
 
@@ -138,22 +153,28 @@ export class EventStore {
 export const seqOf = (position: string): number => Number.parseInt(position, 10);
 
 /** Reads an owner's events in order, starting with number `fromSeq`. */
-export const readEvents = async (run: Run, owner: string, fromSeq: number, limit: number): Promise<OwnerEvent[]> =>
-  (await run(READ, [owner, fromSeq, limit])).map(eventOf);
+export async function readEvents(run: Run, owner: string, fromSeq: number, limit: number): Promise<OwnerEvent[]> {
+  const rows = await run(sql<EventColumns>`
+    SELECT ${ID}, * FROM (
+      SELECT *, sum(storage_bytes) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS page_bytes FROM events
+      WHERE owner = ${owner} AND seq >= ${fromSeq} ORDER BY seq LIMIT ${limit}) AS page
+    WHERE page_bytes <= ${raw(PAGE_BYTES_MAX)} ORDER BY seq`);
+  return rows.map(eventOf);
+}
 
 /** Returns whether a read of up to `limit` events may have ended before the newest event. */
 export const mayHaveMore = (page: readonly OwnerEvent[], limit: number): boolean =>
   page.length === limit || page.some(({ data }) => data.metadata !== undefined);
 
-const eventOf = (row: Row): OwnerEvent => ({
+const eventOf = (row: EventColumns): OwnerEvent => ({
   id: row.id,
-  type: `${row.subject}.${row.status}` as OwnerEvent['type'],
+  type: `${row.subject}.${row.status}`,
   timestamp: row.created_at.toISOString(),
   data: {
     task_id: row.task_id,
     status: row.status,
     circuit_id: row.circuit_id,
-    ...(row.batch_id !== null && { batch_id: row.batch_id, position: row.position }),
+    ...(row.batch_id !== null && { batch_id: row.batch_id, position: row.position as number }),
     ...(row.error_code !== null && { code: row.error_code }),
     ...(row.metadata !== null && { metadata: row.metadata }),
   },

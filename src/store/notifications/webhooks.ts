@@ -9,9 +9,9 @@ import { randomUUID } from 'node:crypto';
 import { canonicalHash, sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
-import type { Database, Row, Run } from '../database.ts';
+import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { raw } from '../sql.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
@@ -78,69 +78,84 @@ const FAN_OUT_WEBHOOKS_MAX = 100;
 const PRUNE_ROWS_MAX = 250;
 const PURGE_WEBHOOKS_MAX = 200;
 
-const SELECT = 'SELECT * FROM webhooks WHERE owner = $1 AND id = $2';
-/** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
-const SAVE = `
-INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, creation_key_hash, creation_request_hash, event_seq)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, (SELECT coalesce(max(seq), 0) FROM events WHERE owner = $1))
-ON CONFLICT (id) DO UPDATE SET endpoint = $3, event_types = $4, description = $5, enabled = $6,
-  event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
-RETURNING *`;
-const IS_IN_USE = `
+interface WebhookColumns {
+  id: string;
+  owner: string;
+  endpoint: Buffer;
+  event_types: EventType[];
+  description: string;
+  enabled: boolean;
+  event_seq: string;
+  created_at: Date;
+  /** Both hashes are null if the webhook was created without an idempotency key. */
+  creation_key_hash: Buffer | null;
+  creation_request_hash: Buffer | null;
+}
+
+interface DeliveryColumns {
+  id: string;
+  webhook_id: string;
+  status: DeliveryStatus;
+  body: string;
+  attempt_count: number;
+  attempts: DeliveryAttempt[];
+  next_attempt_at: Date | null;
+  created_at: Date;
+}
+
+const selectWebhook = (owner: string, id: string) =>
+  sql<WebhookColumns>`SELECT * FROM webhooks WHERE owner = ${owner} AND id = ${id}`;
+const lockWebhook = (owner: string, id: string) => sql<WebhookColumns>`${selectWebhook(owner, id)} FOR UPDATE`;
+const IS_IN_USE = sql<{ is_in_use: boolean }>`
 SELECT EXISTS (SELECT FROM webhooks) OR EXISTS (SELECT FROM webhook_deliveries WHERE status = 'pending') AS is_in_use`;
 /** Finds the webhooks that have new events. The random order lets every webhook advance if there are too many. */
-const BEHIND = `
+const BEHIND = sql<{ id: string }>`
 SELECT id FROM webhooks w WHERE enabled AND event_seq < (SELECT max(seq) FROM events WHERE owner = w.owner)
-ORDER BY random() LIMIT ${FAN_OUT_WEBHOOKS_MAX}`;
-const FREE_CAPACITY = `
-SELECT ${PENDING_DELIVERIES_MAX} - count(*)::int AS capacity FROM webhook_deliveries WHERE status = 'pending' AND webhook_id = $1`;
-/** Creates deliveries. $4 holds the time at which each delivery's retry period starts; null means now. */
-const INSERT_DELIVERIES = `
+ORDER BY random() LIMIT ${raw(FAN_OUT_WEBHOOKS_MAX)}`;
+/** Creates deliveries. `queuedAt` holds the time at which each delivery's retry period starts; null means now. */
+const insertDeliveries = (
+  webhookId: Sql,
+  { ids, bodies, queuedAt }: { ids: string[]; bodies: string[]; queuedAt: (string | null)[] },
+) => sql<DeliveryColumns>`
 INSERT INTO webhook_deliveries (webhook_id, owner, id, body, queued_at)
-SELECT $1, (SELECT owner FROM webhooks WHERE id = $1), id, body, coalesce(at, now())
-FROM unnest($2::uuid[], $3::text[], $4::timestamptz[]) AS given (id, body, at)
+SELECT ${webhookId}, (SELECT owner FROM webhooks WHERE id = ${webhookId}), id, body, coalesce(at, now())
+FROM unnest(${ids}::uuid[], ${bodies}::text[], ${queuedAt}::timestamptz[]) AS given (id, body, at)
 RETURNING *`;
-const LIST_DELIVERIES = `
-SELECT * FROM webhook_deliveries WHERE webhook_id = $1 AND ($2::text IS NULL OR status = $2)
-  AND ($3::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = $3 AND webhook_id = $1))
-ORDER BY seq DESC LIMIT $4`;
-const RETRY = `
-UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
-  lease_expires_at = NULL
-WHERE webhook_id = $1 AND id = $2 RETURNING *`;
-const PRUNE = `DELETE FROM webhook_deliveries WHERE ${oldestExpired('webhook_deliveries', 'finished_at', raw('$1'), PRUNE_ROWS_MAX)} RETURNING 1`;
-/** Deletes deliveries of one deleted webhook, among the next webhooks after $1 that have deliveries. */
-const PURGE = `
+/** Deletes deliveries of one deleted webhook, among the next webhooks after `afterId` that have deliveries. */
+const purge = (afterId: string) => sql<SweepStep>`
 WITH RECURSIVE known (id, number) AS (
-  SELECT $1::uuid, 0
+  SELECT ${afterId}::uuid, 0
   UNION ALL
   SELECT (SELECT webhook_id FROM webhook_deliveries WHERE webhook_id > known.id ORDER BY webhook_id LIMIT 1), number + 1
-  FROM known WHERE known.id IS NOT NULL AND number < ${PURGE_WEBHOOKS_MAX}
+  FROM known WHERE known.id IS NOT NULL AND number < ${raw(PURGE_WEBHOOKS_MAX)}
 ), deleted AS (
   SELECT id FROM known WHERE number > 0 AND id IS NOT NULL AND NOT EXISTS (SELECT FROM webhooks WHERE id = known.id)
   ORDER BY random() LIMIT 1
 ), purged AS (
   DELETE FROM webhook_deliveries WHERE id = ANY(ARRAY(
     SELECT id FROM webhook_deliveries WHERE webhook_id = (SELECT id FROM deleted) ORDER BY seq
-    LIMIT ${PRUNE_ROWS_MAX} FOR UPDATE SKIP LOCKED))
+    LIMIT ${raw(PRUNE_ROWS_MAX)} FOR UPDATE SKIP LOCKED))
   RETURNING 1
 )
-SELECT (SELECT id FROM known WHERE number = ${PURGE_WEBHOOKS_MAX}) AS last, EXISTS (TABLE purged) AS "hasMore"`;
+SELECT (SELECT id FROM known WHERE number = ${raw(PURGE_WEBHOOKS_MAX)}) AS last, EXISTS (TABLE purged) AS "hasMore"`;
 
 /** Methods other than `find` reject with `webhook_not_found` if the owner has no webhook with the given ID. */
 export class WebhookStore {
   readonly #database: Database;
+  readonly #run: Run;
   readonly #keyring: Keyring;
   readonly #purge = new Sweep();
 
   constructor(database: Database, keyring: Keyring) {
     this.#database = database;
+    this.#run = database.runner('accessing webhooks');
     this.#keyring = keyring;
   }
 
   /**
    * Creates a webhook that receives the events from now on. Repeating `idempotencyKey` with the same `request` returns
-   * the same webhook. Rejects with `idempotency_conflict` for another request, and with `storage_quota_exceeded` if the owner already has `webhooksMax` webhooks.
+   * the same webhook. Rejects with `idempotency_conflict` for another request, and with `storage_quota_exceeded` if the
+   * owner already has `webhooksMax` webhooks.
    */
   async create(
     { owner, requestId }: WebhookCaller,
@@ -159,10 +174,10 @@ export class WebhookStore {
     const requestHash = keyHash && key.mac('webhook request', owner, canonicalHash(request));
     return await this.#database.transaction('creating a webhook', async (run) => {
       await lockQuota(run, owner, 'webhooks');
-      const rows = await run('SELECT * FROM webhooks WHERE owner = $1', [owner]);
+      const rows = await run(sql<WebhookColumns>`SELECT * FROM webhooks WHERE owner = ${owner}`);
       const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
       if (repeated !== undefined) {
-        if (requestHash?.equals(repeated.creation_request_hash)) return webhookOf(key, repeated);
+        if (requestHash?.equals(repeated.creation_request_hash as Buffer)) return webhookOf(key, repeated);
         const message = 'this Idempotency-Key created a webhook with other settings';
         throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key', remedy: 'use a new key' });
       }
@@ -176,17 +191,18 @@ export class WebhookStore {
   }
 
   async list(owner: string): Promise<WebhookRow[]> {
-    const rows = await this.#run('SELECT * FROM webhooks WHERE owner = $1 ORDER BY created_at, id', [owner]);
+    const rows = await this.#run(sql<WebhookColumns>`
+      SELECT * FROM webhooks WHERE owner = ${owner} ORDER BY created_at, id`);
     return await Promise.all(rows.map((row) => this.#decrypt(row)));
   }
 
   async get(owner: string, id: string): Promise<WebhookRow> {
-    return await this.#decrypt(found(await this.#run(SELECT, [owner, id]), id));
+    return await this.#decrypt(found(await this.#run(selectWebhook(owner, id)), id));
   }
 
   /** Like `get`, but returns undefined if the webhook has been deleted. */
   async find(owner: string, id: string): Promise<WebhookRow | undefined> {
-    const [row] = await this.#run(SELECT, [owner, id]);
+    const [row] = await this.#run(selectWebhook(owner, id));
     return row && (await this.#decrypt(row));
   }
 
@@ -197,7 +213,7 @@ export class WebhookStore {
   async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
     return await this.#database.transaction('updating a webhook', async (run) => {
-      const current = webhookOf(key, found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id));
+      const current = webhookOf(key, found(await run(lockWebhook(owner, id)), id));
       const next = { ...current, ...changes };
       const keepsHeaders = changes.headers === undefined && Object.keys(current.headers).length > 0;
       if (keepsHeaders && new URL(next.url).origin !== new URL(current.url).origin) {
@@ -215,31 +231,45 @@ export class WebhookStore {
 
   async remove({ owner, requestId }: WebhookCaller, id: string): Promise<void> {
     await this.#database.transaction('deleting a webhook', async (run) => {
-      const row = found(await run('DELETE FROM webhooks WHERE owner = $1 AND id = $2 RETURNING id', [owner, id]), id);
-      await writeAudit(run, { actor: owner, requestId }, 'webhook.delete', row.id);
+      const rows = await run(
+        sql<{ id: string }>`DELETE FROM webhooks WHERE owner = ${owner} AND id = ${id} RETURNING id`,
+      );
+      await writeAudit(run, { actor: owner, requestId }, 'webhook.delete', found(rows, id).id);
     });
   }
 
   /** Lists deliveries, newest first. */
-  async deliveries(owner: string, id: string, { status, before, limit }: DeliveryQuery): Promise<DeliveryRow[]> {
-    found(await this.#run(SELECT, [owner, id]), id);
-    return (await this.#run(LIST_DELIVERIES, [id, status, before, limit])).map(deliveryOf);
+  async deliveries(owner: string, id: string, query: DeliveryQuery): Promise<DeliveryRow[]> {
+    found(await this.#run(selectWebhook(owner, id)), id);
+    const webhookId = param(id);
+    const status = param(query.status);
+    const before = param(query.before);
+    const rows = await this.#run(sql<DeliveryColumns>`
+      SELECT * FROM webhook_deliveries WHERE webhook_id = ${webhookId} AND (${status}::text IS NULL OR status = ${status})
+        AND (${before}::uuid IS NULL OR seq < (SELECT seq FROM webhook_deliveries WHERE id = ${before} AND webhook_id = ${webhookId}))
+      ORDER BY seq DESC LIMIT ${query.limit}`);
+    return rows.map(deliveryOf);
   }
 
   /** Queues a `webhook.test` message. Rejects with `storage_quota_exceeded` at the limit on pending deliveries. */
   test(owner: string, id: string): Promise<DeliveryRow> {
     const body = JSON.stringify({ type: 'webhook.test', timestamp: new Date(), data: { webhook_id: id } });
-    return this.#queueOne(owner, id, INSERT_DELIVERIES, [[randomUUID()], [body], [null]]);
+    const insert = insertDeliveries(param(id), { ids: [randomUUID()], bodies: [body], queuedAt: [null] });
+    return this.#queueOne(owner, id, insert);
   }
 
   /** Queues an immediate attempt and restarts the retry period. Rejects like `test`, or with `delivery_not_found`. */
   retry(owner: string, id: string, deliveryId: string): Promise<DeliveryRow> {
-    return this.#queueOne(owner, id, RETRY, [deliveryId]);
+    const update = sql<DeliveryColumns>`
+      UPDATE webhook_deliveries SET status = 'pending', queued_at = now(), next_attempt_at = now(), finished_at = NULL,
+        lease_expires_at = NULL
+      WHERE webhook_id = ${id} AND id = ${deliveryId} RETURNING *`;
+    return this.#queueOne(owner, id, update);
   }
 
   /** Returns whether any webhook or pending delivery exists. */
   async isInUse(): Promise<boolean> {
-    return (await this.#run(IS_IN_USE))[0]?.is_in_use;
+    return (await this.#run(IS_IN_USE))[0]?.is_in_use === true;
   }
 
   /** Creates deliveries for a bounded number of new events, and returns whether more may remain. */
@@ -248,7 +278,8 @@ export class WebhookStore {
     let hasMore = false;
     for (const { id } of behind) {
       await this.#database.transaction('creating webhook deliveries', async (run) => {
-        const [webhook] = await run('SELECT * FROM webhooks WHERE id = $1 AND enabled FOR UPDATE SKIP LOCKED', [id]);
+        const [webhook] = await run(sql<WebhookColumns>`
+          SELECT * FROM webhooks WHERE id = ${id} AND enabled FOR UPDATE SKIP LOCKED`);
         if (webhook === undefined) return;
         const capacity = await freeCapacity(run, id);
         if (capacity <= 0) return;
@@ -261,10 +292,11 @@ export class WebhookStore {
         // Derive the IDs, so that a receiver can recognize an event that a restored database delivers again.
         const ids = wanted.map((event) => uuidOf(sha256(`${id} ${event.id}`)));
         const bodies = wanted.map((event) => JSON.stringify(event));
-        await run(INSERT_DELIVERIES, [id, ids, bodies, wanted.map(({ timestamp }) => timestamp)]);
+        const queuedAt = wanted.map((event) => event.timestamp);
+        await run(insertDeliveries(param(id), { ids, bodies, queuedAt }));
         if (wanted.length > 0) await announceDeliveries(run);
         const seq = firstDeferred === undefined ? seqOf(last.id) : seqOf(firstDeferred.id) - 1;
-        await run('UPDATE webhooks SET event_seq = $2 WHERE id = $1', [id, seq]);
+        await run(sql`UPDATE webhooks SET event_seq = ${seq} WHERE id = ${id}`);
       });
     }
     return hasMore;
@@ -272,19 +304,19 @@ export class WebhookStore {
 
   /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const hasMore = await this.#purge.advance(async (after) => (await this.#run(PURGE, [after]))[0] as SweepStep);
-    return (await this.#run(PRUNE, [retentionMs])).length >= PRUNE_ROWS_MAX || hasMore;
+    const hasMore = await this.#purge.advance(async (after) => (await this.#run(purge(after)))[0] as SweepStep);
+    const isExpired = oldestExpired('webhook_deliveries', 'finished_at', retentionMs, PRUNE_ROWS_MAX);
+    const deleted = await this.#run(sql`DELETE FROM webhook_deliveries WHERE ${isExpired} RETURNING 1`);
+    return deleted.length >= PRUNE_ROWS_MAX || hasMore;
   }
 
-  readonly #run: Run = (text, values) => this.#database.query('accessing webhooks', text, values);
-
-  /** Runs a statement that takes the webhook's ID and `values` and returns a delivery that is due now. */
-  #queueOne(owner: string, id: string, statement: string, values: unknown[]): Promise<DeliveryRow> {
+  /** Runs a statement that makes one delivery of the webhook due now, and returns that delivery. */
+  #queueOne(owner: string, id: string, statement: Sql<DeliveryColumns>): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
-      if (!found(await run(`${SELECT} FOR UPDATE`, [owner, id]), id).enabled) {
+      if (!found(await run(lockWebhook(owner, id)), id).enabled) {
         throw new ZkraftError('webhook_disabled', `webhook ${id} is disabled`, { remedy: 'enable it first' });
       }
-      const [row] = await run(statement, [id, ...values]);
+      const [row] = await run(statement);
       if (row === undefined) {
         throw new ZkraftError('delivery_not_found', `webhook ${id} has no such delivery, or its log entry has expired`);
       }
@@ -305,7 +337,7 @@ export class WebhookStore {
     return key;
   }
 
-  async #decrypt(row: Row): Promise<WebhookRow> {
+  async #decrypt(row: WebhookColumns): Promise<WebhookRow> {
     const key = await this.#keyring.tasks();
     try {
       return webhookOf(key, row);
@@ -317,8 +349,14 @@ export class WebhookStore {
 }
 
 /** Returns how many more pending deliveries a webhook may have. The caller must hold the lock on the webhook's row. */
-const freeCapacity = async (run: Run, id: string): Promise<number> => (await run(FREE_CAPACITY, [id]))[0]?.capacity;
+async function freeCapacity(run: Run, id: string): Promise<number> {
+  const [row] = await run(sql<{ capacity: number }>`
+    SELECT ${raw(PENDING_DELIVERIES_MAX)} - count(*)::int AS capacity FROM webhook_deliveries
+    WHERE status = 'pending' AND webhook_id = ${id}`);
+  return row?.capacity as number;
+}
 
+/** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */
 async function save(
   run: Run,
   key: DataKey,
@@ -327,18 +365,29 @@ async function save(
   keyHash?: Uint8Array,
   requestHash?: Uint8Array,
 ) {
-  const { id, url, headers, secret, previousSecret, eventTypes, description, enabled } = webhook;
-  const endpoint = key.encrypt(`webhooks/${id}`, Buffer.from(JSON.stringify({ url, headers, secret, previousSecret })));
-  const values = [owner, id, endpoint, eventTypes, description, enabled, keyHash, requestHash];
-  return webhookOf(key, found(await run(SAVE, values), id));
+  const { id, url, headers, secret, previousSecret } = webhook;
+  const plaintext = Buffer.from(JSON.stringify({ url, headers, secret, previousSecret }));
+  const endpoint = param(key.encrypt(`webhooks/${id}`, plaintext));
+  const ownerName = param(owner);
+  const eventTypes = param(webhook.eventTypes);
+  const description = param(webhook.description);
+  const enabled = param(webhook.enabled);
+  const rows = await run(sql<WebhookColumns>`
+    INSERT INTO webhooks (owner, id, endpoint, event_types, description, enabled, creation_key_hash, creation_request_hash, event_seq)
+    VALUES (${ownerName}, ${id}, ${endpoint}, ${eventTypes}, ${description}, ${enabled}, ${keyHash}, ${requestHash},
+      (SELECT coalesce(max(seq), 0) FROM events WHERE owner = ${ownerName}))
+    ON CONFLICT (id) DO UPDATE SET endpoint = ${endpoint}, event_types = ${eventTypes}, description = ${description},
+      enabled = ${enabled}, event_seq = CASE WHEN webhooks.enabled THEN webhooks.event_seq ELSE excluded.event_seq END
+    RETURNING *`);
+  return webhookOf(key, found(rows, id));
 }
 
-function found([row]: readonly Row[], id: string): Row {
+function found<Row>([row]: readonly Row[], id: string): Row {
   if (row !== undefined) return row;
   throw new ZkraftError('webhook_not_found', `webhook ${id} was not found; GET /api/v1/webhooks lists your webhooks`);
 }
 
-function webhookOf(key: DataKey, row: Row): WebhookRow {
+function webhookOf(key: DataKey, row: WebhookColumns): WebhookRow {
   const { url, headers, secret, previousSecret }: WebhookEndpoint = JSON.parse(
     key.decrypt(`webhooks/${row.id}`, row.endpoint).toString(),
   );
@@ -355,7 +404,7 @@ function webhookOf(key: DataKey, row: Row): WebhookRow {
   };
 }
 
-const deliveryOf = (row: Row): DeliveryRow => ({
+const deliveryOf = (row: DeliveryColumns): DeliveryRow => ({
   id: row.id,
   webhookId: row.webhook_id,
   status: row.status,
