@@ -25,6 +25,9 @@ Client.prototype.query = function (this: Client, ...args: [{ text: string; value
   const result = Reflect.apply(query, this, args);
   const [{ text, values }] = args;
   if (values === undefined || !(result instanceof Promise)) return result;
-  // A text with several statements has an array of results, which has no `rows`.
-  return result.then((done: QueryResult) => Object.assign(done, { rows: done.rows?.map((row) => strict(row, text)) }));
+  // A text with several statements has an array of results.
+  return result.then((done: QueryResult | QueryResult[]) => {
+    for (const each of [done].flat()) each.rows = each.rows.map((row) => strict(row, text));
+    return done;
+  });
 } as typeof query;
