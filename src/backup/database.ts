@@ -4,15 +4,17 @@ import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import type { Client } from 'pg';
 import { diskFailure, ZkraftError } from '../common/index.ts';
 import {
   createSchema,
   type DatabaseOptions,
   MAINTENANCE_CONNECTION,
   PROBE_CONNECTION,
+  type Run,
+  raw,
   readSchemaVersion,
   SCHEMA,
+  sql,
   withConnection,
 } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, type PgToolOptions, runPgTool } from './pg-tools.ts';
@@ -41,25 +43,25 @@ export interface DatabaseSummary {
   readonly bytes: number;
 }
 
-async function readSummary(client: Client): Promise<DatabaseSummary> {
-  const { rows } = await client.query(
-    `SELECT current_database() AS name, current_setting('server_version_num')::int AS version,
-            pg_database_size(current_database()) AS bytes`,
-  );
-  const [{ name, version, bytes }] = rows as [Record<string, unknown>];
-  const serverMajor = Math.floor((version as number) / 10_000);
-  const server = { serverMajor, serverVersion: `${serverMajor}.${(version as number) % 10_000}` };
-  const base = { name: name as string, bytes: Number(bytes), ...server };
-  const schemaVersion = await readSchemaVersion(client);
+const SERVER = sql<{ name: string; version: number; bytes: string }>`
+SELECT current_database() AS name, current_setting('server_version_num')::int AS version,
+  pg_database_size(current_database()) AS bytes`;
+
+async function readSummary(run: Run): Promise<DatabaseSummary> {
+  const { name, version, bytes } = (await run(SERVER))[0] as typeof SERVER.row;
+  const serverMajor = Math.floor(version / 10_000);
+  const base = { name, bytes: Number(bytes), serverMajor, serverVersion: `${serverMajor}.${version % 10_000}` };
+  const schemaVersion = await readSchemaVersion(run);
   if (schemaVersion === 0) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
-  const cluster = await client.query('SELECT cluster_id, generation, cursor FROM cluster');
-  const tasks = await client.query('SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status');
-  const row = cluster.rows[0];
+  const [row] = await run(sql<{ cluster_id: string; generation: string; cursor: string }>`
+    SELECT cluster_id, generation, cursor FROM cluster`);
+  const counts = await run(sql<{ status: string; tasks: string }>`
+    SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status`);
   return {
     ...base,
     schemaVersion,
     cluster: row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) },
-    tasks: Object.fromEntries(tasks.rows.map(({ status, tasks: count }) => [status, Number(count)])),
+    tasks: Object.fromEntries(counts.map(({ status, tasks }) => [status, Number(tasks)])),
   };
 }
 
@@ -100,22 +102,22 @@ export interface Dump extends DatabaseSummary {
  */
 export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
   const { database, binDir, signal } = options;
-  return await withConnection(database, 'dumping the database', async (client) => {
-    await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY');
-    const { rows } = await client.query('SELECT pg_export_snapshot() AS snapshot');
-    const summary = await readSummary(client);
+  return await withConnection(database, 'dumping the database', async (run, client) => {
+    await run(sql`BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY`);
+    const [exported] = await run(sql<{ snapshot: string }>`SELECT pg_export_snapshot() AS snapshot`);
+    const summary = await readSummary(run);
     requireSchema(summary);
-    const masterKeys = await client.query('SELECT DISTINCT master_key_id AS id FROM data_keys ORDER BY 1');
-    const s3Keys = await listS3Keys(client);
+    const masterKeys = await run(sql<{ id: string }>`SELECT DISTINCT master_key_id AS id FROM data_keys ORDER BY 1`);
+    const s3Keys = await listS3Keys(run);
     const because = `the server is PostgreSQL ${summary.serverVersion}`;
     const tool = await findPgTool('pg_dump', { majorMin: summary.serverMajor, because, binDir });
     signal?.throwIfAborted();
     // The snapshot exists only on the server that exported it.
     const env = libpqEnvironment(database, client, options.env);
-    await writeDump({ ...options, env }, tool.path, rows[0]?.snapshot as string, summary.bytes);
+    await writeDump({ ...options, env }, tool.path, exported?.snapshot as string, summary.bytes);
     await verifyDump(options, tool.major);
-    await client.query('COMMIT');
-    return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.rows.map(({ id }) => id) };
+    await run(sql`COMMIT`);
+    return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.map(({ id }) => id) };
   });
 }
 
@@ -179,23 +181,18 @@ export interface TargetSummary extends DatabaseSummary {
   readonly connections: number;
 }
 
-const RELATIONS = `SELECT count(*) AS relations FROM pg_class WHERE relnamespace = to_regnamespace('${SCHEMA}')`;
-
-const TABLES = `SELECT quote_ident(tablename) AS name FROM pg_tables WHERE schemaname = '${SCHEMA}'`;
-
-const CONNECTIONS = `
-SELECT count(*) AS connections FROM pg_stat_activity
-WHERE datname = current_database() AND application_name LIKE 'zkraft%' AND application_name <> ALL($1)`;
-
 /** Inspects the target database of a restore. Rejects with `database_unavailable` if the database cannot be reached. */
 export async function inspectTarget(database: DatabaseOptions): Promise<TargetSummary> {
-  return await withConnection(database, 'inspecting the target database', async (client) => {
-    const relations = await client.query(RELATIONS);
-    const connections = await client.query(CONNECTIONS, [[MAINTENANCE_CONNECTION, PROBE_CONNECTION]]);
+  return await withConnection(database, 'inspecting the target database', async (run) => {
+    const [schema] = await run(sql<{ relations: string }>`
+      SELECT count(*) AS relations FROM pg_class WHERE relnamespace = to_regnamespace('${raw(SCHEMA)}')`);
+    const [activity] = await run(sql<{ connections: string }>`
+      SELECT count(*) AS connections FROM pg_stat_activity WHERE datname = current_database()
+        AND application_name LIKE 'zkraft%' AND application_name <> ALL(${[MAINTENANCE_CONNECTION, PROBE_CONNECTION]})`);
     return {
-      ...(await readSummary(client)),
-      isEmpty: Number(relations.rows[0]?.relations) === 0,
-      connections: Number(connections.rows[0]?.connections),
+      ...(await readSummary(run)),
+      isEmpty: Number(schema?.relations) === 0,
+      connections: Number(activity?.connections),
     };
   });
 }
@@ -229,32 +226,35 @@ export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
   const tool = await findPgRestore(pgDumpMajor, binDir);
-  const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (client) => {
-    await createSchema(client);
-    const { rows } = await client.query(`SELECT current_setting('transaction_timeout', true) IS NULL AS is`);
-    return [libpqEnvironment(database, client, options.env), rows[0].is as boolean] as const;
+  const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (run, client) => {
+    await createSchema(run);
+    const [unknown] = await run(
+      sql<{ is: boolean }>`SELECT current_setting('transaction_timeout', true) IS NULL AS is`,
+    );
+    return [libpqEnvironment(database, client, options.env), unknown?.is] as const;
   });
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured', { remedy: 'set DATABASE_URL' });
   const consequence = 'the restore was rolled back and the database is unchanged';
-  const run = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
+  const restore = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
   const target = ['--no-password', `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`];
   const args = [
     ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', `--schema=${SCHEMA}`],
     ...(replace ? ['--clean', '--if-exists'] : []),
     file,
   ];
-  if (tool.major >= 17 && isLimitUnknown) await restoreThroughPsql({ ...run, args }, target);
+  if (tool.major >= 17 && isLimitUnknown) await restoreThroughPsql({ ...restore, args }, target);
   else {
-    const { child, exited } = runPgTool({ ...run, args: [...target, ...args] });
+    const { child, exited } = runPgTool({ ...restore, args: [...target, ...args] });
     child.stdout?.resume();
     await exited;
   }
-  return await withConnection(database, 'analyzing the restored database', async (client) => {
+  return await withConnection(database, 'analyzing the restored database', async (run) => {
     // Collect planner statistics. Without them, a coordinator's first queries could time out.
-    const { rows } = await client.query(TABLES);
-    await client.query(`ANALYZE ${rows.map(({ name }) => name).join(', ')}`);
-    return await readSummary(client);
+    const tables = await run(sql<{ name: string }>`
+      SELECT quote_ident(tablename) AS name FROM pg_tables WHERE schemaname = '${raw(SCHEMA)}'`);
+    await run(sql`ANALYZE ${raw(tables.map(({ name }) => name).join(', '))}`);
+    return await readSummary(run);
   });
 }
 
@@ -292,7 +292,7 @@ async function restoreThroughPsql(restore: PgToolOptions, target: readonly strin
  * cluster's writes supersede the restored rows. Does nothing if no cluster has claimed the database.
  */
 export async function assignDatabase(database: DatabaseOptions, clusterId: string): Promise<void> {
-  await withConnection(database, 'assigning the database to the cluster', (client) =>
-    client.query('UPDATE cluster SET cluster_id = $1, generation = generation + 1, cursor = 0', [clusterId]),
+  await withConnection(database, 'assigning the database to the cluster', (run) =>
+    run(sql`UPDATE cluster SET cluster_id = ${clusterId}, generation = generation + 1, cursor = 0`),
   );
 }

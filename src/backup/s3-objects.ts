@@ -1,17 +1,15 @@
 /** Lists and checks the S3 objects to which a database refers. A backup does not contain these objects. */
-import type { Client } from 'pg';
 import { ZkraftError } from '../common/index.ts';
-import { S3Bucket, type S3Options } from '../store/index.ts';
+import { type Run, S3Bucket, type S3Options, sql } from '../store/index.ts';
 
 const KEYS_SHOWN_MAX = 5;
 const SKIP_REMEDY = 'or pass --skip-s3-check and add the affected circuits again';
 
 /** Returns the keys of the S3 objects that hold files of registered circuits. */
-export async function listS3Keys(client: Client): Promise<string[]> {
-  const { rows } = await client.query(
-    `SELECT s3_key FROM blob_objects o JOIN blobs b ON b.object_id = o.id
-     WHERE s3_key IS NOT NULL AND b.digest IN (SELECT blob_digest FROM circuit_files) ORDER BY 1`,
-  );
+export async function listS3Keys(run: Run): Promise<string[]> {
+  const rows = await run(sql<{ s3_key: string }>`
+    SELECT s3_key FROM blob_objects o JOIN blobs b ON b.object_id = o.id
+    WHERE s3_key IS NOT NULL AND b.digest IN (SELECT blob_digest FROM circuit_files) ORDER BY 1`);
   return rows.map((row) => row.s3_key);
 }
 

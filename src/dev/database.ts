@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type Logger, lockDir, messageOf, tryReadFile, ZkraftError } from '../common/index.ts';
 import { parseMasterKeys } from '../launch/encryption.ts';
 import { inspectDirectory } from '../raft/index.ts';
-import { masterKeyId, parseDatabaseOptions, readSchemaVersion, withConnection } from '../store/index.ts';
+import { masterKeyId, parseDatabaseOptions, readSchemaVersion, sql, withConnection } from '../store/index.ts';
 import { devRaftDir, encryptionKeyFile, postgresDir } from './local-network.ts';
 import { describePostgresBinaries, startEmbeddedPostgres, startPrivatePostgres } from './postgres/index.ts';
 import { type DatabaseKind, KIND_ENTRIES, LOCK, openDir, storedKind } from './postgres/layout.ts';
@@ -85,16 +85,16 @@ async function openExternal(dir: string, connectionString: string, signal?: Abor
   return { kind: 'external', connectionString, exited: new Promise(() => {}), stop: async () => lock.release() };
 }
 
-const READ_OWNER = `
+const ownerQuery = (ownKeys: readonly string[]) => sql<{ cluster_id: string | null; has_other_keys: boolean }>`
 SELECT (SELECT cluster_id FROM cluster),
-  EXISTS (SELECT FROM api_keys) OR EXISTS (SELECT FROM data_keys WHERE master_key_id <> ALL($1)) AS has_other_keys`;
+  EXISTS (SELECT FROM api_keys) OR EXISTS (SELECT FROM data_keys WHERE master_key_id <> ALL(${ownKeys})) AS has_other_keys`;
 
 /** A database belongs to the cluster that has claimed it. Before a claim, only its keys show that it is in use. */
 async function belongsToAnotherNetwork(dir: string, connectionString: string): Promise<boolean> {
   const keyFile = encryptionKeyFile(dir);
   const ownKeys = parseMasterKeys(tryReadFile(keyFile) ?? '', `file ${keyFile}`).map(masterKeyId);
-  const owner = await withConnection({ connectionString }, 'opening the database of --database-url', async (client) =>
-    (await readSchemaVersion(client)) > 0 ? (await client.query(READ_OWNER, [ownKeys])).rows[0] : undefined,
+  const owner = await withConnection({ connectionString }, 'opening the database of --database-url', async (run) =>
+    (await readSchemaVersion(run)) > 0 ? (await run(ownerQuery(ownKeys)))[0] : undefined,
   );
   if (owner === undefined) return false;
   if (owner.cluster_id === null) return owner.has_other_keys;

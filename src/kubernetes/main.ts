@@ -15,7 +15,7 @@ import { databaseOptions, openServiceStore } from '../launch/database.ts';
 import { masterKeysOf, parseMasterKeys } from '../launch/encryption.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { createVerifier } from '../prover/verifier/node.ts';
-import { checkMasterKeys, masterKeyId, migrate, readSchemaVersion, withConnection } from '../store/index.ts';
+import { checkMasterKeys, masterKeyId, migrate, readSchemaVersion, sql, withConnection } from '../store/index.ts';
 import { type ChartPool, reconcileInvitations } from './invitations.ts';
 import { clusterSecrets } from './secret-store.ts';
 import { ensureSecrets, MASTER_KEY } from './secrets.ts';
@@ -97,12 +97,13 @@ async function inspectDatabase(secretName: string) {
   // Write each entry of the Secret to a file, because the URL's sslrootcert can name a CA file that is stored beside it.
   for (const [key, text] of Object.entries(secret)) await writeFile(join(tmpdir(), key), text);
   const database = databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
-  return await withConnection(database, 'checking the database', async (client) => {
-    const column = async (text: string): Promise<string[]> =>
-      (await client.query({ text, rowMode: 'array' })).rows.flat();
-    const hasSchema = (await readSchemaVersion(client)) > 0;
-    const keyIds = hasSchema ? await column('SELECT DISTINCT master_key_id FROM data_keys') : [];
-    return { database, hasSchema, keyIds, name: (await column('SELECT current_database()'))[0] };
+  return await withConnection(database, 'checking the database', async (run) => {
+    const hasSchema = (await readSchemaVersion(run)) > 0;
+    const keys = hasSchema
+      ? await run(sql<{ master_key_id: string }>`SELECT DISTINCT master_key_id FROM data_keys`)
+      : [];
+    const [row] = await run(sql<{ current_database: string }>`SELECT current_database()`);
+    return { database, hasSchema, keyIds: keys.map((key) => key.master_key_id), name: row?.current_database };
   });
 }
 
@@ -133,10 +134,10 @@ async function invitations(pools: readonly ChartPool[]): Promise<void> {
 
 async function backup({ keep }: { keep: number }): Promise<void> {
   const database = databaseOptions(loadConfig({ env: process.env }));
-  const { dir, bytes } = await withConnection(database, 'excluding other backups', async (client) => {
+  const { dir, bytes } = await withConnection(database, 'excluding other backups', async (run) => {
     // A run would take another's unfinished backup for an abandoned one. The volume may be too full for a lock file.
-    await client.query('BEGIN');
-    await client.query('SELECT pg_advisory_xact_lock($1)', [BACKUP_LOCK_KEY]);
+    await run(sql`BEGIN`);
+    await run(sql`SELECT pg_advisory_xact_lock(${BACKUP_LOCK_KEY})`);
     return await rotateBackups({
       dir: BACKUPS,
       keep,

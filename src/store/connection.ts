@@ -16,7 +16,8 @@ import {
   type Target,
 } from './connection-options.ts';
 import { ConnectionFailure, mapPgError, noPrimaryError } from './pg-errors.ts';
-import { SERVER_STATE, type Settings, selectWithoutSession, startSession } from './session.ts';
+import { SERVER_STATE, type ServerColumns, type Settings, selectWithoutSession, startSession } from './session.ts';
+import { type Run, runOn, sql } from './sql.ts';
 
 const CONNECT_MS = 5_000;
 /** Time limit for probing a host. It is below `CONNECT_MS`, so that a pool reports the probe's error, not its own. */
@@ -29,7 +30,8 @@ const SEARCH_INTERVAL_MS = 5_000;
 const NOTIFICATION_MS = 2_000;
 
 /** A WAL file's name starts with the timeline, in eight hexadecimal digits. Each promotion increases the timeline. */
-const TIMELINE = 'left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline';
+const TIMELINE = sql<{ timeline: string }>`SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline`;
+const PROBE = sql<ServerColumns & { standby: boolean }>`SELECT ${SERVER_STATE}, pg_is_in_recovery() AS standby`;
 
 /** The `application_name` of the short connections that look for the primary. */
 export const PROBE_CONNECTION = 'zkraft-probe';
@@ -216,7 +218,7 @@ export class Connector {
     });
     try {
       const client = await open();
-      const state = await selectWithoutSession(client, `${SERVER_STATE}, pg_is_in_recovery() AS standby`);
+      const state = await selectWithoutSession(client, PROBE);
       if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
       // A standby supports no notifications, so the check is impossible there.
       if (isPooled(client, state.pid) && !state.standby && !this.#keepsSessions.has(host)) {
@@ -254,7 +256,7 @@ async function assertSessionPooling(listener: Client, sender: Client): Promise<v
   await sender.query(`NOTIFY ${channel}`);
   await sleep(NOTIFICATION_MS, undefined, { signal: received.signal }).catch(() => {});
   // A slow server sends a pending notification before it answers, so slowness cannot cause a rejection.
-  await selectWithoutSession(listener, '1');
+  await selectWithoutSession(listener, sql`SELECT 1`);
   if (received.signal.aborted) return;
   throw new ZkraftError(
     'config_invalid',
@@ -273,13 +275,13 @@ export const MAINTENANCE_CONNECTION = 'zkraft-dump';
 export async function withConnection<T>(
   options: DatabaseOptions,
   operation: string,
-  work: (client: Client) => Promise<T>,
+  work: (run: Run, client: Client) => Promise<T>,
   applicationName = MAINTENANCE_CONNECTION,
 ): Promise<T> {
   const client = new (new Connector(options).clientClass(applicationName, {}))();
   try {
     await client.connect();
-    return await work(client);
+    return await work(runOn(client), client);
   } catch (error) {
     throw mapPgError(error, operation);
   } finally {

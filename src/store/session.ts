@@ -4,8 +4,9 @@
  *
  * Settings are applied by a query instead of startup parameters, which PgBouncer rejects or discards.
  */
-import { type ClientBase, escapeIdentifier, escapeLiteral, type QueryResult, type QueryResultRow } from 'pg';
+import { type ClientBase, escapeIdentifier, escapeLiteral, type QueryResult } from 'pg';
 import { ZkraftError } from '../common/index.ts';
+import { compile, type Run, raw, type Sql, sql } from './sql.ts';
 
 /** PostgreSQL settings by name. A setting that the server's version does not have is ignored. */
 export type Settings = Readonly<Record<string, string | number>>;
@@ -59,7 +60,7 @@ export const SESSION_SETTINGS: Settings = {
 };
 
 /** Makes commits wait for the disk and for any synchronous standby, but keeps the operator's choice of how they wait. */
-const SYNCHRONOUS_COMMIT = `set_config('synchronous_commit',
+const SYNCHRONOUS_COMMIT = sql`set_config('synchronous_commit',
   CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on' ELSE current_setting('synchronous_commit') END,
   false)`;
 
@@ -67,44 +68,48 @@ const SYNCHRONOUS_COMMIT = `set_config('synchronous_commit',
  * Protects one query from the session's defaults. A standby rejects a serializable query, and a search path can hide
  * built-in functions. Nothing outlasts the query, because a pooler may pass the connection to another application.
  */
-const OVERRIDE_DEFAULTS = `
+const OVERRIDE_DEFAULTS = sql`
 SET LOCAL statement_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = pg_catalog`;
 
-/** The columns that describe a connection's server: `pid` and `read_only`. */
-export const SERVER_STATE = `pg_backend_pid() AS pid, current_setting('transaction_read_only') = 'on' AS read_only`;
+/** The columns that describe a connection's server. */
+export const SERVER_STATE = sql`pg_backend_pid() AS pid, current_setting('transaction_read_only') = 'on' AS read_only`;
+export type ServerColumns = { pid: number; read_only: boolean };
 
-const NAMES = 'session_user AS role, current_database() AS database';
+const NAMES = sql`session_user AS role, current_database() AS database`;
+type NameColumns = { role: string; database: string };
 
-/** Selects one row on a connection that does not have `SESSION_SETTINGS`. A `timeoutMs` of 0 sets no limit. */
-export async function selectWithoutSession(
+/**
+ * Selects one row on a connection that does not have `SESSION_SETTINGS`. `select` cannot have parameters, because it is
+ * sent together with other statements. A `timeoutMs` of 0 sets no limit.
+ */
+export async function selectWithoutSession<Row extends object>(
   client: ClientBase,
-  columns: string,
+  select: Sql<Row>,
   timeoutMs = 0,
-): Promise<QueryResultRow> {
-  const query = { text: `${OVERRIDE_DEFAULTS}; SELECT ${columns}`, query_timeout: timeoutMs };
+): Promise<Row> {
+  const query = { ...compile(sql`${OVERRIDE_DEFAULTS}; ${select}`), query_timeout: timeoutMs };
   // The driver returns one result for each statement.
-  const results = (await client.query(query)) as unknown as QueryResult[];
-  return results.at(-1)?.rows[0];
+  const results = (await client.query(query)) as unknown as QueryResult<Row>[];
+  return results.at(-1)?.rows[0] as Row;
 }
 
 /**
  * Applies `SESSION_SETTINGS` and `overrides` in one round trip, and returns `SERVER_STATE`. Rejects with
  * `config_invalid` for a setting that zkraft can neither work with nor override.
  */
-export async function startSession(
-  client: ClientBase,
-  overrides: Settings,
-  timeoutMs: number,
-): Promise<QueryResultRow> {
+export async function startSession(client: ClientBase, overrides: Settings, timeoutMs: number): Promise<ServerColumns> {
   const settings = escapeLiteral(JSON.stringify({ ...SESSION_SETTINGS, ...overrides }));
-  const columns = `${SERVER_STATE}, ${NAMES}, ${SYNCHRONOUS_COMMIT},
-    current_setting('server_encoding') AS encoding, current_setting('session_replication_role') AS replication_role,
-    (SELECT count(set_config(key, value, false)) FROM json_each_text(${settings}) WHERE current_setting(key, true) IS NOT NULL)`;
-  const state = await selectWithoutSession(client, columns, timeoutMs);
+  const select = sql<ServerColumns & NameColumns & { encoding: string; replication_role: string }>`
+    SELECT ${SERVER_STATE}, ${NAMES}, ${SYNCHRONOUS_COMMIT},
+      current_setting('server_encoding') AS encoding, current_setting('session_replication_role') AS replication_role,
+      (SELECT count(set_config(key, value, false)) FROM json_each_text(${raw(settings)})
+       WHERE current_setting(key, true) IS NOT NULL)`;
+  const state = await selectWithoutSession(client, select, timeoutMs);
   if (state.encoding !== 'UTF8') {
+    const owner = escapeIdentifier(state.role);
     throw refusal(
       `server_encoding is ${state.encoding}, but must be UTF8`,
-      `use a new database, created with: CREATE DATABASE zkraft_utf8 OWNER ${escapeIdentifier(state.role)} ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0`,
+      `use a new database, created with: CREATE DATABASE zkraft_utf8 OWNER ${owner} ENCODING 'UTF8' LOCALE 'C' TEMPLATE template0`,
     );
   }
   // Only a superuser may change this setting.
@@ -122,19 +127,20 @@ export async function startSession(
  * setting to stop writes, for example when the disk is nearly full, so zkraft does not override it. That state
  * can end by itself, and systemd would not start a service again after `config_invalid`.
  */
-export async function assertWritesAllowed(client: ClientBase): Promise<void> {
-  const { rows } = await client.query(`SELECT ${NAMES}, current_setting('default_transaction_read_only') AS setting`);
-  const [state] = rows;
-  if (state.setting === 'off') return;
+export async function assertWritesAllowed(run: Run): Promise<void> {
+  const [state] = await run(sql<NameColumns & { setting: string }>`
+    SELECT ${NAMES}, current_setting('default_transaction_read_only') AS setting`);
+  if (state?.setting === 'off') return;
   const field = 'default_transaction_read_only';
+  const alter = alterRole(state as NameColumns, `${field} = off`);
   throw new ZkraftError('database_unavailable', `PostgreSQL's setting ${field} is on, but zkraft must write`, {
     field,
-    remedy: `check that the server is the primary and has free disk space. If the setting is not meant for zkraft, run: BEGIN READ WRITE; ${alterRole(state, `${field} = off`)}; COMMIT`,
+    remedy: `check that the server is the primary and has free disk space. If the setting is not meant for zkraft, run: BEGIN READ WRITE; ${alter}; COMMIT`,
   });
 }
 
 /** A default for a role in one database takes precedence over those of the role, the database and the server. */
-const alterRole = ({ role, database }: QueryResultRow, assignment: string): string =>
+const alterRole = ({ role, database }: NameColumns, assignment: string): string =>
   `ALTER ROLE ${escapeIdentifier(role)} IN DATABASE ${escapeIdentifier(database)} SET ${assignment}`;
 
 const refusal = (problem: string, remedy: string): ZkraftError =>

@@ -24,6 +24,7 @@ import { EventStore } from './notifications/events.ts';
 import { DeliveryQueue } from './notifications/queue.ts';
 import { WebhookStore } from './notifications/webhooks.ts';
 import { assertWritesAllowed } from './session.ts';
+import { runOn, sql } from './sql.ts';
 import { BatchStore } from './tasks/batches.ts';
 import { TaskControl } from './tasks/control.ts';
 import { PgSchedulingStore, PROJECTION_CONNECTION, type SchedulingStore } from './tasks/scheduling.ts';
@@ -105,7 +106,7 @@ export interface Store {
   readonly isEmbedded: boolean;
   /** Rejects with `database_unavailable` if the database is unreachable or read-only. */
   ping(): Promise<void>;
-  /** Rejects if a submission could not be stored now. Continues in `trySubmission` in src/store/tasks/trial-submission.ts. */
+  /** Rejects if a submission could not be stored now. */
   trySubmission(onBlocked: (sessions: BlockingSession[]) => void): Promise<void>;
   /** Returns the database's time, in milliseconds since the Unix epoch. */
   time(): Promise<number>;
@@ -239,15 +240,16 @@ export async function openStore(options: StoreOptions): Promise<Store> {
 /** Returns the function that implements `initialize`. Concurrent calls share one attempt, and a failed one is repeated. */
 function initializer(options: StoreOptions, logger: Logger): (client: ClientBase) => Promise<void> {
   let attempt: Promise<void> | undefined;
-  const run = async (client: ClientBase): Promise<void> => {
+  const initialize = async (client: ClientBase): Promise<void> => {
     if (options.initialize === undefined) return;
-    await assertWritesAllowed(client);
-    if (await migrateIfEmpty(client, options)) logger.info('created the schema in the empty database');
+    const run = runOn(client);
+    await assertWritesAllowed(run);
+    if (await migrateIfEmpty(run, options)) logger.info('created the schema in the empty database');
     await assertSchemaCompatible(client);
-    if (options.initialize.firstKeyHash) await storeFirstKey(client, options.initialize.firstKeyHash);
+    if (options.initialize.firstKeyHash) await storeFirstKey(run, options.initialize.firstKeyHash);
   };
   return (client) => {
-    attempt ??= run(client).catch((error: unknown) => {
+    attempt ??= initialize(client).catch((error: unknown) => {
       attempt = undefined;
       throw error;
     });
@@ -259,7 +261,7 @@ async function waitForDatabase(database: Database, timeoutMs: number): Promise<v
   const end = performance.now() + timeoutMs;
   for (;;) {
     try {
-      await database.query('connecting', 'SELECT 1');
+      await database.query('connecting', sql`SELECT 1`);
       return;
     } catch (error) {
       const mapped = ZkraftError.from(error);

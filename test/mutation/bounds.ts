@@ -403,8 +403,8 @@ const POSTGRESQL: readonly Mutant[] = [
     edits: [
       {
         file: 'src/store/admin/prune.ts',
-        find: 'AND created_at <= $1',
-        replace: 'AND false',
+        find: 'AND created_at <= ',
+        replace: 'AND false AND created_at <= ',
       },
     ],
   },
@@ -532,7 +532,7 @@ const POSTGRESQL: readonly Mutant[] = [
   {
     id: 'history-kept',
     description: 'Daily totals and unusable API keys never expire.',
-    edits: [{ file: 'src/store/admin/prune.ts', find: '[retentionMs, STEP_ROWS]', replace: '[retentionMs, 0]' }],
+    edits: [{ file: 'src/store/admin/prune.ts', find: 'param(STEP_ROWS)', replace: 'param(0)' }],
   },
 ];
 

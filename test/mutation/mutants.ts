@@ -55,7 +55,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'emptied-database-migrated',
     description: 'A running service creates the schema in a database that is being restored.',
-    edits: [{ file: 'src/store/store.ts', find: 'attempt ??= run(client)', replace: 'attempt = run(client)' }],
+    edits: [{ file: 'src/store/store.ts', find: 'attempt ??= ', replace: 'attempt = ' }],
   },
   {
     id: 'join-use-not-counted',

@@ -89,7 +89,7 @@ describe('a primary with a synchronous standby', () => {
     await postgres.primary.start();
     // A new process has seen neither server, and must choose correctly in either order.
     for (const url of [postgres.url, postgres.url.replace(/@(.*),(.*)\//, '@$2,$1/')]) {
-      const { rows } = await withConnection({ connectionString: url }, 'testing', (client) =>
+      const { rows } = await withConnection({ connectionString: url }, 'testing', (_, client) =>
         client.query('SHOW data_directory'),
       );
       assert.equal(rows[0].data_directory, postgres.dataDir);

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import { pruneHistory } from '../../src/store/admin/prune.ts';
-import { migrate, newApiKey } from '../../src/store/index.ts';
+import { migrate, newApiKey, withConnection } from '../../src/store/index.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
@@ -209,7 +209,7 @@ describe('migrations', () => {
     await first.keys.create({ name: 'acme', ...newApiKey(), scopes: ['read'] }, { actor: 'test', requestId: 'test' });
     await first.close();
     await execute(url, `UPDATE api_keys SET revoked_at = now() - interval '10 years'`);
-    await pruneHistory((text, values = []) => execute(url, text, [...values]), 0);
+    await withConnection({ connectionString: url }, 'testing', (run) => pruneHistory(run, 0));
     const second = await openTestStore(options);
     const [live, kept] = [await second.keys.findLive(hash), await second.keys.list(undefined, 10)];
     await second.close();

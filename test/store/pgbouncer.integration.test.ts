@@ -139,7 +139,7 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
     const port = await startPgBouncer(t, direct, { listen_addr: `127.0.0.1,${address}` }, ca.issue('db'));
     const connect = (hosts: string, mode: string) => {
       const connectionString = `postgresql://zkraft:secret@${hosts}/db?sslmode=${mode}&sslrootcert=${ca.cert}`;
-      return withConnection({ connectionString }, 'testing', async ({ host }) => host);
+      return withConnection({ connectionString }, 'testing', async (_, { host }) => host);
     };
     assert.equal(await connect(`${other}:${port},127.0.0.1:${port}`, 'verify-ca'), address);
     assert.equal(await connect(`${other}:${port},127.0.0.1:${port}`, 'verify-full'), '127.0.0.1');

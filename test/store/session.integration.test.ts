@@ -56,7 +56,7 @@ describe('default settings', NEEDS_SERVER, () => {
       const { migrations } = await migrate(connectionString, 'up');
       assert.ok(migrations[0]?.appliedAt instanceof Date);
       await completeTask(connectionString);
-      const { rows: remaining } = await withConnection({ connectionString }, 'testing', (client) =>
+      const { rows: remaining } = await withConnection({ connectionString }, 'testing', (_, client) =>
         client.query('SELECT key FROM json_each_text($1) WHERE current_setting(key, true) = value', [HOSTILE_SETTINGS]),
       );
       assert.deepEqual(remaining, []);
@@ -67,7 +67,7 @@ describe('default settings', NEEDS_SERVER, () => {
     const connectionString = await hostileDatabase(t, postgres, 'database', { isPooled: !WITHOUT_PGBOUNCER });
     const database = { connectionString };
     const readTasks = () =>
-      withConnection(database, 'testing', async (client) => (await client.query('TABLE tasks')).rows);
+      withConnection(database, 'testing', async (_, client) => (await client.query('TABLE tasks')).rows);
     await completeTask(connectionString);
     const tasks = await readTasks();
     const options = { database, file: join(temporaryDirectory('dump'), 'dump'), env: process.env };
@@ -114,7 +114,7 @@ describe('default settings', NEEDS_SERVER, () => {
        ALTER DATABASE ${new Client(url).database} OWNER TO keeper`,
     );
     const connectionString = `${url.replace('//zkraft@', '//visitor@')}&application_name=other`;
-    const predecessor = async (client: Client): Promise<void> => {
+    const predecessor = async (_: unknown, client: Client): Promise<void> => {
       await completeTask(connectionString);
       await assert.rejects(client.query('SELECT pg_sleep(5)'));
     };

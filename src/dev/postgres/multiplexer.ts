@@ -139,9 +139,10 @@ export class Multiplexer {
     // An UNLISTEN must not affect the other clients.
     const channels = new Set([...this.#sessions.values()].flatMap((each) => [...each.channels]));
     const listen = [...channels].map((channel) => `LISTEN "${channel}";`).join('');
-    const state = (await this.#pglite.exec(listen + READ_SESSION)).at(-1)?.rows[0];
-    session.settings = state?.settings;
-    session.hasLock = state?.has_lock;
+    const results = await this.#pglite.exec(listen + READ_SESSION);
+    const state = results.at(-1)?.rows[0] as { settings: string; has_lock: boolean };
+    session.settings = state.settings;
+    session.hasLock = state.has_lock;
     session.mayHaveChanged = false;
   }
 

@@ -12,6 +12,7 @@ import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { backoffMs, type Logger, tryReadFile, withTimeout, ZkraftError } from '../../common/index.ts';
+import { runOn, sql } from '../../store/index.ts';
 import { type Account, spawnIdentity, USE_ANOTHER_DATABASE } from './account.ts';
 import type { Binaries } from './binaries.ts';
 import { signalAll, stopOrphanedServer } from './orphans.ts';
@@ -280,8 +281,8 @@ async function ensureDatabase(socketDir: string): Promise<void> {
   client.on('error', () => {});
   try {
     await client.connect();
-    const { rowCount } = await client.query('SELECT 1 FROM pg_database WHERE datname = $1', [DATABASE]);
-    if (rowCount === 0) await client.query(`CREATE DATABASE ${DATABASE}`);
+    const found = await runOn(client)(sql`SELECT 1 FROM pg_database WHERE datname = ${DATABASE}`);
+    if (found.length === 0) await client.query(`CREATE DATABASE ${DATABASE}`);
   } finally {
     await client.end().catch(() => {});
   }

@@ -6,11 +6,10 @@
  */
 
 import { randomBytes, randomUUID } from 'node:crypto';
-import type { ClientBase } from 'pg';
 import { sha256, ZkraftError } from '../../common/index.ts';
 import type { AuditContext } from '../audit.ts';
-import type { Database, Row } from '../database.ts';
-import { optional } from '../tasks/rows.ts';
+import type { Database } from '../database.ts';
+import { param, type Run, sql } from '../sql.ts';
 
 /**
  * API key format: `zkr_` followed by 32 bytes in base64url. The fixed format makes leaked keys recognizable and
@@ -59,7 +58,17 @@ const ROWS_MAX = 1_000;
 /** Longest key lifetime: about 100 years. */
 const EXPIRY_MS_MAX = 100 * 366 * 86_400_000;
 
-const COLUMNS = 'id, name, scopes, created_at, expires_at, revoked_at, last_used_at';
+const COLUMNS = sql`id, name, scopes, created_at, expires_at, revoked_at, last_used_at`;
+
+interface KeyColumns {
+  id: string;
+  name: string;
+  scopes: Scope[];
+  created_at: Date;
+  expires_at: Date | null;
+  revoked_at: Date | null;
+  last_used_at: Date | null;
+}
 
 /** Generates a key and its hash. The key is a secret and must never be logged. */
 export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): { key: string; hash: Uint8Array } {
@@ -68,19 +77,19 @@ export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): 
 }
 
 /** Stores the key of `auth.first_key_sha256`, unless the database has it, even as a revoked key. */
-export async function storeFirstKey(client: ClientBase, hashHex: string): Promise<void> {
+export async function storeFirstKey(run: Run, hashHex: string): Promise<void> {
   // Read first, so that a service can also start while the database is read-only.
-  if ((await client.query(`SELECT FROM api_keys WHERE hash = decode($1, 'hex')`, [hashHex])).rowCount) return;
-  await client.query(
-    `WITH created AS (
-       INSERT INTO api_keys (id, name, hash, scopes, is_first)
-       VALUES ($1, 'operator', decode($2, 'hex'), '{admin,access}', true) ON CONFLICT (hash) DO NOTHING RETURNING *
-     )
-     INSERT INTO audit (actor, action, target, request_id, detail)
-     SELECT 'auth.first_key_sha256', 'key.create', id::text, 'startup', jsonb_build_object('name', name, 'scopes', scopes)
-     FROM created`,
-    [randomUUID(), hashHex],
-  );
+  const existing = await run(sql`SELECT FROM api_keys WHERE hash = decode(${hashHex}, 'hex')`);
+  if (existing.length > 0) return;
+  await run(sql`
+    WITH created AS (
+      INSERT INTO api_keys (id, name, hash, scopes, is_first)
+      VALUES (${randomUUID()}, 'operator', decode(${hashHex}, 'hex'), '{admin,access}', true)
+      ON CONFLICT (hash) DO NOTHING RETURNING *
+    )
+    INSERT INTO audit (actor, action, target, request_id, detail)
+    SELECT 'auth.first_key_sha256', 'key.create', id::text, 'startup', jsonb_build_object('name', name, 'scopes', scopes)
+    FROM created`);
 }
 
 /** Storage for the gateway's API keys. All times come from the database's clock. */
@@ -96,16 +105,16 @@ export class ApiKeyStore {
     check(key);
     const [row] = await this.#database.query(
       'creating an API key',
-      `WITH created AS (
+      sql<KeyColumns>`WITH created AS (
          INSERT INTO api_keys (id, name, hash, scopes, expires_at)
-         VALUES ($1, $2, $3, $4, now() + $5::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
+         VALUES (${randomUUID()}, ${key.name}, ${key.hash}, ${distinct(key.scopes)},
+           now() + ${key.expiresInMs ?? null}::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
        ), audited AS (
          INSERT INTO audit (actor, action, target, request_id, detail)
-         SELECT $6, 'key.create', id::text, $7,
+         SELECT ${by.actor}, 'key.create', id::text, ${by.requestId},
                 jsonb_build_object('name', name, 'scopes', scopes, 'expires_at', expires_at) FROM created
        )
        SELECT * FROM created`,
-      [randomUUID(), key.name, key.hash, distinct(key.scopes), key.expiresInMs ?? null, by.actor, by.requestId],
     );
     if (!row) throw new ZkraftError('internal', 'the database did not return the new API key');
     return apiKeyRowOf(row);
@@ -113,19 +122,21 @@ export class ApiKeyStore {
 
   /** Returns whether an owner has no stored key, circuit or tree. The owner of a static key can have the last two. */
   async isNewOwner(name: string): Promise<boolean> {
-    const text = `SELECT FROM api_keys WHERE name = $1 UNION ALL SELECT FROM circuit_versions WHERE owner = $1
-      UNION ALL SELECT FROM trees WHERE owner = $1 AND deleted_at IS NULL LIMIT 1`;
-    return (await this.#database.query('finding an owner', text, [name])).length === 0;
+    const owner = param(name);
+    const statement = sql`SELECT FROM api_keys WHERE name = ${owner} UNION ALL SELECT FROM circuit_versions WHERE owner = ${owner}
+      UNION ALL SELECT FROM trees WHERE owner = ${owner} AND deleted_at IS NULL LIMIT 1`;
+    return (await this.#database.query('finding an owner', statement)).length === 0;
   }
 
   /** Lists the keys that follow the key with the UUID `afterId`, oldest first, including revoked keys. */
   async list(afterId: string | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
+    const after = param(afterId ?? null);
+    const rowsMax = Math.min(ROWS_MAX, Math.max(1, limit));
     const rows = await this.#database.query(
       'listing API keys',
-      `SELECT ${COLUMNS} FROM api_keys
-       WHERE $1::uuid IS NULL OR (created_at, id) > (SELECT created_at, id FROM api_keys WHERE id = $1)
-       ORDER BY created_at, id LIMIT $2`,
-      [afterId ?? null, Math.min(ROWS_MAX, Math.max(1, limit))],
+      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys
+       WHERE ${after}::uuid IS NULL OR (created_at, id) > (SELECT created_at, id FROM api_keys WHERE id = ${after})
+       ORDER BY created_at, id LIMIT ${rowsMax}`,
     );
     return rows.map(apiKeyRowOf);
   }
@@ -145,8 +156,7 @@ export class ApiKeyStore {
     }
     const found = await this.#database.query(
       'finding an API key',
-      `SELECT ${COLUMNS} FROM api_keys WHERE starts_with(id::text, $1) LIMIT 2`,
-      [prefix],
+      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys WHERE starts_with(id::text, ${prefix}) LIMIT 2`,
     );
     const [only, other] = found.map(apiKeyRowOf);
     if (only === undefined) {
@@ -167,14 +177,13 @@ export class ApiKeyStore {
     }
     const [row] = await this.#database.query(
       'revoking an API key',
-      `WITH revoked AS (
-         UPDATE api_keys SET revoked_at = now() WHERE id = $1 AND revoked_at IS NULL RETURNING ${COLUMNS}
+      sql<KeyColumns>`WITH revoked AS (
+         UPDATE api_keys SET revoked_at = now() WHERE id = ${only.id} AND revoked_at IS NULL RETURNING ${COLUMNS}
        ), audited AS (
          INSERT INTO audit (actor, action, target, request_id, detail)
-         SELECT $2, 'key.revoke', id::text, $3, jsonb_build_object('name', name) FROM revoked
+         SELECT ${by.actor}, 'key.revoke', id::text, ${by.requestId}, jsonb_build_object('name', name) FROM revoked
        )
        SELECT * FROM revoked`,
-      [only.id, by.actor, by.requestId],
     );
     if (row) return apiKeyRowOf(row);
     // The key is already revoked. If the first query preceded the revocation, query again to get the revocation time.
@@ -187,9 +196,8 @@ export class ApiKeyStore {
   async findLive(hash: Uint8Array): Promise<ApiKeyRow | undefined> {
     const [row] = await this.#database.query(
       'looking up an API key',
-      `SELECT ${COLUMNS} FROM api_keys
-       WHERE hash = $1 AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > now())`,
-      [hash],
+      sql<KeyColumns>`SELECT ${COLUMNS} FROM api_keys
+       WHERE hash = ${hash} AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > now())`,
     );
     return row && apiKeyRowOf(row);
   }
@@ -198,9 +206,8 @@ export class ApiKeyStore {
   async recordUse(id: string): Promise<void> {
     await this.#database.query(
       'recording the use of an API key',
-      `UPDATE api_keys SET last_used_at = now()
-       WHERE id = $1 AND (last_used_at IS NULL OR last_used_at NOT BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')`,
-      [id],
+      sql`UPDATE api_keys SET last_used_at = now() WHERE id = ${id}
+       AND (last_used_at IS NULL OR last_used_at NOT BETWEEN now() - interval '1 minute' AND now() + interval '1 minute')`,
     );
   }
 }
@@ -235,15 +242,12 @@ function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
   }
 }
 
-function apiKeyRowOf(row: Row): ApiKeyRow {
-  const time = (value: unknown): Date => value as Date;
-  return {
-    id: row.id as string,
-    name: row.name as string,
-    scopes: row.scopes as Scope[],
-    createdAt: row.created_at as Date,
-    expiresAt: optional(row.expires_at, time),
-    revokedAt: optional(row.revoked_at, time),
-    lastUsedAt: optional(row.last_used_at, time),
-  };
-}
+const apiKeyRowOf = (row: KeyColumns): ApiKeyRow => ({
+  id: row.id,
+  name: row.name,
+  scopes: row.scopes,
+  createdAt: row.created_at,
+  expiresAt: row.expires_at ?? undefined,
+  revokedAt: row.revoked_at ?? undefined,
+  lastUsedAt: row.last_used_at ?? undefined,
+});

@@ -10,9 +10,8 @@ import { writeAudit } from '../audit.ts';
 import { ago, cutoffTime, DatabaseClock, databaseTime } from '../clock.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
-import type { Run } from '../database.ts';
 import { assertSchemaCompatible } from '../migrations/index.ts';
-import { raw, runOn } from '../sql.ts';
+import { param, type Run, type Sql, sql } from '../sql.ts';
 
 export interface PruneOptions {
   /** Tasks and batches that finished at least this long ago are deleted. */
@@ -42,61 +41,47 @@ const STEP_ROWS = 100;
 const LOCK_KEY = 7_218_804_151_204n;
 
 /**
- * Deletes the oldest batches, until they have $2 items in total. A cascading foreign key deletes the items in the same statement,
- * so clients never see a partly deleted batch.
+ * Deletes the oldest batches, until they have `STEP_ROWS` items in total. A cascading foreign key deletes the items in
+ * the same statement, so clients never see a partly deleted batch.
  */
-const BATCHES = `
+const deleteBatches = (before: Sql) => sql<{ size: number }>`
 WITH old AS (
-  SELECT id, size FROM batches WHERE ended_at <= $1 ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
+  SELECT id, size FROM batches WHERE ended_at <= ${before} ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
 ), counted AS (
   SELECT id, sum(size) OVER (ORDER BY size DESC, id) - size AS earlier FROM old
 )
-DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < $2) RETURNING size`;
+DELETE FROM batches WHERE id IN (SELECT id FROM counted WHERE earlier < ${STEP_ROWS}) RETURNING size`;
 
-const TASKS = `
+const deleteTasks = (before: Sql) => sql`
 DELETE FROM tasks WHERE id = ANY(ARRAY(
   SELECT id FROM tasks
   WHERE batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
-    AND coalesce(completed_at, created_at) <= $1 AND created_at <= $1
-  ORDER BY coalesce(completed_at, created_at) LIMIT $2 FOR UPDATE SKIP LOCKED))
+    AND coalesce(completed_at, created_at) <= ${before} AND created_at <= ${before}
+  ORDER BY coalesce(completed_at, created_at) LIMIT ${STEP_ROWS} FOR UPDATE SKIP LOCKED))
 RETURNING 1`;
 
 /** Whether an audit row records something that an owner can do. The other rows are the operators', and are few. */
-const IS_OWNER_ACTION = `split_part(action, '.', 1) IN ('task', 'tree', 'circuit', 'webhook')`;
+const IS_OWNER_ACTION = sql`split_part(action, '.', 1) IN ('task', 'tree', 'circuit', 'webhook')`;
 
 /**
- * Returns a statement that deletes the old rows among the first $2 audit rows that meet `condition`. IDs are assumed to
- * increase with time. Rows that a wrong clock has dated in the future are skipped, or they would hold back all others.
+ * Deletes the old rows among the first `limit` audit rows that meet `condition`. IDs are assumed to increase with time.
+ * Rows that a wrong clock has dated in the future are skipped, or they would hold back all others.
  */
-const oldAuditRows = (before: string, condition: string): string => `
+const deleteAuditRows = ({ before, condition, limit }: { before: Sql; condition: Sql; limit: number | Sql }) => sql`
 DELETE FROM audit WHERE at <= ${before} AND id = ANY(ARRAY(
-  SELECT id FROM audit WHERE ${condition} AND at <= now() ORDER BY id LIMIT $2))
+  SELECT id FROM audit WHERE ${condition} AND at <= now() ORDER BY id LIMIT ${limit}))
 RETURNING 1`;
-
-const AUDIT = oldAuditRows('$1', IS_OWNER_ACTION);
-
-const HISTORY = `
-WITH audit_rows AS (${oldAuditRows(String(ago(raw('$1'))), 'true')}
-), keys AS (
-  DELETE FROM api_keys WHERE id = ANY(ARRAY(
-    SELECT id FROM api_keys
-    WHERE NOT is_first AND least(revoked_at, expires_at) <= ${ago(raw('$1'))} LIMIT $2)) RETURNING 1
-), days AS (
-  DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
-    SELECT ctid FROM owner_usage WHERE day < (${ago(raw('$1'))})::date ORDER BY day LIMIT $2))
-  RETURNING 1
-)
-SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`;
 
 /**
  * Deletes some records of each kind from before the cutoff time, so that a stream of one kind cannot keep the
  * others from expiring. Returns undefined if there are none. Several processes can run steps concurrently.
  */
-export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefined> {
-  const values = [before, STEP_ROWS];
-  const batches = await run(BATCHES, values);
-  const tasks = batches.reduce((sum, { size }) => sum + size, (await run(TASKS, values)).length);
-  const { length: auditRows } = await run(AUDIT, values);
+export async function pruneStep(run: Run, cutoff: Date): Promise<Pruned | undefined> {
+  const before = param(cutoff);
+  const batches = await run(deleteBatches(before));
+  const singleTasks = await run(deleteTasks(before));
+  const tasks = batches.reduce((sum, { size }) => sum + size, singleTasks.length);
+  const { length: auditRows } = await run(deleteAuditRows({ before, condition: IS_OWNER_ACTION, limit: STEP_ROWS }));
   return tasks + auditRows > 0 ? { tasks, batches: batches.length, auditRows } : undefined;
 }
 
@@ -104,8 +89,23 @@ export async function pruneStep(run: Run, before: Date): Promise<Pruned | undefi
  * Deletes some audit rows of any kind, revoked or expired API keys and daily totals that are older than `retentionMs`.
  * Returns whether more may remain.
  */
-export const pruneHistory = async (run: Run, retentionMs: number): Promise<boolean> =>
-  (await run(HISTORY, [retentionMs, STEP_ROWS])).length >= STEP_ROWS;
+export async function pruneHistory(run: Run, retentionMs: number): Promise<boolean> {
+  const before = ago(param(retentionMs));
+  const limit = param(STEP_ROWS);
+  const deleted = await run(sql`
+    WITH audit_rows AS (${deleteAuditRows({ before, condition: sql`true`, limit })}
+    ), keys AS (
+      DELETE FROM api_keys WHERE id = ANY(ARRAY(
+        SELECT id FROM api_keys WHERE NOT is_first AND least(revoked_at, expires_at) <= ${before} LIMIT ${limit}))
+      RETURNING 1
+    ), days AS (
+      DELETE FROM owner_usage WHERE ctid = ANY(ARRAY(
+        SELECT ctid FROM owner_usage WHERE day < (${before})::date ORDER BY day LIMIT ${limit}))
+      RETURNING 1
+    )
+    SELECT FROM audit_rows UNION ALL SELECT FROM keys UNION ALL SELECT FROM days`);
+  return deleted.length >= STEP_ROWS;
+}
 
 /**
  * Deletes old records and returns the counts and the cutoff time. Rejects with `already_running` if another prune is
@@ -113,13 +113,12 @@ export const pruneHistory = async (run: Run, retentionMs: number): Promise<boole
  * when `signal` is aborted. Deletions made before a rejection remain committed.
  */
 export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned & { readonly before: Date }> {
-  return withConnection(target, 'pruning old tasks', async (client) => {
+  return withConnection(target, 'pruning old tasks', async (run, client) => {
     const { retentionMs, actor, requestId, signal, onProgress } = options;
     await assertSchemaCompatible(client);
-    const { rows } = await client.query('SELECT pg_try_advisory_lock($1) AS acquired', [LOCK_KEY]);
-    if (!rows[0]?.acquired)
+    const [lock] = await run(sql<{ acquired: boolean }>`SELECT pg_try_advisory_lock(${LOCK_KEY}) AS acquired`);
+    if (!lock?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running', { remedy: 'wait for it to finish' });
-    const run = runOn(client);
     await new DatabaseClock(() => databaseTime(run)).requireAgreement();
     // The cutoff is fixed, so a later jump of the clock has no effect.
     const before = await cutoffTime(run, retentionMs);

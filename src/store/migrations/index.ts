@@ -13,6 +13,7 @@ import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 import { assertWritesAllowed, SCHEMA } from '../session.ts';
+import { type Run, raw, runOn, sql } from '../sql.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
@@ -64,19 +65,18 @@ const TABLE_LOCK_MS = 1_500;
 const TABLE_LOCK_RETRY_MS = 2_000;
 /** The codes `lock_not_available` and `deadlock_detected`. */
 const LOCK_FAILURES: readonly unknown[] = ['55P03', '40P01'];
-const SCHEMA_ACCESS = `
+const SCHEMA_ACCESS = sql<{ found: boolean; role: string; allowed: boolean }>`
 SELECT id IS NOT NULL AS found, quote_ident(current_user) AS role,
   coalesce(has_schema_privilege(id, 'CREATE') AND has_schema_privilege(id, 'USAGE'),
     has_database_privilege(current_database(), 'CREATE')) AS allowed
-FROM to_regnamespace('${SCHEMA}') AS id`;
-const TABLE = `CREATE TABLE IF NOT EXISTS schema_migrations (
+FROM to_regnamespace('${raw(SCHEMA)}') AS id`;
+const TABLE = sql`CREATE TABLE IF NOT EXISTS schema_migrations (
   version integer PRIMARY KEY CHECK (version >= 1),
   name text NOT NULL,
   checksum text NOT NULL CHECK (char_length(checksum) = 64),
   applied_at timestamptz(3) NOT NULL DEFAULT now(),
   compatible_from integer NOT NULL
 )`;
-const RECORD = 'INSERT INTO schema_migrations (version, name, checksum, compatible_from) VALUES ($1, $2, $3, $4)';
 
 /**
  * Migrates the database, given as a connection string or as connection parameters, and returns the resulting state. If
@@ -98,9 +98,9 @@ export async function migrate(
     throw new ZkraftError('invalid_request', message, { field: 'to' });
   }
   const database = typeof target === 'string' ? { connectionString: target } : target;
-  const work = async (client: ClientBase): Promise<MigrateResult> => {
-    if (direction !== 'status') await runMigrations(client, migrations, direction, to);
-    const applied = await readApplied(client);
+  const work = async (run: Run): Promise<MigrateResult> => {
+    if (direction !== 'status') await runMigrations(run, migrations, direction, to);
+    const applied = await readApplied(run);
     return {
       current: versionOf(applied),
       latest,
@@ -112,17 +112,17 @@ export async function migrate(
 
 /** Takes the advisory lock, which is held until the connection closes, and migrates to version `to`. */
 async function runMigrations(
-  client: ClientBase,
+  run: Run,
   migrations: readonly Migration[],
   direction: 'up' | 'down',
   to: number | undefined,
 ): Promise<void> {
-  await client.query(`SET lock_timeout = ${LOCK_WAIT_MS}`);
-  await client.query(`SELECT pg_advisory_lock(${LOCK_KEY})`);
-  await client.query(`SET lock_timeout = ${TABLE_LOCK_MS}`);
-  await createSchema(client);
-  await client.query(TABLE);
-  const applied = await readApplied(client);
+  await run(sql`SET lock_timeout = ${raw(LOCK_WAIT_MS)}`);
+  await run(sql`SELECT pg_advisory_lock(${raw(String(LOCK_KEY))})`);
+  await run(sql`SET lock_timeout = ${raw(TABLE_LOCK_MS)}`);
+  await createSchema(run);
+  await run(TABLE);
+  const applied = await readApplied(run);
   // This build cannot revert a migration that it does not have, even a compatible one.
   const conflict = findConflict(migrations, applied, { allowCompatible: direction === 'up' });
   if (conflict !== undefined) throw new ZkraftError('migration_failed', conflict);
@@ -137,38 +137,42 @@ async function runMigrations(
     migrations.filter(({ version }) => version > after && version <= last);
   const steps =
     direction === 'up' ? between(current, to ?? versionOf(migrations)) : between(to ?? current - 1, current).reverse();
-  for (const migration of steps) await runOne(client, migration, direction);
+  for (const migration of steps) await runOne(run, migration, direction);
 }
 
 /**
  * Creates the empty PostgreSQL schema, unless it exists. Rejects with `config_invalid` if the role may not create it or
  * may not use it, and with `database_unavailable` if the database's transactions are read-only by default.
  */
-export async function createSchema(client: ClientBase): Promise<void> {
-  await assertWritesAllowed(client);
+export async function createSchema(run: Run): Promise<void> {
+  await assertWritesAllowed(run);
   // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
-  const [{ found, allowed, role }] = (await client.query(SCHEMA_ACCESS)).rows;
+  const { found, allowed, role } = (await run(SCHEMA_ACCESS))[0] as typeof SCHEMA_ACCESS.row;
   if (!allowed) {
     const remedy = found ? `ALTER SCHEMA ${SCHEMA} OWNER TO` : `CREATE SCHEMA ${SCHEMA} AUTHORIZATION`;
     const message = `the role ${role} may not create the tables of the schema ${SCHEMA}; as the owner of the database, run: ${remedy} ${role}`;
     throw new ZkraftError('config_invalid', message, { field: 'database.user' });
   }
-  if (!found) await client.query(`CREATE SCHEMA ${SCHEMA}`);
+  if (!found) await run(sql`CREATE SCHEMA ${raw(SCHEMA)}`);
 }
 
 /** Runs one migration. If it cannot get a lock, pauses so that blocked queries can proceed, and tries again. */
-async function runOne(client: ClientBase, migration: Migration, direction: 'up' | 'down'): Promise<void> {
+async function runOne(run: Run, migration: Migration, direction: 'up' | 'down'): Promise<void> {
   const { version, name, checksum, compatibleFrom } = migration;
+  const record = {
+    up: sql`INSERT INTO schema_migrations (version, name, checksum, compatible_from)
+      VALUES (${version}, ${name}, ${checksum}, ${compatibleFrom})`,
+    down: sql`DELETE FROM schema_migrations WHERE version = ${version}`,
+  };
   for (const endMs = performance.now() + LOCK_WAIT_MS; ; await sleep(TABLE_LOCK_RETRY_MS)) {
     try {
-      await client.query('BEGIN');
-      await client.query(migration[direction]);
-      if (direction === 'up') await client.query(RECORD, [version, name, checksum, compatibleFrom]);
-      else await client.query('DELETE FROM schema_migrations WHERE version = $1', [version]);
-      await client.query('COMMIT');
+      await run(sql`BEGIN`);
+      await run(raw(migration[direction]));
+      await run(record[direction]);
+      await run(sql`COMMIT`);
       return;
     } catch (error) {
-      await client.query('ROLLBACK').catch(() => {});
+      await run(sql`ROLLBACK`).catch(() => {});
       if (LOCK_FAILURES.includes((error as { code?: string }).code) && performance.now() < endMs) continue;
       const mapped = mapPgError(error, `running ${name}.${direction}.sql`);
       if (mapped.retryable && mapped.code === 'database_unavailable') throw mapped;
@@ -183,8 +187,8 @@ async function runOne(client: ClientBase, migration: Migration, direction: 'up' 
  * Creates the schema if the database has none, and returns whether that was so. An older schema is left to
  * the operator, because migrating it can stop the services of the previous release.
  */
-export async function migrateIfEmpty(client: ClientBase, database: DatabaseOptions): Promise<boolean> {
-  if ((await readApplied(client)).length > 0) return false;
+export async function migrateIfEmpty(run: Run, database: DatabaseOptions): Promise<boolean> {
+  if ((await readApplied(run)).length > 0) return false;
   await migrate(database, 'up');
   return true;
 }
@@ -198,27 +202,28 @@ let buildMigrations: readonly Migration[] | undefined;
  */
 export async function assertSchemaCompatible(client: ClientBase): Promise<void> {
   buildMigrations ??= readMigrations();
-  const applied = await readApplied(client);
+  const applied = await readApplied(runOn(client));
+  const current = versionOf(applied);
+  const required = versionOf(buildMigrations);
   const problem =
     applied.length < buildMigrations.length
-      ? `the database schema is version ${versionOf(applied)}, but version ${versionOf(buildMigrations)} is required: run zkraft admin migrate up`
+      ? `the database schema is version ${current}, but version ${required} is required: run zkraft admin migrate up`
       : findConflict(buildMigrations, applied, { allowCompatible: true });
   if (problem !== undefined) throw new ZkraftError('schema_outdated', problem);
 }
 
 /** Returns the schema version, or 0 if no schema exists. */
-export async function readSchemaVersion(client: ClientBase): Promise<number> {
-  return versionOf(await readApplied(client));
+export async function readSchemaVersion(run: Run): Promise<number> {
+  return versionOf(await readApplied(run));
 }
 
 /** Returns the schema version that `migrations` produce, which is 0 if there are none. */
 const versionOf = (migrations: readonly { readonly version: number }[]): number => migrations.at(-1)?.version ?? 0;
 
-async function readApplied(client: ClientBase): Promise<readonly AppliedRow[]> {
-  const { rows } = await client.query(`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
-  if (!rows[0].found) return [];
-  const { rows: applied } = await client.query<AppliedRow>('SELECT * FROM schema_migrations ORDER BY version');
-  return applied;
+async function readApplied(run: Run): Promise<readonly AppliedRow[]> {
+  const [table] = await run(sql<{ found: boolean }>`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
+  if (!table?.found) return [];
+  return await run(sql<AppliedRow>`SELECT * FROM schema_migrations ORDER BY version`);
 }
 
 /**
