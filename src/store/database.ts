@@ -4,7 +4,7 @@
  * An unresponsive server cannot enforce its statement timeout, so the `pg` driver applies a slightly longer timeout on
  * the client side. A connection whose query times out is discarded.
  */
-import { type ClientBase, Pool, type PoolClient, Query, type QueryResultRow } from 'pg';
+import { type ClientBase, Pool, type PoolClient, Query } from 'pg';
 import { invariant, type Logger, ZkraftError } from '../common/index.ts';
 import type { Connection, Connector } from './connection.ts';
 import { assertSchemaCompatible } from './migrations/index.ts';
@@ -39,9 +39,6 @@ const POOLED_LIFETIME_MS = 1_000;
 
 const AWAIT_STANDBY = sql`SELECT zkraft_await_standby()`;
 const COMMIT = sql`${AWAIT_STANDBY}; COMMIT`;
-
-export type { Run };
-export type Row = QueryResultRow;
 
 export class Database {
   readonly #pool: Pool;
@@ -97,13 +94,8 @@ export class Database {
    * - `name`: if given, the statement is prepared under this name, and PostgreSQL may cache its plan. Unless
    *   `plannerSettings` forces custom plans, pass a name only if the best plan does not depend on table sizes.
    */
-  query<Row extends object = QueryResultRow>(
-    operation: string,
-    statement: Sql<Row> | string,
-    nameOrValues?: string | readonly unknown[],
-    name?: string,
-  ): Promise<Row[]> {
-    return this.#withClient(operation, (client) => runOn(client)(statement, nameOrValues, name));
+  query<Row extends object>(operation: string, statement: Sql<Row>, name?: string): Promise<Row[]> {
+    return this.#withClient(operation, (client) => runOn(client)(statement, name));
   }
 
   /**
@@ -119,7 +111,7 @@ export class Database {
 
   /** Returns a function that runs each statement with `query`, outside any transaction. */
   runner(operation: string): Run {
-    return (...args) => this.query(operation, ...args);
+    return (statement, name) => this.query(operation, statement, name);
   }
 
   /**

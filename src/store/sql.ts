@@ -8,7 +8,7 @@
  * The text of a statement never depends on its values, so it can be prepared. See "Statements and rows" in
  * docs/design/store.md.
  */
-import type { ClientBase, QueryResultRow } from 'pg';
+import type { ClientBase } from 'pg';
 
 /** A statement that returns rows of type `Row`, or a fragment of a statement. */
 export class Sql<Row extends object = object> {
@@ -22,10 +22,6 @@ export class Sql<Row extends object = object> {
     this.strings = strings;
     this.parts = parts;
   }
-
-  toString(): string {
-    return compile(this).text;
-  }
 }
 
 /**
@@ -36,7 +32,7 @@ export class Sql<Row extends object = object> {
 export const sql = <Row extends object = object>(strings: TemplateStringsArray, ...parts: unknown[]) =>
   new Sql<NoInfer<Row>>(strings, parts);
 
-/** Returns `text` as SQL, without any quoting. Use it only for constants and names from zkraft's own code. */
+/** Returns `text` as SQL, without any quoting. Use it only for zkraft's own constants, or for escaped text. */
 export const raw = (text: string | number): Sql => new Sql([String(text)], []);
 
 /** Joins fragments with `separator`, which is SQL. */
@@ -77,18 +73,10 @@ export function compile(statement: Sql): { text: string; values: unknown[] } {
 }
 
 /** Executes a statement and returns its rows. With a `name`, the statement is prepared once per connection. */
-export type Run = <Row extends object = QueryResultRow>(
-  statement: Sql<Row> | string,
-  nameOrValues?: string | readonly unknown[],
-  name?: string,
-) => Promise<Row[]>;
+export type Run = <Row extends object>(statement: Sql<Row>, name?: string) => Promise<Row[]>;
 
 /** Returns a function that runs statements on one connection. It rejects with the driver's own errors. */
 export const runOn =
   (client: ClientBase): Run =>
-  async (statement: Sql | string, ...[second, name]: unknown[]) => {
-    if (typeof statement !== 'string')
-      return (await client.query({ name: second as string, ...compile(statement) })).rows;
-    if (name === undefined) return (await client.query(statement, second as unknown[])).rows;
-    return (await client.query({ name: name as string, text: statement, values: second as unknown[] })).rows;
-  };
+  async (statement, name) =>
+    (await client.query({ name, ...compile(statement) })).rows;

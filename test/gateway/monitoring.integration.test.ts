@@ -19,7 +19,7 @@ import { publishCircuit } from '../../src/prover/internal.ts';
 import { Database } from '../../src/store/database.ts';
 import type { TaskEvent, TaskProjection } from '../../src/store/index.ts';
 import { newApiKey, type PublishedStatus, SCOPES, type Scope, type Store } from '../../src/store/index.ts';
-import { compile, type Sql } from '../../src/store/sql.ts';
+import { compile } from '../../src/store/sql.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { start, zkraft } from '../support/cli.ts';
 import { makeMerkleKeys } from '../support/merkle-circuits.ts';
@@ -441,7 +441,7 @@ test(`with ${HISTORY} finished tasks, no query of the console or the leader's st
   await Promise.all([big.statistics(), big.statistics({ network: true, window: '24h' })]);
   await store.scheduling.leaderStatus.sampleQueue(CLUSTER.clusterId);
   assert.equal((await store.monitoring.submissionCounts('big', undefined, BATCH_SIZE)).completed, BATCH_SIZE);
-  const statements = query.mock.calls.map(({ arguments: [, statement] }) => compile(statement as Sql));
+  const statements = query.mock.calls.map(({ arguments: [, statement] }) => compile(statement));
   query.mock.restore();
 
   // PostgreSQL's own counters cover index scans with a filter as well as sequential scans.

@@ -6,6 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { Connector } from '../../src/store/connection.ts';
 import { Database } from '../../src/store/database.ts';
 import { DataKey, Keyring, masterKeyId } from '../../src/store/encryption.ts';
+import { sql } from '../../src/store/sql.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
@@ -140,7 +141,7 @@ describe('Keyring', () => {
       // This ID sorts before the ID of the existing tree key, so the rotation's first scan misses the new key.
       await keyring(OLD).create('00000000-0000-0000-0000-000000000001', run);
       const started = { rotation: keyring(NEW, OLD).rotate() };
-      const waiting = `SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`;
+      const waiting = sql`SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`;
       await eventually(async () => assert.equal((await database.query('testing', waiting)).length, 1));
       return started;
     });
@@ -159,7 +160,7 @@ describe('Keyring', () => {
     const nowMs = performance.now();
     const clock = t.mock.method(performance, 'now', () => nowMs);
     await reader.scheduling.inputs([(await writer.tasks.insert(sampleTask('before'))).task.id]);
-    await database.query('testing', 'TRUNCATE tasks, task_inputs, data_keys CASCADE');
+    await database.query('testing', sql`TRUNCATE tasks, task_inputs, data_keys CASCADE`);
     const unavailable = { code: 'database_unavailable' };
     await assert.rejects(writer.tasks.insert(sampleTask('no task key')), unavailable);
     const { task } = await fresh.tasks.insert(sampleTask('after'));
@@ -179,7 +180,7 @@ describe('Keyring', () => {
     const nowMs = performance.now();
     t.mock.method(performance, 'now', () => nowMs);
     await stale.tasks.insert(sampleTask('before'));
-    await database.query('testing', 'TRUNCATE tasks, task_inputs, data_keys CASCADE');
+    await database.query('testing', sql`TRUNCATE tasks, task_inputs, data_keys CASCADE`);
     await fresh.tasks.insert(task);
     await fresh.batches.insertBatch(batch);
     // The requests start together, so that each of them takes the stale key.

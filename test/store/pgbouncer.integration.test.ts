@@ -6,6 +6,7 @@ import { silentLogger } from '../../src/common/logging/index.ts';
 import { Connector } from '../../src/store/connection.ts';
 import { Database, type PoolLimits } from '../../src/store/database.ts';
 import { migrate, withConnection } from '../../src/store/index.ts';
+import { raw, sql } from '../../src/store/sql.ts';
 import { createTestCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { startPgBouncer, WITHOUT_PGBOUNCER } from '../support/pgbouncer.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -45,7 +46,7 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
     });
     const pool = openPool(t, port, { statementTimeoutMs: 77_000 });
     for (const name of ['statement_timeout', 'lock_timeout', 'idle_in_transaction_session_timeout']) {
-      assert.deepEqual(await pool.query('testing', `SHOW ${name}`), [{ [name]: '77s' }]);
+      assert.deepEqual(await pool.query('testing', sql`SHOW ${raw(name)}`), [{ [name]: '77s' }]);
     }
   });
 
@@ -53,10 +54,10 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
     const port = await startPgBouncer(t, direct, { default_pool_size: 3 });
     const [busy, other] = [openPool(t, port, { maxConnections: 3 }), openPool(t, port, {})];
     await other.ping();
-    const sleep = () => busy.query('testing', 'SELECT pg_sleep(0.05)');
+    const sleep = () => busy.query('testing', sql`SELECT pg_sleep(0.05)`);
     await eventually(async () => {
       const backends = await Promise.all(
-        [1, 2, 3].map(() => busy.query('testing', 'SELECT pg_backend_pid() AS pid, pg_sleep(0.2)')),
+        [1, 2, 3].map(() => busy.query('testing', sql<{ pid: number }>`SELECT pg_backend_pid() AS pid, pg_sleep(0.2)`)),
       );
       assert.equal(new Set(backends.map(([row]) => row?.pid)).size, 3);
     });
@@ -88,10 +89,10 @@ describe('PgBouncer', { skip: WITHOUT_PGBOUNCER }, () => {
   test('a transaction can outlast the lifetime of its connection, which is then replaced', async (t) => {
     const pool = openPool(t, await startPgBouncer(t, direct), {});
     await pool.transaction('testing', async (run) => {
-      await run('SELECT pg_sleep(1.2)');
-      await run("SET statement_timeout = '77s'");
+      await run(sql`SELECT pg_sleep(1.2)`);
+      await run(sql`SET statement_timeout = '77s'`);
     });
-    assert.deepEqual(await pool.query('testing', 'SHOW statement_timeout'), [{ statement_timeout: '1h' }]);
+    assert.deepEqual(await pool.query('testing', sql`SHOW statement_timeout`), [{ statement_timeout: '1h' }]);
   });
 
   test('transaction and statement mode are rejected with the reason, however server connections are chosen', async (t) => {

@@ -168,8 +168,6 @@ const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/i;
 export const isUuid = (text: string): boolean => UUID.test(text);
 
 const plainBytes = (value: Buffer | null): Uint8Array | undefined => (value ? new Uint8Array(value) : undefined);
-export const optional = <T>(value: unknown, read: (value: unknown) => T): T | undefined =>
-  value === null || value === undefined ? undefined : read(value);
 
 export function lastFaultOf({ failures }: Pick<CommonColumns, 'failures'>): Pick<TaskRow, 'fault'> {
   const last = failures?.recent.at(-1);
