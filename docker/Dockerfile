@@ -23,11 +23,11 @@ COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY scripts/build.mjs scripts/bundle.mjs scripts/
-COPY scripts/kernels scripts/kernels
+COPY kernels kernels
 COPY bench bench
 COPY src src
 RUN node scripts/build.mjs \
-  && rm -r dist/scripts \
+  && rm -r dist/kernels dist/scripts \
   && if [ "$(dpkg --print-architecture)" = amd64 ]; then test -f dist/src/prover/kernels/binaries/avx2.node; fi
 
 # Install the production dependencies, without the optional packages: WebGPU and PGlite.

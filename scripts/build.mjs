@@ -16,9 +16,9 @@ export const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 
 export const ADDON = 'dist/src/prover/kernels/binaries/avx2.node';
 
-const ADDON_GENERATOR = 'scripts/kernels/avx2';
+const ADDON_GENERATOR = 'kernels/avx2';
 const STATE = 'dist/.zkraft-build';
-const SOURCE_DIRECTORIES = ['src', 'bench', 'scripts', 'test', 'examples'];
+const SOURCE_DIRECTORIES = ['src', 'bench', 'kernels', 'scripts', 'test', 'examples'];
 const NOT_SOURCE = /\.md$|^bench\/results\/|^examples\/(?!.*\.ts$)/;
 
 /** The inputs of every step. The lock file stands for the contents of node_modules. */

@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { helpText, subcommandsOf } from '../../scripts/docs/commands.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 
-const DIRECTORIES = ['src', 'bench', 'scripts', 'docs', 'docker', 'examples', 'systemd'];
+const DIRECTORIES = ['src', 'bench', 'kernels', 'scripts', 'docs', 'docker', 'examples', 'systemd'];
 const TEXT_FILE = /(\.(md|tsx?|mjs|sql|proto|ya?ml|service|sh)|Dockerfile)$/;
 /** The reference is generated from the sources, which are checked instead. */
 const SKIPPED = /^docs\/reference\/|node_modules/;

@@ -35,6 +35,7 @@ const COPIED = [
   'circuits',
   'dist',
   'examples',
+  'kernels',
   'proto',
   'scripts',
   'src',

@@ -805,7 +805,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The kernel generator permits a carry that overflows.',
     edits: [
       {
-        file: 'scripts/kernels/ir.ts',
+        file: 'kernels/ir.ts',
         find: 'if (a.bias % DIGIT !== 0n || a.bias + a.lo < 0n || a.bias + a.hi >= WORD) {',
         replace: 'if (a.bias % DIGIT !== 0n || a.bias + a.lo < 0n || a.bias + a.hi > WORD) {',
       },

@@ -38,11 +38,11 @@ write(
   });`,
 );
 write(
-  'scripts/kernels/avx2/build.ts',
+  'kernels/avx2/build.ts',
   `import { execFileSync } from 'node:child_process';
   import { mkdirSync, writeFileSync } from 'node:fs';
   import { dirname } from 'node:path';
-  import { limbs } from '../../../src/limbs.ts';
+  import { limbs } from '../../src/limbs.ts';
   export function buildAddon(output: string): void {
     mkdirSync(dirname(output), { recursive: true });
     writeFileSync(output, String(limbs));

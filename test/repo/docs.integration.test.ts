@@ -10,7 +10,7 @@ import { filesUnder, read, sourceFiles, withoutComments } from './source-tree.ts
 const files = sourceFiles();
 const markdown = [
   ...['README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md', 'CHANGELOG.md', 'SECURITY.md'],
-  ...['docs', 'src', 'circuits', 'proto', 'bench', 'docker', 'test', 'examples'].flatMap((directory) =>
+  ...['docs', 'src', 'kernels', 'circuits', 'proto', 'bench', 'docker', 'test', 'examples'].flatMap((directory) =>
     filesUnder(directory, '.md'),
   ),
 ];
@@ -90,7 +90,7 @@ describe('documentation links', () => {
       ...[...read(path).matchAll(/npm run (?:-s |--silent )?([a-z][a-z:-]*)/g)]
         .filter((match) => !scripts.includes(match[1] as string))
         .map((match) => `${path}: npm run ${match[1]}`),
-      ...[...read(path).matchAll(/`((?:src|test|scripts|docs|circuits|proto|examples)\/[A-Za-z0-9_./-]+)`/g)]
+      ...[...read(path).matchAll(/`((?:src|test|scripts|kernels|docs|circuits|proto|examples)\/[A-Za-z0-9_./-]+)`/g)]
         .filter((match) => !existsSync(join(PACKAGE_ROOT, match[1] as string)))
         .map((match) => `${path}: ${match[1]}`),
     ]);

@@ -133,9 +133,9 @@ describe('imports', () => {
     );
   });
 
-  it('shipped code imports nothing from test/ or scripts/', () => {
+  it('shipped code imports nothing from test/, kernels/ or scripts/', () => {
     const offenders = files.filter(({ imports }) =>
-      imports.some(({ target }) => /^(test|scripts)\//.test(target ?? '')),
+      imports.some(({ target }) => /^(test|kernels|scripts)\//.test(target ?? '')),
     );
     assert.deepEqual(
       offenders.map(({ path }) => path),

@@ -5,7 +5,19 @@ import { existsSync, type FSWatcher, readdirSync, watch } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { exitOnSignals } from './run-file.ts';
 
-const WATCHED = ['bench', 'circuits', 'docker', 'docs', 'examples', 'packages', 'proto', 'scripts', 'src', 'test'];
+const WATCHED = [
+  'bench',
+  'circuits',
+  'docker',
+  'docs',
+  'examples',
+  'kernels',
+  'packages',
+  'proto',
+  'scripts',
+  'src',
+  'test',
+];
 /** Hidden files, editors' backups and installed packages. */
 const IGNORED = /^\.|~$|^node_modules$/;
 /** Time for an editor or Git to finish writing files. */

@@ -1,6 +1,6 @@
 /**
  * The `avx2` tier: a Node-API addon that replaces the busiest kernels of an `fma2` instance with four-lane versions. It
- * works on the instance's memory. scripts/kernels/avx2 has its sources, and docs/design/kernels.md explains the design.
+ * works on the instance's memory. kernels/avx2 has its sources, and docs/design/kernels.md explains the design.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -22,7 +22,7 @@
  * modulo C. Column j of that row is multiplied by w_N^(-j k) in the inverse NTT and by (g w_N^j)^k in the forward NTT.
  *
  * A twiddle factor t is stored as the five multiples t * 2^(51 * (i + 1)), i = 0 .. 4; see `mulByRows` in
- * scripts/kernels/fma-arithmetic.ts.
+ * kernels/fma-arithmetic.ts.
  */
 
 import { Fr, rootOfUnity } from '../bn254/index.ts';

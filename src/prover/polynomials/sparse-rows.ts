@@ -1,6 +1,6 @@
 /**
  * Encodes a proving key's matrices A and B as row programs: lists of terms that a kernel interprets to multiply the
- * matrix by the witness (see scripts/kernels/qap-kernels.ts).
+ * matrix by the witness (see kernels/qap-kernels.ts).
  *
  * A zkey stores a coefficient v as v * 2^512 in the field Fr. Here each coefficient becomes a cell (a single field
  * element in the kernels' representation). Up to DISTINCT_MAX distinct values are deduplicated.

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildAddon } from '../../../scripts/kernels/avx2/build.ts';
+import { buildAddon } from '../../../kernels/avx2/build.ts';
 import { type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';
 import { type Addon, addonPath, loadAddon, withAddon } from '../../../src/prover/node/avx2.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';

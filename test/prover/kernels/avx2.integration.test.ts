@@ -19,7 +19,7 @@ import { writeWtns } from '../../support/wtns.ts';
 import { buildChanged, fuzzAddon, leavingValues, loadWithProbes } from './avx2-probes.ts';
 
 const HOSTILE_CALLS = 1_000_000;
-const SOURCE = readFileSync(new URL('../../../scripts/kernels/avx2/addon.c', import.meta.url), 'utf8');
+const SOURCE = readFileSync(new URL('../../../kernels/avx2/addon.c', import.meta.url), 'utf8');
 
 function hostileCalls(addon: string, calls: number) {
   const script = fileURLToPath(new URL('../scripts/hostile-calls.js', import.meta.url));

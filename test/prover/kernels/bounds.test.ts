@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FmaArithmetic, LIMBS } from '../../../scripts/kernels/fma-arithmetic.ts';
-import { type IntElement, intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
+import { FmaArithmetic, LIMBS } from '../../../kernels/fma-arithmetic.ts';
+import { type IntElement, intRepresentation } from '../../../kernels/int-arithmetic.ts';
 import {
   type Bits,
   DIGIT,
@@ -16,7 +16,7 @@ import {
   IrBuilder,
   ORIGIN,
   WORD,
-} from '../../../scripts/kernels/ir.ts';
+} from '../../../kernels/ir.ts';
 import { Q, R } from '../../../src/common/index.ts';
 
 const WORD_32 = 1n << 32n;

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { fmaRepresentation } from '../../../scripts/kernels/fma-arithmetic.ts';
-import { intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
-import { InexactError, IrBuilder } from '../../../scripts/kernels/ir.ts';
+import { fmaRepresentation } from '../../../kernels/fma-arithmetic.ts';
+import { intRepresentation } from '../../../kernels/int-arithmetic.ts';
+import { InexactError, IrBuilder } from '../../../kernels/ir.ts';
 import { Q, R, readInteger, writeInteger } from '../../../src/common/index.ts';
 import { Fq } from '../../../src/prover/bn254/index.ts';
 import { findFailingKernel, type Kernels, RESERVED_BYTES } from '../../../src/prover/kernels/index.ts';

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import binaryen from 'binaryen';
-import { primeFieldKernels } from '../../../scripts/kernels/field-kernels.ts';
-import { fmaRepresentation } from '../../../scripts/kernels/fma-arithmetic.ts';
-import { intRepresentation } from '../../../scripts/kernels/int-arithmetic.ts';
-import { ConstantPool, type Target } from '../../../scripts/kernels/wat.ts';
+import { primeFieldKernels } from '../../../kernels/field-kernels.ts';
+import { fmaRepresentation } from '../../../kernels/fma-arithmetic.ts';
+import { intRepresentation } from '../../../kernels/int-arithmetic.ts';
+import { ConstantPool, type Target } from '../../../kernels/wat.ts';
 import { Q } from '../../../src/common/index.ts';
 import type { Kernels, KernelTier } from '../../../src/prover/kernels/index.ts';
 import { IS_FUSED, testKernels } from '../../support/kernels.ts';

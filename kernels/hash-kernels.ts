@@ -12,9 +12,9 @@
  * these functions, and each reduces its result before the next one adds to it.
  */
 
-import { POSEIDON_FULL_ROUNDS } from '../../src/prover/bn254/poseidon.ts';
-import { HASH_WORK_PACKS } from '../../src/prover/kernels/hash-parameters.ts';
-import { type ElementName, elementAddress } from '../../src/prover/kernels/layout-constants.ts';
+import { POSEIDON_FULL_ROUNDS } from '../src/prover/bn254/poseidon.ts';
+import { HASH_WORK_PACKS } from '../src/prover/kernels/hash-parameters.ts';
+import { type ElementName, elementAddress } from '../src/prover/kernels/layout-constants.ts';
 import type { Arithmetic } from './arithmetic.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';

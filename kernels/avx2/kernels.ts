@@ -2,8 +2,8 @@
  * Generates the arithmetic of the `avx2` tier: the formulas of the `fma2` module, on four lanes. The representation and
  * its bounds are the same, so both tiers can work on the same data. addon.c has the loops that call these kernels.
  */
-import { Q, R } from '../../../src/common/core/index.ts';
-import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../../src/prover/kernels/layout-constants.ts';
+import { Q, R } from '../../src/common/core/index.ts';
+import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';
 import type { Size } from '../arithmetic.ts';
 import { type Element, FmaArithmetic, fmaRepresentation } from '../fma-arithmetic.ts';
 import { type Float, type Instruction, IrBuilder, operandsOf } from '../ir.ts';

@@ -13,7 +13,7 @@
  * The rows of a band are padded to the same length with terms whose value is zero. A reference is the offset of a
  * field element in units of 16 bytes, as `gather` expects.
  */
-import { FIELD_CELL_STRIDE } from '../../src/prover/kernels/layout-constants.ts';
+import { FIELD_CELL_STRIDE } from '../src/prover/kernels/layout-constants.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import { type ConstantPool, kernelFunction, type Target } from './wat.ts';
 

@@ -2,8 +2,8 @@
  * Generates the inner loops of an MSM. `KernelExports` describes their parameters. As a loop over typed arrays,
  * `msm_collect` alone took a sixth of a proof in the `avx2` tier.
  */
-import { R } from '../../src/common/index.ts';
-import { BATCH, RECODED_WORDS, WORDS_BYTES } from '../../src/prover/kernels/layout-constants.ts';
+import { R } from '../src/common/index.ts';
+import { BATCH, RECODED_WORDS, WORDS_BYTES } from '../src/prover/kernels/layout-constants.ts';
 import { get, plus, step } from './control.ts';
 
 /** An expression, the name of a variable, or a constant. */

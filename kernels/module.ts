@@ -1,13 +1,13 @@
 /** Assembles a WebAssembly module from the kernels and their constants. Every module imports one shared memory. */
 import binaryen from 'binaryen';
-import { Q, R } from '../../src/common/index.ts';
+import { Q, R } from '../src/common/index.ts';
 import {
   ELEMENTS,
   ELEMENTS_AT,
   type ElementName,
   elementAddress,
   NIBBLES_AT,
-} from '../../src/prover/kernels/layout-constants.ts';
+} from '../src/prover/kernels/layout-constants.ts';
 import { inverseModulo, type Representation } from './arithmetic.ts';
 import {
   copyFunction,

@@ -22,7 +22,7 @@
  * seven Fq products instead of nine (490 ns instead of 582 ns per addition on Node 20).
  */
 
-import { POINT_SCRATCH_PACKS } from '../../src/prover/kernels/layout-constants.ts';
+import { POINT_SCRATCH_PACKS } from '../src/prover/kernels/layout-constants.ts';
 import type { Sizes } from './control.ts';
 import { get, plus, step } from './control.ts';
 import { ADDRESSES } from './point-kernels.ts';

@@ -5,7 +5,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { PACKAGE_ROOT } from '../src/common/index.ts';
 import { fieldRoutinesSource } from './field-routines.ts';
 import { generate, MODULES } from './tiers.ts';
 

@@ -16,7 +16,7 @@
  * twiddle factor per lane. All other stages use one twiddle factor for both lanes.
  */
 
-import { TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';
+import { TWIDDLE_BYTES } from '../src/prover/kernels/layout-constants.ts';
 import type { Arithmetic, Size } from './arithmetic.ts';
 import { get, plus, type Sizes, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';

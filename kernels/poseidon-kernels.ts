@@ -19,13 +19,13 @@ import {
   POSEIDON_FULL_ROUNDS,
   POSEIDON_PARTIAL_ROUNDS,
   POSEIDON_WIDTH as WIDTH,
-} from '../../src/prover/bn254/poseidon.ts';
+} from '../src/prover/bn254/poseidon.ts';
 import {
   FULL_ROUND_PACKS,
   SBOX_OUTPUT_OFFSET,
   SBOX_PACKS,
   TRACE_PARAMETERS_OFFSET,
-} from '../../src/prover/kernels/poseidon-trace.ts';
+} from '../src/prover/kernels/poseidon-trace.ts';
 import { get, plus, step } from './control.ts';
 import type { FieldOptions } from './field-kernels.ts';
 import { kernelFunction } from './wat.ts';
