@@ -69,7 +69,7 @@ INLINE __m256d load_limb(const char *pack, int i) { return _mm256_broadcast_pd((
 INLINE void store_limb(char *pack, int i, __m256d x) { ((__m128d_u *)pack)[i] = _mm256_castpd256_pd128(x); }
 
 /*
- * Batched affine addition, as in kernels/point-batches.ts, with eight additions in each step. `parts` is 1 in G1
+ * Batched affine addition, as in kernels/point-addition-batches.ts, with eight additions in each step. `parts` is 1 in G1
  * and 2 in G2.
  *
  * `forward` multiplies the denominators and leaves their product in the first pack of `work`. The caller inverts that

@@ -82,7 +82,7 @@ function mulSub<Name>(
 }
 
 /**
- * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-batches.ts. Every parameter
+ * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-addition-batches.ts. Every parameter
  * addresses one octet, or in Fq2 two consecutive octets. Each Fq2 kernel computes one component of its result.
  */
 function pointKernels(kernel: Kernel): void {

@@ -25,7 +25,7 @@
 import { POINT_SCRATCH_PACKS } from '../src/prover/kernels/layout-constants.ts';
 import type { Sizes } from './control.ts';
 import { get, plus, step } from './control.ts';
-import { ADDRESSES } from './point-kernels.ts';
+import { ADDRESSES } from './point-addition.ts';
 
 const CACHE_LINE_BYTES = 64;
 
@@ -38,7 +38,7 @@ export interface CurveOptions {
   readonly parts: 1 | 2;
   /** Address of a pack with 1 in every lane. */
   readonly one: number;
-  /** Whether the module has the fused kernels of point-kernels.ts, which load points and compute in one function. */
+  /** Whether the module has the fused kernels of point-addition.ts, which load points and compute in one function. */
   readonly fused: boolean;
   readonly sizes: Sizes;
 }
@@ -144,7 +144,7 @@ interface BatchSteps {
   readonly doubling: Steps;
 }
 
-/** Builds the batch steps from the fused kernels of point-kernels.ts, which need no separate gather step. */
+/** Builds the batch steps from the fused kernels of point-addition.ts, which need no separate gather step. */
 function fusedSteps({ name, parts, sizes: { packBytes } }: CurveOptions): BatchSteps {
   const address = (list: string, lane: number): string =>
     `(i32.shl (i32.load offset=${4 * lane} ${get(list)}) (i32.const 4))`;
