@@ -328,7 +328,7 @@ async function bundleBrowserProver(root) {
     plugins: [separateImportOriginal],
   });
   // `pathFromBlocks`, for a page without a bundler.
-  await write('paths.js', 'src/client/blocks.ts', { format: 'esm' });
+  await write('paths.js', 'src/client/tree-blocks/find-path.ts', { format: 'esm' });
   return {
     inputs: [packer, fma2, int2, ...results.flatMap(({ inputs }) => inputs)],
     outputs: results.flatMap(({ outputs }) => outputs),

@@ -1,15 +1,15 @@
 /** Assembles the SDK client from the methods of each feature. */
 
-import { createAdminClient } from './admin.ts';
-import { createCircuitClient } from './circuits.ts';
-import { createMonitoringClient } from './monitoring.ts';
-import { createNotificationClient } from './notifications.ts';
-import { createOwnerClient } from './owners.ts';
-import { createTaskClient } from './tasks.ts';
-import { Transport } from './transport.ts';
-import { createTreeClient } from './trees.ts';
+import { type FileAccess, WEB_FILES } from './circuit-files/upload.ts';
+import { createAdminClient } from './methods/admin.ts';
+import { createCircuitClient } from './methods/circuits.ts';
+import { createMonitoringClient } from './methods/monitoring.ts';
+import { createNotificationClient } from './methods/notifications.ts';
+import { createOwnerClient } from './methods/owners.ts';
+import { createTaskClient } from './methods/tasks.ts';
+import { createTreeClient } from './methods/trees.ts';
+import { Transport } from './transport/transport.ts';
 import type { Client, ClientOptions } from './types.ts';
-import { type FileAccess, WEB_FILES } from './upload.ts';
 
 /**
  * Creates a client, without contacting the gateway. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains

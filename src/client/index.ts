@@ -14,9 +14,9 @@ export {
 } from '../common/core/index.ts';
 export type { Entry, EntrySource } from '../common/inputs/core.ts';
 export type * from './api-types.ts';
-export { type BlockPath, type BlockPathOptions, pathFromBlocks } from './blocks.ts';
 export { createClient } from './client.ts';
-export { TaskError } from './tasks.ts';
+export { TaskError } from './methods/tasks.ts';
+export { type BlockPath, type BlockPathOptions, pathFromBlocks } from './tree-blocks/find-path.ts';
 export type * from './types.ts';
 export type {
   CircuitInput,

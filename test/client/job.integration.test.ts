@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { JobDirectory } from '../../src/client/job-files.ts';
-import { checkRows } from '../../src/client/job-rows.ts';
+import { JobDirectory } from '../../src/client/job/resumable-directory.ts';
+import { checkRows } from '../../src/client/job/rows.ts';
 import {
   createClient,
   type FailedRow,

@@ -1,8 +1,8 @@
 /** Tests how a mapping is validated, and what it receives. The logs are encoded by hand, as the ABI specification describes. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { type Log, RangeLimit } from '../../src/client/evm-node.ts';
-import { compileMapping, type MappedEvent, type Mapping } from '../../src/client/mapping.ts';
+import { type Log, RangeLimit } from '../../src/client/follow/evm-node.ts';
+import { compileMapping, type MappedEvent, type Mapping } from '../../src/client/follow/mapping.ts';
 
 const ADDRESS = `0x${'ab'.repeat(20)}`;
 const word = (value: bigint | number | string) => BigInt.asUintN(256, BigInt(value)).toString(16).padStart(64, '0');

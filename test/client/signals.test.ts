@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { upload, WEB_FILES } from '../../src/client/circuit-files/upload.ts';
 import { type Client, createClient, pathFromBlocks } from '../../src/client/index.ts';
-import { Transport } from '../../src/client/transport.ts';
-import { upload, WEB_FILES } from '../../src/client/upload.ts';
+import { Transport } from '../../src/client/transport/transport.ts';
 
 const url = 'http://127.0.0.1:1';
 /** A response that suits every route of these tests. */

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { addr } from 'micro-eth-signer';
-import { checkRows } from '../../src/client/job-rows.ts';
+import { checkRows } from '../../src/client/job/rows.ts';
 import { hashRowsInBigInt, openEntries, openLeaves, openRowFile, sha256Hex } from '../../src/common/index.ts';
 import { bindItems } from '../../src/common/inputs/items.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';

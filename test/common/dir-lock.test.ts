@@ -15,7 +15,7 @@ import { createRequire } from 'node:module';
 import { Server } from 'node:net';
 import { join } from 'node:path';
 import { it, type TestContext } from 'node:test';
-import { JobDirectory } from '../../src/client/job-files.ts';
+import { JobDirectory } from '../../src/client/job/resumable-directory.ts';
 import { lockDir, lockHolder } from '../../src/common/index.ts';
 import { checkDirectoryUnused } from '../../src/dev/data-directory.ts';
 import { postgresDir } from '../../src/dev/local-network.ts';

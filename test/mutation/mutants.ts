@@ -109,12 +109,18 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'row-becomes-reference',
     description: 'A job accepts a row with a value that begins with $.',
-    edits: [{ file: 'src/client/job-rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
+    edits: [{ file: 'src/client/job/rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
   },
   {
     id: 'job-keeps-changed-row',
     description: 'A job accepts a change of a row that is listed as failed, although the row has a proof.',
-    edits: [{ file: 'src/client/job-files.ts', find: 'if (await this.#hasProvedFailedRow()) return;', replace: '' }],
+    edits: [
+      {
+        file: 'src/client/job/resumable-directory.ts',
+        find: 'if (await this.#hasProvedFailedRow()) return;',
+        replace: '',
+      },
+    ],
   },
   {
     id: 'output-unchecked',
@@ -131,16 +137,20 @@ export const MUTANTS: readonly Mutant[] = [
     id: 'follow-root-unchecked',
     description: 'A follower does not send the root of an event.',
     edits: [
-      { file: 'src/client/follow.ts', find: 'resulting_root: root?.toString()', replace: 'resulting_root: undefined' },
+      {
+        file: 'src/client/follow/follow.ts',
+        find: 'resulting_root: root?.toString()',
+        replace: 'resulting_root: undefined',
+      },
     ],
   },
   {
     id: 'follow-call-unchecked',
     description: "A follower reports that it has caught up although the contract's root differs.",
     edits: [
-      { file: 'src/client/follow.ts', find: '(own ?? root) !== root) throw', replace: 'false) throw' },
+      { file: 'src/client/follow/follow.ts', find: '(own ?? root) !== root) throw', replace: 'false) throw' },
       {
-        file: 'src/client/follow.ts',
+        file: 'src/client/follow/follow.ts',
         find: 'await this.#send(EMPTY, this.#cursor, root)',
         replace: 'await Promise.resolve()',
       },
@@ -149,34 +159,36 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'follow-last-event-unchecked',
     description: 'A follower keeps a last event that its node reports differently.',
-    edits: [{ file: 'src/client/follow.ts', find: ' && digestOf(log) === cursor.digest', replace: '' }],
+    edits: [{ file: 'src/client/follow/follow.ts', find: ' && digestOf(log) === cursor.digest', replace: '' }],
   },
   {
     id: 'follow-foreign-change',
     description: 'A follower continues a tree that another client changed.',
-    edits: [{ file: 'src/client/follow.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
+    edits: [{ file: 'src/client/follow/follow.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
   },
   {
     id: 'follow-unconditional',
     description: 'A follower writes without expected_version.',
-    edits: [{ file: 'src/client/follow.ts', find: 'expected_version: version,', replace: '' }],
+    edits: [{ file: 'src/client/follow/follow.ts', find: 'expected_version: version,', replace: '' }],
   },
   {
     id: 'follow-parent-unchecked',
     description: 'A follower applies a block that does not continue the previous one.',
-    edits: [{ file: 'src/client/follow.ts', find: 'block.hash : block.parentHash', replace: 'block.hash : tip.hash' }],
+    edits: [
+      { file: 'src/client/follow/follow.ts', find: 'block.hash : block.parentHash', replace: 'block.hash : tip.hash' },
+    ],
   },
   {
     id: 'follow-range-unchecked',
     description: 'A follower applies a range of logs without checking that the tree is still on the chain.',
-    edits: [{ file: 'src/client/follow.ts', find: '? [end, anchor] : [anchor]', replace: '? [end] : []' }],
+    edits: [{ file: 'src/client/follow/follow.ts', find: '? [end, anchor] : [anchor]', replace: '? [end] : []' }],
   },
   {
     id: 'follow-fight',
     description: "Followers on different forks undo each other's changes without end.",
     edits: [
       {
-        file: 'src/client/follow.ts',
+        file: 'src/client/follow/follow.ts',
         find: 'this.#overruledAt === this.#head.hash',
         replace: "this.#overruledAt === ''",
       },
@@ -185,19 +197,19 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'follow-lag-rolled-back',
     description: 'A follower rolls back for a node that is only behind.',
-    edits: [{ file: 'src/client/follow.ts', find: 'if (fork <= applied.number)', replace: 'if (fork >= 0)' }],
+    edits: [{ file: 'src/client/follow/follow.ts', find: 'if (fork <= applied.number)', replace: 'if (fork >= 0)' }],
   },
   {
     id: 'follow-empty-logs',
     description: 'A follower believes a node that returns no logs for a block that it lacks.',
-    edits: [{ file: 'src/client/evm-node.ts', find: 'all?.length === 0', replace: 'all?.length === -1' }],
+    edits: [{ file: 'src/client/follow/evm-node.ts', find: 'all?.length === 0', replace: 'all?.length === -1' }],
   },
   {
     id: 'follow-url-leak',
     description: 'An error quotes the credentials that a provider repeats.',
     edits: [
       {
-        file: 'src/client/evm-node.ts',
+        file: 'src/client/follow/evm-node.ts',
         find: "rest.replaceAll(secret, '***')",
         replace: 'rest.replaceAll(secret, secret)',
       },
@@ -853,7 +865,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'An import leaves the resulting root to its last append, after the earlier ones are stored.',
     edits: [
       {
-        file: 'src/client/import.ts',
+        file: 'src/client/tree-import/import.ts',
         find: 'if (builder) checkRoot(',
         replace: 'if (builder && count < 0) checkRoot(',
       },
@@ -876,12 +888,14 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'import-undoes-others',
     description: "The rollback of a failed import also undoes another client's change.",
-    edits: [{ file: 'src/client/import.ts', find: ', expected_version: base + changes', replace: '' }],
+    edits: [{ file: 'src/client/tree-import/import.ts', find: ', expected_version: base + changes', replace: '' }],
   },
   {
     id: 'import-skipped-lost',
     description: 'An import succeeds although another client has deleted an entry that it skipped.',
-    edits: [{ file: 'src/client/import.ts', find: 'skipped > 0 ? comparedVersion : base', replace: 'base' }],
+    edits: [
+      { file: 'src/client/tree-import/import.ts', find: 'skipped > 0 ? comparedVersion : base', replace: 'base' },
+    ],
   },
   {
     id: 'sync-half-usable',
@@ -1146,7 +1160,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'A device stops downloading blocks once it has found its leaf.',
     edits: [
       {
-        file: 'src/client/blocks.ts',
+        file: 'src/client/tree-blocks/find-path.ts',
         find: 'next < head.blocks.length',
         replace: '!found && next < head.blocks.length',
       },
@@ -1155,7 +1169,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'blocks-unchecked-page',
     description: "A device accepts leaves that do not lead to their block's inner nodes.",
-    edits: [{ file: 'src/client/blocks.ts', find: 'if (!isIntact ||', replace: 'if (isIntact === undefined ||' }],
+    edits: [
+      {
+        file: 'src/client/tree-blocks/find-path.ts',
+        find: 'if (!isIntact ||',
+        replace: 'if (isIntact === undefined ||',
+      },
+    ],
   },
   {
     id: 'diagnosis-detail',

@@ -10,8 +10,8 @@ import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { buildSync } from 'esbuild';
-import { BlockExport } from '../../src/client/block-export.ts';
 import { createClient } from '../../src/client/index.ts';
+import { BlockExport } from '../../src/client/tree-blocks/export.ts';
 import { groth16 } from '../../src/prover/drop-in/index.ts';
 import {
   createProver,

@@ -7,8 +7,8 @@ import { pathToFileURL } from 'node:url';
 import { keccak_256 } from '@noble/hashes/sha3';
 import { createContract, parseAbiItem } from 'micro-eth-signer/abi.js';
 import { poseidon2, poseidon3 } from 'poseidon-lite';
-import type { Log } from '../../src/client/evm-node.ts';
-import { compileMapping, type MappedChange, type MappedEvent } from '../../src/client/mapping.ts';
+import type { Log } from '../../src/client/follow/evm-node.ts';
+import { compileMapping, type MappedChange, type MappedEvent } from '../../src/client/follow/mapping.ts';
 import { hashLeaf, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type SparseEntry, SparseMerkleTree } from '../../src/prover/internal.ts';
 

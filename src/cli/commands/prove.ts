@@ -401,7 +401,7 @@ const rounded = (timings: ProveTimings): Record<string, number> =>
 async function readLocalItems(argv: Args, file: string, context: CommandContext) {
   const { terminal, signal } = context;
   const { checkLeafIndex, checkProvableLeaf, hashRows } = await import('../../prover/internal.ts');
-  const { checkRows } = await import('../../client/job-rows.ts');
+  const { checkRows } = await import('../../client/job/rows.ts');
   const externalHash = argv['external-hash'] === undefined ? undefined : externalHashOf(argv);
   const options = { ...memberColumnsOf(argv), externalHash };
   const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, { ...options, isForLeaves: true }), {
@@ -447,7 +447,7 @@ async function readLocalItems(argv: Args, file: string, context: CommandContext)
 async function proveItems(argv: Args, file: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
   const { createProver, merkleCircuitId } = await import('../../prover/internal.ts');
-  const { JobDirectory } = await import('../../client/job-files.ts');
+  const { JobDirectory } = await import('../../client/job/resumable-directory.ts');
   const { rows, tree, items, selection } = await readLocalItems(argv, file, context);
   function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
     for (const position of positions) yield items[position] as MerkleItem;

@@ -2,7 +2,7 @@
 import { fstatSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import type { Exported } from '../../../client/block-export.ts';
+import type { Exported } from '../../../client/tree-blocks/export.ts';
 import { checkSynced, plural, SOCKET_STAT, startsLike, systemCodeOf, ZkraftError } from '../../../common/index.ts';
 import { checkOut, writeLines } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
@@ -108,7 +108,7 @@ async function exportBlocks(
     if (!(await confirm(`${text}.\nExport the leaves?`, context)))
       throw new ZkraftError('cancelled', 'the export was not confirmed, so nothing was written');
   }
-  const { BlockExport } = await import('../../../client/block-export.ts');
+  const { BlockExport } = await import('../../../client/tree-blocks/export.ts');
   const { hashRows } = await import('../../../prover/internal.ts');
   let progress: Progress | undefined;
   const onProgress = (done: number, total: number): void => {

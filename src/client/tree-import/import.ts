@@ -15,7 +15,7 @@
  * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
 
-import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../common/core/index.ts';
+import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
 import {
   checkEntryCount,
   checkExportedShape,
@@ -36,17 +36,9 @@ import {
   shapeFlags,
   shapesDiffer,
   type Wording,
-} from '../common/inputs/core.ts';
-import type { NewTree, Tree } from './api-types.ts';
-import { callOptions } from './transport.ts';
-import {
-  CHANGE_ROWS,
-  type CompareOptions,
-  type Duplicate,
-  diffEntries,
-  diffLeaves,
-  duplicateFinder,
-} from './tree-diff.ts';
+} from '../../common/inputs/core.ts';
+import type { NewTree, Tree } from '../api-types.ts';
+import { callOptions } from '../transport/transport.ts';
 import type {
   CallOptions,
   ChangeOptions,
@@ -58,8 +50,16 @@ import type {
   SyncChanges,
   SyncResult,
   TreeClient,
-} from './types.ts';
-import { checkInteger, hexOf, leafLines } from './values.ts';
+} from '../types.ts';
+import { checkInteger, hexOf, leafLines } from '../values.ts';
+import {
+  CHANGE_ROWS,
+  type CompareOptions,
+  type Duplicate,
+  diffEntries,
+  diffLeaves,
+  duplicateFinder,
+} from './tree-diff.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;

@@ -6,7 +6,7 @@
  * requests at slightly less than the rate that the gateway named. That rate doubles every `DOUBLING_MS` until the next
  * rejection, so a queue soon forgets a burst, and notices a raised limit.
  */
-import type { ZkraftError } from '../common/core/index.ts';
+import type { ZkraftError } from '../../common/core/index.ts';
 
 /** Fraction of the gateway's rate at which a queue resumes. The margin absorbs jitter if the burst size is small. */
 const RESUMED_SHARE = 0.9;

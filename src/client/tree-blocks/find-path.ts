@@ -18,7 +18,9 @@ import {
   viewOf,
   ZkraftError,
   zeroValueOf,
-} from '../common/core/index.ts';
+} from '../../common/core/index.ts';
+import { checkTimeout, hexOf, readBytes, reasonOf } from '../transport/transport.ts';
+import type { FieldElement } from '../values.ts';
 import {
   type Block,
   blockBytes,
@@ -31,9 +33,7 @@ import {
   parseHead,
   parseIndex,
   TierHasher,
-} from './block-format.ts';
-import { checkTimeout, hexOf, readBytes, reasonOf } from './transport.ts';
-import type { FieldElement } from './values.ts';
+} from './format.ts';
 
 /** The number of connections that a browser opens to one HTTP/1.1 host. */
 const DOWNLOADS_MAX = 6;

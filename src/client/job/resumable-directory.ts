@@ -14,7 +14,7 @@ import { createHash } from 'node:crypto';
 import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
 import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { calldataToJson, type Groth16Proof, toCalldata, ZkraftError } from '../common/core/index.ts';
+import { calldataToJson, type Groth16Proof, toCalldata, ZkraftError } from '../../common/core/index.ts';
 import {
   addsNothing,
   checkOutputs,
@@ -28,9 +28,9 @@ import {
   startsLike,
   syncDirectory,
   TEMPORARY_SUFFIX,
-} from '../common/node/index.ts';
-import { type DigestWithout, FailedRows, type FailedRowsRecord } from './job-corrections.ts';
-import { parseObject } from './transport.ts';
+} from '../../common/node/index.ts';
+import { parseObject } from '../transport/transport.ts';
+import { type DigestWithout, FailedRows, type FailedRowsRecord } from './corrections.ts';
 
 /** A line has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
 const RESULT_LINE_CHARS_MAX = 2 * 1024 * 1024;

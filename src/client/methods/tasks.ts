@@ -14,7 +14,7 @@ import {
   formatDurationMs,
   isErrorCode,
   ZkraftError,
-} from '../common/core/index.ts';
+} from '../../common/core/index.ts';
 import type {
   Batch,
   BatchResult,
@@ -28,7 +28,7 @@ import type {
   TaskOrBatch,
   TaskStatus,
   UnfinishedTask,
-} from './api-types.ts';
+} from '../api-types.ts';
 import {
   callOptions,
   cancelled,
@@ -40,7 +40,7 @@ import {
   type Shape,
   type Transport,
   withQuery,
-} from './transport.ts';
+} from '../transport/transport.ts';
 import type {
   CallOptions,
   CircuitBatchRequest,
@@ -53,8 +53,8 @@ import type {
   TaskClient,
   WaitOptions,
   WriteOptions,
-} from './types.ts';
-import { exactJson, witnessText } from './values.ts';
+} from '../types.ts';
+import { exactJson, witnessText } from '../values.ts';
 
 const POLL_MS = 20_000;
 /** Time allowed for a long poll's response in addition to the requested wait. */

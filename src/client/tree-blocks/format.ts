@@ -15,8 +15,8 @@ import {
   type TreeShape,
   type TreeState,
   widthAt,
-} from '../common/core/index.ts';
-import { parseObject } from './transport.ts';
+} from '../../common/core/index.ts';
+import { parseObject } from '../transport/transport.ts';
 
 export const FORMAT = 'zkraft-blocks-1';
 export const INDEX_FILE = 'head.json';

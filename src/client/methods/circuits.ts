@@ -7,8 +7,8 @@ import {
   readErrorData,
   type VerificationKey,
   ZkraftError,
-} from '../common/core/index.ts';
-import { readDeclarations } from '../common/inputs/core.ts';
+} from '../../common/core/index.ts';
+import { readDeclarations } from '../../common/inputs/core.ts';
 import type {
   Circuit,
   CircuitPage,
@@ -16,7 +16,8 @@ import type {
   PlannedRegistration,
   Registration,
   RegistrationLimits,
-} from './api-types.ts';
+} from '../api-types.ts';
+import { beginUpload, type FileAccess, type UploadSource, upload } from '../circuit-files/upload.ts';
 import {
   callOptions,
   cancelled,
@@ -27,10 +28,9 @@ import {
   type Shape,
   type Transport,
   withQuery,
-} from './transport.ts';
-import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from './types.ts';
-import { beginUpload, type FileAccess, type UploadSource, upload } from './upload.ts';
-import { type CircuitInput, exactJson, witnessText } from './values.ts';
+} from '../transport/transport.ts';
+import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from '../types.ts';
+import { type CircuitInput, exactJson, witnessText } from '../values.ts';
 
 /** Interval at which the client reads the progress of a validation. */
 const PROGRESS_MS = 1_000;

@@ -2,10 +2,10 @@
  * Resumable uploads. The gateway identifies an upload by the owner and the file's digest, and reports which parts are
  * missing, so the client keeps no state between runs. If a proxy refuses a part, the upload starts again with smaller parts.
  */
-import { AbortScope, ZkraftError } from '../common/core/index.ts';
-import type { Upload } from './api-types.ts';
-import { callOptions, hexOf, proxyLimitRemedy, type Transport } from './transport.ts';
-import type { CallOptions, CircuitFile } from './types.ts';
+import { AbortScope, ZkraftError } from '../../common/core/index.ts';
+import type { Upload } from '../api-types.ts';
+import { callOptions, hexOf, proxyLimitRemedy, type Transport } from '../transport/transport.ts';
+import type { CallOptions, CircuitFile } from '../types.ts';
 
 /** Maximum concurrent part uploads. With two, the client sends one part while the gateway stores the other. */
 const PARTS_MAX = 2;

@@ -1,5 +1,5 @@
 /** Mappings, which translate the events of a contract into changes of a tree. The preset and `--event` produce one too. */
-import { concatBytes, hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { concatBytes, hashLeaf, messageOf, parseElement, toBytesBE, ZkraftError } from '../../common/core/index.ts';
 import { bytesOfHex, type Log, type LogFilter } from './evm-node.ts';
 
 /**

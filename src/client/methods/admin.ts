@@ -1,7 +1,7 @@
 /** The SDK's methods for administering API keys, workers and invitations. */
-import type { InvitationList, WorkerResponse } from './api-types.ts';
-import { pathSegment, type Transport } from './transport.ts';
-import type { AdminClient, CallOptions } from './types.ts';
+import type { InvitationList, WorkerResponse } from '../api-types.ts';
+import { pathSegment, type Transport } from '../transport/transport.ts';
+import type { AdminClient, CallOptions } from '../types.ts';
 
 const INVITATIONS = 'api/v1/cluster/invitations';
 

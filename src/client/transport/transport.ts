@@ -28,11 +28,11 @@ import {
   timerMs,
   untilAborted,
   ZkraftError,
-} from '../common/core/index.ts';
+} from '../../common/core/index.ts';
+import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from '../types.ts';
+import { jsonOf } from '../values.ts';
 import { GatewaySelector } from './gateways.ts';
 import { RequestQueue } from './request-queue.ts';
-import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from './types.ts';
-import { jsonOf } from './values.ts';
 
 const RETRY_AFTER_MS_MAX = 60_000;
 /** Time for which a request waits for `zkraft dev` to generate keys. After that, each attempt counts as a retry. */

@@ -3,8 +3,8 @@
  *
  * The node's URL usually contains a key. No error of this module contains the URL, its credentials or a cause that might.
  */
-import { AbortScope, backoffMs, systemCodeOf, ZkraftError } from '../common/core/index.ts';
-import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs } from './transport.ts';
+import { AbortScope, backoffMs, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
+import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs } from '../transport/transport.ts';
 
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 64 * 2 ** 20;

@@ -6,13 +6,13 @@
  * repeats the submissions whose results are incomplete, and the gateway responds with the existing batches. It does so
  * only if the request is the same, so a corrected row never receives the result of its old values.
  */
-import { pickSetupStatus, untilAborted, ZkraftError } from '../common/core/index.ts';
-import type { Batch as BatchTask, Circuit, ProveBody, TaskOrBatch } from './api-types.ts';
-import { CANCELLED, type JobDirectory, type JobPass, type JobResult } from './job-files.ts';
-import type { Rows } from './job-rows.ts';
-import { cancelled } from './transport.ts';
-import type { CallOptions, Client, ResultsOptions, SubmittedTask, WriteOptions } from './types.ts';
-import { jsonOf } from './values.ts';
+import { pickSetupStatus, untilAborted, ZkraftError } from '../../common/core/index.ts';
+import type { Batch as BatchTask, Circuit, ProveBody, TaskOrBatch } from '../api-types.ts';
+import { cancelled } from '../transport/transport.ts';
+import type { CallOptions, Client, ResultsOptions, SubmittedTask, WriteOptions } from '../types.ts';
+import { jsonOf } from '../values.ts';
+import { CANCELLED, type JobDirectory, type JobPass, type JobResult } from './resumable-directory.ts';
+import type { Rows } from './rows.ts';
 
 /**
  * Maximum JSON size of a batch of several rows. Any such batch is within the gateway's limits on the size of a body,

@@ -6,15 +6,15 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../common/core/index.ts';
-import { bindItems, checkSynced, type MemberColumns, type Row, type RowTable } from '../common/inputs/index.ts';
-import { sha256Hex } from '../common/node/index.ts';
-import type { BatchItem, PathSelector, Tree, UsedTree } from './api-types.ts';
-import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './job-files.ts';
-import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './job-pass.ts';
-import { bindTemplate, checkRows, type RowRequest, type RowSource, type Template, TreeUse } from './job-rows.ts';
-import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from './types.ts';
-import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from './values.ts';
+import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../../common/core/index.ts';
+import { bindItems, checkSynced, type MemberColumns, type Row, type RowTable } from '../../common/inputs/index.ts';
+import { sha256Hex } from '../../common/node/index.ts';
+import type { BatchItem, PathSelector, Tree, UsedTree } from '../api-types.ts';
+import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from '../types.ts';
+import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from '../values.ts';
+import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './pass.ts';
+import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './resumable-directory.ts';
+import { bindTemplate, checkRows, type RowRequest, type RowSource, type Template, TreeUse } from './rows.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one

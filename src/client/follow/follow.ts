@@ -5,10 +5,14 @@
  * that event's block, unless it is the first half of a sync. A version is therefore valid whenever that block's hash is in
  * the node's chain. Everything else that a follower knows is a cache, which it discards when another client changes the tree.
  */
-import { backoffMs, type ErrorCode, R, ZkraftError } from '../common/core/index.ts';
-import { checkSynced, shapeFlags } from '../common/inputs/core.ts';
-import { sha256Hex } from '../common/node/index.ts';
-import type { Tree, TreeVersion } from './api-types.ts';
+import { backoffMs, type ErrorCode, R, ZkraftError } from '../../common/core/index.ts';
+import { checkSynced, shapeFlags } from '../../common/inputs/core.ts';
+import { sha256Hex } from '../../common/node/index.ts';
+import type { Tree, TreeVersion } from '../api-types.ts';
+import { pause } from '../transport/transport.ts';
+import { CHANGE_ROWS } from '../tree-import/tree-diff.ts';
+import type { CallOptions, ChangeOptions, TreeClient } from '../types.ts';
+import { checkInteger } from '../values.ts';
 import {
   type BlockId,
   comparePositions,
@@ -28,10 +32,6 @@ import {
   type MappingTools,
   rootMissing,
 } from './mapping.ts';
-import { pause } from './transport.ts';
-import { CHANGE_ROWS } from './tree-diff.ts';
-import type { CallOptions, ChangeOptions, TreeClient } from './types.ts';
-import { checkInteger } from './values.ts';
 
 export type FollowOptions = ContractSource & {
   /** HTTP(S) URL of a JSON-RPC node. A user name and password in it are sent with Basic authentication. */

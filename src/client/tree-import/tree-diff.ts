@@ -6,10 +6,10 @@
  * affect what is stored or refused.
  */
 
-import { ZkraftError } from '../common/core/index.ts';
-import { collision, type OpenLeaves, type SortedEntries } from '../common/inputs/core.ts';
-import type { LeafUpdate, Tree } from './api-types.ts';
-import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from './types.ts';
+import { ZkraftError } from '../../common/core/index.ts';
+import { collision, type OpenLeaves, type SortedEntries } from '../../common/inputs/core.ts';
+import type { LeafUpdate, Tree } from '../api-types.ts';
+import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from '../types.ts';
 
 /** Maximum number of updates or keys in one change. */
 export const CHANGE_ROWS = 4096;

@@ -1,6 +1,6 @@
 /** The SDK's methods for the usage, weights and quotas of owners. */
-import { pathSegment, type Transport } from './transport.ts';
-import type { OwnerClient } from './types.ts';
+import { pathSegment, type Transport } from '../transport/transport.ts';
+import type { OwnerClient } from '../types.ts';
 
 export function createOwnerClient(transport: Transport): OwnerClient {
   return {

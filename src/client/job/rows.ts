@@ -7,7 +7,7 @@
 
 import { createHash, hash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { describeJsonError, parseElement, plural, ZkraftError } from '../common/core/index.ts';
+import { describeJsonError, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
 import {
   bindLeafItems,
   columnLabel,
@@ -23,13 +23,13 @@ import {
   readRows,
   rowError,
   withAddressCheck,
-} from '../common/inputs/index.ts';
-import { diskFailure } from '../common/node/index.ts';
-import type { PathSelector } from './api-types.ts';
-import type { RowIndex } from './job-files.ts';
-import { cancelled } from './transport.ts';
-import type { ExpectedSignals, NamedPaths } from './types.ts';
-import { type CircuitInput, exactJson, NESTING_MAX, Reference } from './values.ts';
+} from '../../common/inputs/index.ts';
+import { diskFailure } from '../../common/node/index.ts';
+import type { PathSelector } from '../api-types.ts';
+import { cancelled } from '../transport/transport.ts';
+import type { ExpectedSignals, NamedPaths } from '../types.ts';
+import { type CircuitInput, exactJson, NESTING_MAX, Reference } from '../values.ts';
+import type { RowIndex } from './resumable-directory.ts';
 
 const ROWS_MAX = 2 ** 20;
 /** Maximum number of trees that the rows of a job can select. The job reads and pins each of them. */

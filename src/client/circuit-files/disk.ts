@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { open, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pickSetupStatus, ZkraftError } from '../common/core/index.ts';
-import { declarationOf, isPackedKind, unpackFile } from '../common/inputs/index.ts';
+import { pickSetupStatus, ZkraftError } from '../../common/core/index.ts';
+import { declarationOf, isPackedKind, unpackFile } from '../../common/inputs/index.ts';
 import {
   addsNothing,
   checkOutputs,
@@ -15,12 +15,12 @@ import {
   passes,
   type Replaceable,
   writeOutputs,
-} from '../common/node/index.ts';
-import type { Circuit } from './api-types.ts';
-import { cancelled } from './transport.ts';
-import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from './types.ts';
+} from '../../common/node/index.ts';
+import type { Circuit } from '../api-types.ts';
+import { cancelled } from '../transport/transport.ts';
+import type { CallOptions, CircuitClient, CircuitFileName, NewCircuit } from '../types.ts';
+import { exactJson } from '../values.ts';
 import { digestWith, type FileAccess, type UploadSource, WEB_FILES } from './upload.ts';
-import { exactJson } from './values.ts';
 
 const VKEY_BYTES_MAX = 8 * 1024 * 1024;
 

@@ -2,9 +2,8 @@
  * The SDK's methods for stored trees. Requests that create a tree or change it carry an idempotency key, so the
  * gateway applies a retried request only once.
  */
-import { ZkraftError } from '../common/core/index.ts';
-import type { LookupResult, Tree } from './api-types.ts';
-import { importEntries, importLeaves } from './import.ts';
+import { ZkraftError } from '../../common/core/index.ts';
+import type { LookupResult, Tree } from '../api-types.ts';
 import {
   callOptions,
   idempotencyHeader,
@@ -13,9 +12,10 @@ import {
   type Shape,
   type Transport,
   withQuery,
-} from './transport.ts';
-import type { ChangeOptions, LeavesOptions, PathOptions, TreeClient, WriteOptions } from './types.ts';
-import { leafLines } from './values.ts';
+} from '../transport/transport.ts';
+import { importEntries, importLeaves } from '../tree-import/import.ts';
+import type { ChangeOptions, LeavesOptions, PathOptions, TreeClient, WriteOptions } from '../types.ts';
+import { leafLines } from '../values.ts';
 
 /** Lines per download request. A full page fits in the default response size limit. */
 const PAGE_LINES = { leaves: 2 ** 16, entries: 2 ** 15 };

@@ -16,7 +16,7 @@ import {
   type TreeShape,
   widthAt,
   ZkraftError,
-} from '../common/core/index.ts';
+} from '../../common/core/index.ts';
 import {
   type DirLock,
   diskFailure,
@@ -26,8 +26,10 @@ import {
   sha256Hex,
   syncDirectory,
   TEMPORARY_SUFFIX,
-} from '../common/node/index.ts';
-import type { Tree, TreeVersion } from './api-types.ts';
+} from '../../common/node/index.ts';
+import type { Tree, TreeVersion } from '../api-types.ts';
+import { pause } from '../transport/transport.ts';
+import type { TreeClient } from '../types.ts';
 import {
   type Block,
   blockBytes,
@@ -42,9 +44,7 @@ import {
   parseHead,
   parseIndex,
   TierHasher,
-} from './block-format.ts';
-import { pause } from './transport.ts';
-import type { TreeClient } from './types.ts';
+} from './format.ts';
 
 const LOCK_FILE = '.zkraft-export.lock';
 /** The names of the exporter's files in each subdirectory, in the order of their removal. */

@@ -1,6 +1,6 @@
 /** The SDK's methods for the gateway's health, the caller's identity, statistics, task histories and the cluster. */
-import { AbortScope, certificateFault, ZkraftError } from '../common/core/index.ts';
-import type { Health, Problem } from './api-types.ts';
+import { AbortScope, certificateFault, ZkraftError } from '../../common/core/index.ts';
+import type { Health, Problem } from '../api-types.ts';
 import {
   callOptions,
   cancelled,
@@ -9,8 +9,8 @@ import {
   noResponse,
   pathSegment,
   type Transport,
-} from './transport.ts';
-import type { CallOptions, GatewayHealth, MonitoringClient } from './types.ts';
+} from '../transport/transport.ts';
+import type { CallOptions, GatewayHealth, MonitoringClient } from '../types.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 

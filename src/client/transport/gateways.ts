@@ -4,7 +4,7 @@
  * A client keeps one gateway until it fails, and then takes the next that answers a probe. A client with one URL has
  * no choice, and sends no probes.
  */
-import { ZkraftError } from '../common/core/index.ts';
+import { ZkraftError } from '../../common/core/index.ts';
 
 /** Time after which a search probes the next gateway too, as in RFC 8305 (Happy Eyeballs). */
 const STAGGER_MS = 500;

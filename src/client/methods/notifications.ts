@@ -1,7 +1,7 @@
 /** The SDK's methods for the event stream and for webhooks. */
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
-import { backoffMs, ZkraftError } from '../common/core/index.ts';
-import type { Delivery, TaskEvent, Webhook, WebhookList } from './api-types.ts';
+import { backoffMs, ZkraftError } from '../../common/core/index.ts';
+import type { Delivery, TaskEvent, Webhook, WebhookList } from '../api-types.ts';
 import {
   checkShape,
   idempotencyHeader,
@@ -10,8 +10,8 @@ import {
   type Shape,
   type Transport,
   withQuery,
-} from './transport.ts';
-import type { EventOptions, NotificationClient } from './types.ts';
+} from '../transport/transport.ts';
+import type { EventOptions, NotificationClient } from '../types.ts';
 
 /** Time without data after which a stream is considered broken. The gateway sends a heartbeat every 10 seconds. */
 const SILENCE_MS = 30_000;
