@@ -1,10 +1,10 @@
-/** Generates the files of a worker's test proof (src/worker/test-proof.ts). Each run gives another, equally good key. */
+/** Generates the files of a worker's test proof (src/worker/tasks/test-proof.ts). Each run gives another, equally good key. */
 import { writeFileSync } from 'node:fs';
 import binaryen from 'binaryen';
 import { R, toBytesBE } from '../src/common/index.ts';
 import { compileCircuit, singlePartySetup } from '../src/prover/internal.ts';
 import { WitnessCalculator } from '../src/prover/witness/index.ts';
-import { TEST_FILES, TEST_INPUT } from '../src/worker/test-proof.ts';
+import { TEST_FILES, TEST_INPUT } from '../src/worker/tasks/test-proof.ts';
 
 const text = `pragma circom 2.1.6;
 template Squares(n) {

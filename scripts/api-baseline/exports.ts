@@ -33,7 +33,7 @@ const STORED = {
   'store/notifications/webhooks': ['WebhookEndpoint'],
   'store/tasks/submission-types': ['TreeReference'],
   'tasks/index': ['FailureHistory', 'TaskPayload'],
-  'worker/joined-identity': ['StoredIdentity'],
+  'worker/link/joined-identity': ['StoredIdentity'],
 };
 
 /** The experimental members of unions of strings, which cannot have a tag. */

@@ -4,7 +4,7 @@ import { FOLLOWER_METRICS } from '../../src/cli/commands/trees/follow-metrics.ts
 import { COORDINATOR_METRICS } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { RAFT_METRICS } from '../../src/raft/node/metrics.ts';
-import { WORKER_METRICS } from '../../src/worker/metrics.ts';
+import { WORKER_METRICS } from '../../src/worker/health/metrics.ts';
 import { page, table } from './page.ts';
 
 interface MetricRow {

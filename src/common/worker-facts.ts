@@ -27,7 +27,7 @@ export interface WorkerFigures {
   readonly notes: TuningNote[];
 }
 
-/** The ways in which a worker that has no fault could prove faster. src/worker/tuning.ts decides which apply. */
+/** The ways in which a worker that has no fault could prove faster. src/worker/health/tuning.ts decides which apply. */
 export const TUNING_NOTES = {
   excess_threads: {
     label: 'more threads than CPUs',

@@ -9,11 +9,11 @@ export {
   THREAD_FILES,
 } from './budget.ts';
 export { type Clock, systemClock } from './clock.ts';
-export { readCpuUse } from './cpu-use.ts';
-export { createStartingHttp } from './http.ts';
-export { JoinedIdentity } from './joined-identity.ts';
-export { WORKER_METRICS } from './metrics.ts';
+export { readCpuUse } from './health/cpu-use.ts';
+export { createStartingHttp } from './health/http.ts';
+export { WORKER_METRICS } from './health/metrics.ts';
+export { JoinedIdentity } from './link/joined-identity.ts';
 export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
 export { StartSteps } from './start-steps.ts';
-export { runTestProof } from './test-proof.ts';
+export { runTestProof } from './tasks/test-proof.ts';
 export { startWorker, type Worker } from './worker.ts';

@@ -6,8 +6,8 @@ import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover
 import type { LoadOptions } from '../prover/internal.ts';
 import type { CircuitArtifacts, Prover } from '../prover/types.ts';
 import type { Clock } from './clock.ts';
-import type { CpuUse } from './cpu-use.ts';
-import type { HealthListener } from './monitor.ts';
+import type { CpuUse } from './health/cpu-use.ts';
+import type { HealthListener } from './health/monitor.ts';
 import type { StartSteps } from './start-steps.ts';
 
 export type LoadCircuit = (

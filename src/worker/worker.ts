@@ -20,23 +20,23 @@ import {
 import { createRegistry, recordCertificateExpiry, registerMetrics } from '../common/metrics/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { loadCircuit } from '../prover/internal.ts';
-import { BackendTester } from './backend-tester.ts';
 import { provingMemoryBytes, readBudget } from './budget.ts';
-import { Circuits } from './circuits.ts';
+import { Circuits } from './circuits/circuits.ts';
+import { preloadKeys } from './circuits/preload.ts';
 import { type Clock, sleep, systemClock } from './clock.ts';
-import type { Connection } from './connection.ts';
-import { createWorkerHttp } from './http.ts';
-import { AssignmentIntake } from './intake.ts';
-import { Link } from './link.ts';
-import { WORKER_METRICS, type WorkerMetrics } from './metrics.ts';
-import { Monitor, SAMPLE_MS } from './monitor.ts';
+import { createWorkerHttp } from './health/http.ts';
+import { WORKER_METRICS, type WorkerMetrics } from './health/metrics.ts';
+import { Monitor, SAMPLE_MS } from './health/monitor.ts';
+import { Tuning } from './health/tuning.ts';
+import type { Connection } from './link/connection.ts';
+import { Link } from './link/link.ts';
+import { taskLogFields } from './link/report.ts';
+import { openWorkerKey } from './link/worker-key.ts';
 import { checkOptions, LIMITS, type WorkerAccess, type WorkerOptions } from './options.ts';
-import { preloadKeys } from './preload.ts';
-import { taskLogFields } from './report.ts';
-import { Reporter } from './reporter.ts';
-import { TaskRunner } from './task-runner.ts';
-import { Tuning } from './tuning.ts';
-import { openWorkerKey } from './worker-key.ts';
+import { BackendTester } from './tasks/backend-tester.ts';
+import { AssignmentIntake } from './tasks/intake.ts';
+import { Reporter } from './tasks/result-reporter.ts';
+import { TaskRunner } from './tasks/task-runner.ts';
 
 /** Maximum number of circuits that coordinators accept in each list of a heartbeat. */
 const LOADED_CIRCUITS_MAX = 256;

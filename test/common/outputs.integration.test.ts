@@ -20,7 +20,7 @@ import { it } from 'node:test';
 import { checkOutput, PACKAGE_ROOT, startsLike, writeOutputs } from '../../src/common/index.ts';
 import { createLogger } from '../../src/common/logging/index.ts';
 import { createKeyFile } from '../../src/launch/encryption.ts';
-import { openWorkerKey } from '../../src/worker/worker-key.ts';
+import { openWorkerKey } from '../../src/worker/link/worker-key.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

@@ -9,7 +9,7 @@ import type { RemoteError } from '../../src/common/rpc/index.ts';
 import { startCoordinator } from '../../src/coordinator/index.ts';
 import type { Prover } from '../../src/prover/index.ts';
 import type { ReplicatedLog } from '../../src/raft/index.ts';
-import { isPermanentRejection } from '../../src/worker/connection.ts';
+import { isPermanentRejection } from '../../src/worker/link/connection.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { diskLog } from '../support/single-node-log.ts';

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { describeClaim } from '../../src/coordinator/service/faults.ts';
 import { WitnessCalculator } from '../../src/prover/witness/index.ts';
-import { locationOf } from '../../src/worker/report.ts';
+import { locationOf } from '../../src/worker/link/report.ts';
 import { cachedCompile } from '../support/compiled-circuits.ts';
 
 const SOURCE = `pragma circom 2.1.6;

@@ -25,9 +25,9 @@ import {
 } from '../../src/common/rpc/index.ts';
 import { type CertificatePair, createCa, issueCertificate, keyFingerprint } from '../../src/common/x509/index.ts';
 import { WorkerCa } from '../../src/coordinator/service/index.ts';
-import { Connection } from '../../src/worker/connection.ts';
-import { describeFault } from '../../src/worker/connection-faults.ts';
 import { JoinedIdentity } from '../../src/worker/index.ts';
+import { Connection } from '../../src/worker/link/connection.ts';
+import { describeFault } from '../../src/worker/link/connection-faults.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
 import { until } from '../support/polling.ts';

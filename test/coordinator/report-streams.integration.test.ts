@@ -6,7 +6,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { VERSION } from '../../src/common/index.ts';
 import { type Lease, RemoteError, WORKER_PROTOCOL } from '../../src/common/rpc/index.ts';
 import { createReportStreams, type ReportStreamsOptions } from '../../src/coordinator/service/report-streams.ts';
-import { Connection } from '../../src/worker/connection.ts';
+import { Connection } from '../../src/worker/link/connection.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { leasesOf } from './fake-worker.ts';
 import type { CoordinatorFixture } from './fixture.ts';

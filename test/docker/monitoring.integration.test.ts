@@ -15,7 +15,7 @@ import { createRegistry, recordCertificateExpiry, registerMetrics } from '../../
 import { createMetrics } from '../../src/coordinator/metrics.ts';
 import { createGatewayMetrics } from '../../src/gateway/metrics.ts';
 import { createRaftMetrics } from '../../src/raft/index.ts';
-import { WORKER_METRICS } from '../../src/worker/metrics.ts';
+import { WORKER_METRICS } from '../../src/worker/health/metrics.ts';
 import { filesUnder } from '../repo/source-tree.ts';
 import { MONITORING, readCompose } from './compose.ts';
 import { imageOf } from './dockerfile.ts';

@@ -849,7 +849,7 @@ const WORKER: readonly Mutant[] = [
     description: 'A worker proves an assignment without a deadline.',
     edits: [
       {
-        file: 'src/worker/task-runner.ts',
+        file: 'src/worker/tasks/task-runner.ts',
         find: "first.timeoutMs, 'prover_timeout',",
         replace: "2 ** 30, 'prover_timeout',",
       },
@@ -858,7 +858,7 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'cancelled-task-keeps-thread',
     description: 'A cancelled task keeps running if its chunk has other tasks.',
-    edits: [{ file: 'src/worker/task-runner.ts', find: 'chunk.restartSoon?.();', replace: 'void 0;' }],
+    edits: [{ file: 'src/worker/tasks/task-runner.ts', find: 'chunk.restartSoon?.();', replace: 'void 0;' }],
   },
   {
     id: 'calculator-memory-unbounded',
@@ -910,14 +910,14 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'owner-downloads-unbounded',
     description: "An owner's circuits are downloaded concurrently.",
-    edits: [{ file: 'src/worker/circuits.ts', find: 'this.#ownerLoads.set(queue, ended);', replace: '' }],
+    edits: [{ file: 'src/worker/circuits/circuits.ts', find: 'this.#ownerLoads.set(queue, ended);', replace: '' }],
   },
   {
     id: 'cancelled-download-continues',
     description: 'A download continues without a task while other circuits are needed.',
     edits: [
       {
-        file: 'src/worker/circuits.ts',
+        file: 'src/worker/circuits/circuits.ts',
         find: 'if (wanted.has(digest)) continue;',
         replace: 'if (wanted.size > 0) continue;',
       },
@@ -926,7 +926,7 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'owner-fills-disk-cache',
     description: "One owner's running tasks can hold the whole disk cache.",
-    edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.#bytesMax / 2', replace: 'this.#bytesMax' }],
+    edits: [{ file: 'src/worker/circuits/disk-cache.ts', find: 'this.#bytesMax / 2', replace: 'this.#bytesMax' }],
   },
   {
     id: 'loaded-keys-unshared',
@@ -942,14 +942,16 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'disk-cache-unshared',
     description: 'One owner can evict all idle files of the disk cache.',
-    edits: [{ file: 'src/worker/disk-cache.ts', find: 'this.touch(files, owner);', replace: 'this.touch(files);' }],
+    edits: [
+      { file: 'src/worker/circuits/disk-cache.ts', find: 'this.touch(files, owner);', replace: 'this.touch(files);' },
+    ],
   },
   {
     id: 'worker-circuits-unshared',
     description: 'One owner can evict all circuits that a worker has opened.',
     edits: [
       {
-        file: 'src/worker/circuits.ts',
+        file: 'src/worker/circuits/circuits.ts',
         find: 'cache.set(key, result, owner, size)',
         replace: 'cache.set(key, result, owner?.slice(0, 0), size)',
       },
@@ -970,7 +972,7 @@ const WORKER: readonly Mutant[] = [
   {
     id: 'worker-queue-unbounded',
     description: 'A worker queues any number of assignments.',
-    edits: [{ file: 'src/worker/intake.ts', find: 'draining || tasks.isFull ||', replace: 'draining ||' }],
+    edits: [{ file: 'src/worker/tasks/intake.ts', find: 'draining || tasks.isFull ||', replace: 'draining ||' }],
   },
 ];
 

@@ -1135,7 +1135,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'untested-failure',
     description: 'A worker reports a crash or a rejected witness without testing its backend.',
-    edits: [{ file: 'src/worker/task-runner.ts', find: 'rule?.testsBackend', replace: 'false' }],
+    edits: [{ file: 'src/worker/tasks/task-runner.ts', find: 'rule?.testsBackend', replace: 'false' }],
   },
   {
     id: 'command-inherits-secrets',

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { packElements, R, type ZkraftError } from '../../src/common/index.ts';
 import type { AssignmentItem, TaskAssignment } from '../../src/common/rpc/index.ts';
 import { readMerkleTask } from '../../src/tasks/index.ts';
-import { checkItem, cleanRequestId, readLease } from '../../src/worker/assignment.ts';
+import { checkItem, cleanRequestId, readLease } from '../../src/worker/link/assignment.ts';
 import { assignmentFor } from '../support/worker-fixtures.ts';
 
 const SECRET = 123456789n;

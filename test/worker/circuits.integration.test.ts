@@ -18,7 +18,7 @@ import {
   openDirectoryArtifacts,
   parseManifest,
 } from '../../src/prover/internal.ts';
-import { Circuits } from '../../src/worker/circuits.ts';
+import { Circuits } from '../../src/worker/circuits/circuits.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { BENIGN_INPUT, hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { until } from '../support/polling.ts';

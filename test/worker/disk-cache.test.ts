@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { DiskCache } from '../../src/worker/disk-cache.ts';
+import { DiskCache } from '../../src/worker/circuits/disk-cache.ts';
 
 /** Creates a cache for three files. Each letter that is passed to `use` names one file. */
 function setUp() {

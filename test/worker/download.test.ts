@@ -13,7 +13,7 @@ import {
   toServiceError,
 } from '../../src/common/rpc/index.ts';
 import { collectChunks } from '../../src/prover/internal.ts';
-import { type DownloadOptions, download } from '../../src/worker/download.ts';
+import { type DownloadOptions, download } from '../../src/worker/circuits/download.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LeaderWatch } from '../../src/worker/leader-watch.ts';
+import { LeaderWatch } from '../../src/worker/link/leader-watch.ts';
 
 test('a worker calls a failed follower less and less often, until a call has lasted', async () => {
   const callsMs = [0, 0, 0, 0, 0, 0, 60_000, 0];

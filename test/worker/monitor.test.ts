@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import pino from 'pino';
 import type { WorkerHealth } from '../../src/common/index.ts';
 import { fromServiceError, quarantineError, toServiceError } from '../../src/common/rpc/index.ts';
-import { ConnectionFaults, describeFault } from '../../src/worker/connection-faults.ts';
-import { Monitor } from '../../src/worker/monitor.ts';
+import { Monitor } from '../../src/worker/health/monitor.ts';
+import { ConnectionFaults, describeFault } from '../../src/worker/link/connection-faults.ts';
 
 function monitored() {
   const log: string[] = [];

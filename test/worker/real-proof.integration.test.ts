@@ -16,7 +16,7 @@ import {
 import { circuitTask, encodeSignals } from '../../src/tasks/index.ts';
 import { systemClock } from '../../src/worker/clock.ts';
 import { startWorker } from '../../src/worker/index.ts';
-import { TaskRunner } from '../../src/worker/task-runner.ts';
+import { TaskRunner } from '../../src/worker/tasks/task-runner.ts';
 import { FakeCoordinator } from '../support/fake-coordinator.ts';
 import { hostileCircuit, PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
 import { until as poll } from '../support/polling.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { backoffMs } from '../../src/common/index.ts';
-import { joinPauseMs } from '../../src/worker/joined-identity.ts';
-import { AddressBook } from '../../src/worker/link.ts';
+import { joinPauseMs } from '../../src/worker/link/joined-identity.ts';
+import { AddressBook } from '../../src/worker/link/link.ts';
 
 describe('backoffMs', () => {
   const options = { initialMs: 100, capMs: 1_000 };

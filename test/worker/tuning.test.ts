@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { test } from 'node:test';
-import { readCpuUse } from '../../src/worker/cpu-use.ts';
-import { Tuning } from '../../src/worker/tuning.ts';
+import { readCpuUse } from '../../src/worker/health/cpu-use.ts';
+import { Tuning } from '../../src/worker/health/tuning.ts';
 import { until } from '../support/polling.ts';
 
 /** A healthy worker at full load. `runnable` repeats from sample to sample, and `busy` is a part of the time. */

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/common/logging/index.ts';
-import { openWorkerKey } from '../../src/worker/worker-key.ts';
+import { openWorkerKey } from '../../src/worker/link/worker-key.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('key');

@@ -68,7 +68,7 @@ export class TaskStreams implements TaskChannel {
     if (stream.unreadBytes + bytes > UNREAD_BYTES_MAX) return false;
     stream.unreadBytes += bytes;
     stream.unread += 1;
-    // The message crosses gRPC to the worker, where `Link.#onMessage` in src/worker/link.ts handles it.
+    // The message crosses gRPC to the worker, where `Link.#onMessage` in src/worker/link/link.ts handles it.
     stream.call.write(message, () => {
       stream.unreadBytes -= bytes;
       stream.unread -= 1;

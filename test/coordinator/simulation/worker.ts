@@ -19,7 +19,7 @@ import {
 import type { WorkerLimits } from '../../../src/coordinator/state/index.ts';
 import type { ScheduledVersion } from '../../../src/store/index.ts';
 import { LIMITS } from '../../../src/worker/options.ts';
-import { NOTICE_DELAY_MS } from '../../../src/worker/task-runner.ts';
+import { NOTICE_DELAY_MS } from '../../../src/worker/tasks/task-runner.ts';
 import type { Timer, VirtualClock } from './clock.ts';
 import type { SimulatedStore, SimulatedTask } from './store.ts';
 

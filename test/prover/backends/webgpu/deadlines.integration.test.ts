@@ -4,7 +4,7 @@ import { EventEmitter, once } from 'node:events';
 import { describe, it, type TestContext } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { GpuHost } from '../../../../src/prover/backends/webgpu/host/index.ts';
-import { runTestProof } from '../../../../src/worker/test-proof.ts';
+import { runTestProof } from '../../../../src/worker/tasks/test-proof.ts';
 import { isCodedError } from '../../../support/coded-errors.ts';
 import type { DriverFault } from '../../../support/faulty-driver.ts';
 import { withDriverFault } from '../../../support/gpu-adapters.ts';

@@ -4,8 +4,8 @@
  * Each label has a fixed set of values. Any circuit other than the built-in circuits is labelled `other`, so
  * that a coordinator cannot create an unbounded number of series.
  */
-import { TUNING_NOTE_CODES } from '../common/index.ts';
-import type { MetricRow, Metrics } from '../common/metrics/index.ts';
+import { TUNING_NOTE_CODES } from '../../common/index.ts';
+import type { MetricRow, Metrics } from '../../common/metrics/index.ts';
 
 /**
  * The outcome of a task on this worker.

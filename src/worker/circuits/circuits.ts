@@ -16,9 +16,9 @@ import {
   type Logger,
   untilAborted,
   ZkraftError,
-} from '../common/index.ts';
-import type { CircuitRef } from '../common/rpc/index.ts';
-import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../prover/artifacts/types.ts';
+} from '../../common/index.ts';
+import type { CircuitRef } from '../../common/rpc/index.ts';
+import type { ArtifactStore, LocalArtifactStore, ManifestFile, PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   CacheSpaceError,
   collectChunks,
@@ -28,14 +28,14 @@ import {
   parseManifest,
   provingFiles,
   verifyBlob,
-} from '../prover/internal.ts';
-import type { CircuitArtifacts } from '../prover/types.ts';
-import type { CircuitName } from './assignment.ts';
-import type { Clock } from './clock.ts';
-import type { Connection } from './connection.ts';
+} from '../../prover/internal.ts';
+import type { CircuitArtifacts } from '../../prover/types.ts';
+import type { Clock } from '../clock.ts';
+import type { CircuitName } from '../link/assignment.ts';
+import type { Connection } from '../link/connection.ts';
+import type { LoadCircuit } from '../options.ts';
 import { DiskCache } from './disk-cache.ts';
 import { download } from './download.ts';
-import type { LoadCircuit } from './options.ts';
 
 /**
  * Maximum total size of the loaded circuits' witness calculators. A circuit whose calculator exceeds this limit is
@@ -68,7 +68,7 @@ export interface CircuitsOptions {
   readonly loadedMax: number;
   /** By default, `loadCircuit` in src/prover/artifacts/load.ts. */
   readonly loadCircuit: LoadCircuit;
-  /** Calls `Link.connected` in src/worker/link.ts. */
+  /** Calls `Link.connected` in src/worker/link/link.ts. */
   readonly connected: (signal: AbortSignal) => Promise<Pick<Connection, 'fetchArtifact'>>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;

@@ -1,7 +1,7 @@
 /** Explains in plain words why a worker has no leader, from the errors of its connection attempts. */
-import { quarantineAdvice, type WorkerAdvice, workerAdvice } from '../common/index.ts';
-import { proxyFor } from '../common/proxy.ts';
-import { proxyProblemIn, type RemoteError } from '../common/rpc/index.ts';
+import { quarantineAdvice, type WorkerAdvice, workerAdvice } from '../../common/index.ts';
+import { proxyFor } from '../../common/proxy.ts';
+import { proxyProblemIn, type RemoteError } from '../../common/rpc/index.ts';
 
 export type Condition = WorkerAdvice & { readonly state: string };
 

@@ -7,8 +7,8 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { exclusively, hideFromGit, type Logger, replaceFile, syncDirectory, systemCodeOf } from '../common/index.ts';
-import { WORKER_KEY } from '../common/rpc/index.ts';
+import { exclusively, hideFromGit, type Logger, replaceFile, syncDirectory, systemCodeOf } from '../../common/index.ts';
+import { WORKER_KEY } from '../../common/rpc/index.ts';
 
 const FILE = 'worker.key';
 

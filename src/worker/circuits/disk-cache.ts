@@ -1,8 +1,8 @@
 /** Limits the disk space of a worker's circuit files by removing files that are not in use; see `chooseEviction`. */
 import { EventEmitter, once } from 'node:events';
-import { chooseEviction } from '../common/index.ts';
-import type { ManifestFile } from '../prover/artifacts/types.ts';
-import { CacheSpaceError } from '../prover/internal.ts';
+import { chooseEviction } from '../../common/index.ts';
+import type { ManifestFile } from '../../prover/artifacts/types.ts';
+import { CacheSpaceError } from '../../prover/internal.ts';
 
 interface StoredFile extends ManifestFile {
   /** The owner of the circuit that last used the file. */

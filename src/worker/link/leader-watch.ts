@@ -4,9 +4,9 @@
  * A frozen or partitioned leader closes no connection, and heartbeats need several seconds to detect it. The worker
  * therefore keeps one `WatchLeader` call open to each follower, which responds as soon as it knows a later leader.
  */
-import { backoffMs } from '../common/index.ts';
-import { RemoteError, type WatchLeaderRequest } from '../common/rpc/index.ts';
-import { type Clock, sleep } from './clock.ts';
+import { backoffMs } from '../../common/index.ts';
+import { RemoteError, type WatchLeaderRequest } from '../../common/rpc/index.ts';
+import { type Clock, sleep } from '../clock.ts';
 import type { Connection } from './connection.ts';
 
 /**

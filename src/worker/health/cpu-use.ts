@@ -1,7 +1,7 @@
 /** Reads from Linux's /proc how much CPU time a process and its descendants have had, and how many threads want more. */
 import { readdirSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { processStatFields, tryReadFile } from '../common/index.ts';
+import { processStatFields, tryReadFile } from '../../common/index.ts';
 
 export interface CpuUse {
   /** CPU time so far, including that of the descendants that have ended. */

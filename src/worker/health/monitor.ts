@@ -1,5 +1,5 @@
 /** Samples a worker's health to measure its rate, and logs each change of its state, each new note and a periodic summary. */
-import { describeShares, type Logger, TUNING_NOTES, type TuningNote, type WorkerHealth } from '../common/index.ts';
+import { describeShares, type Logger, TUNING_NOTES, type TuningNote, type WorkerHealth } from '../../common/index.ts';
 
 export const SAMPLE_MS = 500;
 const SUMMARY_MS = 60_000;

@@ -2,8 +2,8 @@
  * Decides when a running worker tests its backend, and when the backend counts as broken. See
  * docs/design/worker.md#testing-the-backend.
  */
-import { type Logger, ZkraftError } from '../common/index.ts';
-import { type Clock, sleep } from './clock.ts';
+import { type Logger, ZkraftError } from '../../common/index.ts';
+import { type Clock, sleep } from '../clock.ts';
 
 /**
  * The interval after a test that ends beside running proofs, so that tests take little of their CPU time. It is a multiple

@@ -4,13 +4,13 @@
  * The coordinator resends an assignment until the worker acknowledges it or the lease expires. `AssignmentIntake`
  * recognizes such duplicates, so that the worker generates at most one proof per lease.
  */
-import { type Logger, ZkraftError } from '../common/index.ts';
-import type { AssignmentItem, Lease, TaskAssignment } from '../common/rpc/index.ts';
-import { checkItem, cleanRequestId, readLease } from './assignment.ts';
-import type { Clock } from './clock.ts';
-import type { Connection } from './connection.ts';
-import { leaseKey, taskLogFields } from './report.ts';
-import type { Reporter } from './reporter.ts';
+import { type Logger, ZkraftError } from '../../common/index.ts';
+import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
+import type { Clock } from '../clock.ts';
+import { checkItem, cleanRequestId, readLease } from '../link/assignment.ts';
+import type { Connection } from '../link/connection.ts';
+import { leaseKey, taskLogFields } from '../link/report.ts';
+import type { Reporter } from './result-reporter.ts';
 import { NOTICE_DELAY_MS, type Task, type TaskRunner } from './task-runner.ts';
 
 /** Maximum leases listed in a registration or heartbeat. Coordinators reject messages that list more than 1,024. */

@@ -1,10 +1,10 @@
 /** Resumable downloads of circuit files, from the leader or from a presigned S3 URL that the leader supplies. */
 import type { IncomingMessage } from 'node:http';
-import { type BackoffOptions, backoffMs, systemCodeOf, ZkraftError } from '../common/index.ts';
-import { type HttpProxy, ProxyError, proxiedRequest, proxyForUrl } from '../common/proxy.ts';
-import type { FetchArtifactResponse } from '../common/rpc/index.ts';
-import { type Clock, sleep } from './clock.ts';
-import { isPermanentRejection } from './connection.ts';
+import { type BackoffOptions, backoffMs, systemCodeOf, ZkraftError } from '../../common/index.ts';
+import { type HttpProxy, ProxyError, proxiedRequest, proxyForUrl } from '../../common/proxy.ts';
+import type { FetchArtifactResponse } from '../../common/rpc/index.ts';
+import { type Clock, sleep } from '../clock.ts';
+import { isPermanentRejection } from '../link/connection.ts';
 
 const CORRUPT_MAX = 3;
 /** Maximum consecutive retries that receive no data. */

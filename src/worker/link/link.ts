@@ -20,7 +20,7 @@ import {
   type WorkerFigures,
   workerAdvice,
   ZkraftError,
-} from '../common/index.ts';
+} from '../../common/index.ts';
 import {
   type Backend,
   type CircuitPreparation,
@@ -34,9 +34,10 @@ import {
   WORKER_PROTOCOL,
   type WorkerCondition,
   type WorkerUsage,
-} from '../common/rpc/index.ts';
-import { TASK_KINDS } from '../tasks/index.ts';
-import { type Clock, sleep } from './clock.ts';
+} from '../../common/rpc/index.ts';
+import { TASK_KINDS } from '../../tasks/index.ts';
+import { type Clock, sleep } from '../clock.ts';
+import type { WorkerAccess, WorkerOptions } from '../options.ts';
 import { Connection } from './connection.ts';
 import {
   CHECK_NETWORK,
@@ -47,7 +48,6 @@ import {
   printable,
 } from './connection-faults.ts';
 import { LeaderWatch } from './leader-watch.ts';
-import type { WorkerAccess, WorkerOptions } from './options.ts';
 import { leaseKey } from './report.ts';
 
 /**
@@ -64,9 +64,9 @@ export interface LinkHost {
   backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
   slots(): { readonly now: number; readonly least: number; readonly peak: number };
-  /** Calls `AssignmentIntake.receive` in src/worker/intake.ts. */
+  /** Calls `AssignmentIntake.receive` in src/worker/tasks/intake.ts. */
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
-  /** Calls `AssignmentIntake.revoke` in src/worker/intake.ts. */
+  /** Calls `AssignmentIntake.revoke` in src/worker/tasks/intake.ts. */
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
   onDrop(leases: readonly Lease[]): void;

@@ -1,15 +1,14 @@
 /** Turns task progress and results into reports to the coordinator, log records and metrics. */
 
 import { LRUCache } from 'lru-cache';
-import { ZkraftError } from '../common/index.ts';
-import type { Lease } from '../common/rpc/index.ts';
-import { builtInCircuit } from '../prover/internal.ts';
-import type { ProveResult, Prover } from '../prover/types.ts';
-import { kindOf } from '../tasks/index.ts';
-import type { Connection } from './connection.ts';
-import { isPermanentRejection } from './connection.ts';
-import type { Outcome, WorkerMetrics } from './metrics.ts';
-import { Outbox, type OutboxOptions, type Settlement } from './outbox.ts';
+import { ZkraftError } from '../../common/index.ts';
+import type { Lease } from '../../common/rpc/index.ts';
+import { builtInCircuit } from '../../prover/internal.ts';
+import type { ProveResult, Prover } from '../../prover/types.ts';
+import { kindOf } from '../../tasks/index.ts';
+import type { Outcome, WorkerMetrics } from '../health/metrics.ts';
+import type { Connection } from '../link/connection.ts';
+import { isPermanentRejection } from '../link/connection.ts';
 import {
   cacheSpaceOf,
   completionOf,
@@ -18,7 +17,8 @@ import {
   locationOf,
   type Report,
   taskLogFields,
-} from './report.ts';
+} from '../link/report.ts';
+import { Outbox, type OutboxOptions, type Settlement } from '../link/report-outbox.ts';
 import type { Task, TaskResult } from './task-runner.ts';
 
 /** Number of finished leases to remember, so that a late duplicate of an assignment is not proved again. */

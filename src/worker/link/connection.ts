@@ -16,7 +16,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { formatMs, fromHex, withRoomForBuffers } from '../common/index.ts';
+import { formatMs, fromHex, withRoomForBuffers } from '../../common/index.ts';
 import {
   type CircuitRef,
   CoordinatorServiceClient,
@@ -40,7 +40,7 @@ import {
   type WatchLeaderRequest,
   type WatchLeaderResponse,
   WORKER_KEY_HEADER,
-} from '../common/rpc/index.ts';
+} from '../../common/rpc/index.ts';
 
 /**
  * Registration deadline. The deadline is long enough for a Raft commit, and limits the time spent on an unresponsive
@@ -179,7 +179,7 @@ export class Connection {
   /**
    * Opens the task stream. The connection closes when the stream ends for any reason. The leader writes each message
    * with `TaskStreams.push` in src/coordinator/service/task-streams.ts, and `onMessage` passes it to
-   * `Link.#onMessage` in src/worker/link.ts.
+   * `Link.#onMessage` in src/worker/link/link.ts.
    */
   receiveTasks(onMessage: (message: ReceiveTasksResponse) => void): void {
     const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());

@@ -1,9 +1,9 @@
 /** Task reports (a proof or a failure), and the lease keys that identify them. */
-import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../common/index.ts';
-import type { CacheSpace, Lease } from '../common/rpc/index.ts';
-import { CacheSpaceError, proofToBytes } from '../prover/internal.ts';
-import type { ProveResult } from '../prover/types.ts';
-import type { FaultLocation } from '../tasks/index.ts';
+import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../../common/index.ts';
+import type { CacheSpace, Lease } from '../../common/rpc/index.ts';
+import { CacheSpaceError, proofToBytes } from '../../prover/internal.ts';
+import type { ProveResult } from '../../prover/types.ts';
+import type { FaultLocation } from '../../tasks/index.ts';
 
 export interface CompletionReport {
   readonly kind: 'completion';

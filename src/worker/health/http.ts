@@ -12,8 +12,8 @@
  */
 
 import type { Registry } from 'prom-client';
-import { createHttpServer, type HttpServer } from '../common/http/index.ts';
-import { type Logger, OUT_OF_SERVICE, type WorkerHealth } from '../common/index.ts';
+import { createHttpServer, type HttpServer } from '../../common/http/index.ts';
+import { type Logger, OUT_OF_SERVICE, type WorkerHealth } from '../../common/index.ts';
 
 export interface WorkerHttpOptions {
   readonly logger: Logger;

@@ -29,8 +29,8 @@ import {
   syncDirectory,
   systemCodeOf,
   ZkraftError,
-} from '../common/index.ts';
-import { openTunnel, proxyFor } from '../common/proxy.ts';
+} from '../../common/index.ts';
+import { openTunnel, proxyFor } from '../../common/proxy.ts';
 import {
   fromServiceError,
   type JoinResponse,
@@ -39,11 +39,11 @@ import {
   RemoteError,
   type RenewCertificateResponse,
   type WorkerCertificate,
-} from '../common/rpc/index.ts';
-import { keyFingerprint } from '../common/x509/index.ts';
+} from '../../common/rpc/index.ts';
+import { keyFingerprint } from '../../common/x509/index.ts';
+import type { WorkerAccess } from '../options.ts';
+import type { StartSteps } from '../start-steps.ts';
 import { describeFault, printable } from './connection-faults.ts';
-import type { WorkerAccess } from './options.ts';
-import type { StartSteps } from './start-steps.ts';
 
 export interface JoinOptions {
   /** Directory for the key and the certificate. */

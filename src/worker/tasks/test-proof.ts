@@ -7,10 +7,10 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import { PACKAGE_ROOT, ZkraftError } from '../common/index.ts';
-import { type CircuitArtifacts, circuitFromFiles, createProver, type ProverConfig } from '../prover/internal.ts';
-import { printable } from './connection-faults.ts';
-import type { StartSteps } from './start-steps.ts';
+import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
+import { type CircuitArtifacts, circuitFromFiles, createProver, type ProverConfig } from '../../prover/internal.ts';
+import { printable } from '../link/connection-faults.ts';
+import type { StartSteps } from '../start-steps.ts';
 
 /** A circuit that squares its input 100 times. `npm run gen:test-key` writes its files. */
 export const TEST_FILES = {

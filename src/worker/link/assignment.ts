@@ -5,9 +5,9 @@
  * lease, because a report must name a lease. The worker reports any other defect as a failure of the affected tasks.
  * Error messages never contain private input.
  */
-import { toHex, ZkraftError } from '../common/index.ts';
-import type { AssignmentItem, Lease, TaskAssignment } from '../common/rpc/index.ts';
-import { isTaskPayload, kindOf, TASK_KINDS, type TaskContent, type TaskPayload } from '../tasks/index.ts';
+import { toHex, ZkraftError } from '../../common/index.ts';
+import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
+import { isTaskPayload, kindOf, TASK_KINDS, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 const REQUEST_ID_CHARS_MAX = 200;

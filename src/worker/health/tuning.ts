@@ -1,7 +1,7 @@
 /** Decides which tuning notes apply to a worker. docs/design/worker.md#tuning-notes gives the reasons for the rules. */
 import { availableParallelism } from 'node:os';
-import { TUNING_NOTE_CODES, type TuningNote, type WorkerFigures } from '../common/index.ts';
-import { allowedThreads } from '../prover/internal.ts';
+import { TUNING_NOTE_CODES, type TuningNote, type WorkerFigures } from '../../common/index.ts';
+import { allowedThreads } from '../../prover/internal.ts';
 import type { CpuUse } from './cpu-use.ts';
 
 /** Working time over which CPU time and memory are averaged. */

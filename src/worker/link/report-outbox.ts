@@ -8,9 +8,9 @@
  * Proofs of one assignment that end in quick succession share a message. Each is still acknowledged or rejected by itself.
  */
 import { setMaxListeners } from 'node:events';
-import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../common/index.ts';
-import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../common/rpc/index.ts';
-import { type Clock, sleep } from './clock.ts';
+import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../../common/index.ts';
+import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../../common/rpc/index.ts';
+import { type Clock, sleep } from '../clock.ts';
 import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
 import type { CompletionReport, Report } from './report.ts';
@@ -38,14 +38,14 @@ interface Message {
 export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
 export interface OutboxOptions {
-  /** Waits for a registered connection or for `signal`, with `Link.connected` in src/worker/link.ts. */
+  /** Waits for a registered connection or for `signal`, with `Link.connected` in src/worker/link/link.ts. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
   /**
-   * Passes an acknowledged or permanently rejected report to `Reporter.#onSettled` in src/worker/reporter.ts.
+   * Passes an acknowledged or permanently rejected report to `Reporter.#onSettled` in src/worker/tasks/result-reporter.ts.
    * `elapsedMs` is the time since the first report of its message was added.
    */
   readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;

@@ -11,15 +11,15 @@
  * lease, but no slot. If a test fails first, the task is returned instead of blamed. While the test fails, no assignment
  * starts to prove.
  */
-import { formatMs, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../common/index.ts';
-import type { Lease } from '../common/rpc/index.ts';
-import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../prover/types.ts';
-import { failureRuleOf, kindOf } from '../tasks/index.ts';
-import type { CheckedItem, CircuitName } from './assignment.ts';
+import { formatMs, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../../common/index.ts';
+import type { Lease } from '../../common/rpc/index.ts';
+import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../../prover/types.ts';
+import { failureRuleOf, kindOf } from '../../tasks/index.ts';
+import type { Clock } from '../clock.ts';
+import type { Outcome, Stage } from '../health/metrics.ts';
+import type { CheckedItem, CircuitName } from '../link/assignment.ts';
+import { leaseKey } from '../link/report.ts';
 import type { BackendTester } from './backend-tester.ts';
-import type { Clock } from './clock.ts';
-import type { Outcome, Stage } from './metrics.ts';
-import { leaseKey } from './report.ts';
 
 /** Time after an abort at which the assignment's slot is freed for other work, even if the prover has not stopped. */
 const ABORT_GRACE_MS = 5_000;
@@ -64,18 +64,18 @@ export interface TaskRunnerOptions {
   /** Implemented by `PooledProver` in src/prover/prover.ts. */
   readonly prover: Prover;
   readonly tester?: BackendTester | undefined;
-  /** Calls `Circuits.get` in src/worker/circuits.ts. */
+  /** Calls `Circuits.get` in src/worker/circuits/circuits.ts. */
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
   /**
    * Called once per assignment when proving has outlasted its notice delay, or as soon as proving starts if loading the
    * circuit took that long. `task` is an unfinished task that represents the whole assignment. Calls
-   * `Reporter.reportStart` in src/worker/reporter.ts.
+   * `Reporter.reportStart` in src/worker/tasks/result-reporter.ts.
    */
   readonly onLongRunning: (task: Task) => void;
   /**
-   * Passes a result to `Reporter.reportResult` in src/worker/reporter.ts. `expectsMore` is true for a quick proof that
+   * Passes a result to `Reporter.reportResult` in src/worker/tasks/result-reporter.ts. `expectsMore` is true for a quick proof that
    * is not the last of its assignment.
    */
   readonly onEnd: (task: Task, end: TaskResult, expectsMore?: boolean) => void;
@@ -467,7 +467,7 @@ export class TaskRunner {
           'result' in value
             ? { kind: 'proved', result: value.result }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
-        // The proof leaves here, and reaches `Reporter.reportResult` in src/worker/reporter.ts.
+        // The proof leaves here, and reaches `Reporter.reportResult` in src/worker/tasks/result-reporter.ts.
         this.#finish(chunk, leaseKey(task.lease), result);
         hasTimedOut = result.kind === 'failed' && failureRuleOf(result.error.code).deadline === 'witness';
       }

@@ -4,14 +4,14 @@
  * The usual circuits are those that the worker downloaded last, followed by the built-in Merkle circuits. Preloading is
  * only an optimization: after an error, the first task of that circuit loads the key.
  */
-import { type Logger, toHex, untilAborted, ZkraftError } from '../common/index.ts';
-import type { CircuitRef } from '../common/rpc/index.ts';
-import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../prover/internal.ts';
-import type { Prover } from '../prover/types.ts';
+import { type Logger, toHex, untilAborted, ZkraftError } from '../../common/index.ts';
+import type { CircuitRef } from '../../common/rpc/index.ts';
+import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../../prover/internal.ts';
+import type { Prover } from '../../prover/types.ts';
+import type { Connection } from '../link/connection.ts';
+import { printable } from '../link/connection-faults.ts';
+import type { StartSteps } from '../start-steps.ts';
 import type { Circuits } from './circuits.ts';
-import type { Connection } from './connection.ts';
-import { printable } from './connection-faults.ts';
-import type { StartSteps } from './start-steps.ts';
 
 /** Time limit for validating a witness calculator. Without an assignment, the circuit's own limit is unknown. */
 const WITNESS_TIMEOUT_MS = 10_000;
