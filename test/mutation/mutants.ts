@@ -138,7 +138,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'A follower does not send the root of an event.',
     edits: [
       {
-        file: 'src/client/follow/follow.ts',
+        file: 'src/client/follow/tree-writer.ts',
         find: 'resulting_root: root?.toString()',
         replace: 'resulting_root: undefined',
       },
@@ -148,10 +148,10 @@ export const MUTANTS: readonly Mutant[] = [
     id: 'follow-call-unchecked',
     description: "A follower reports that it has caught up although the contract's root differs.",
     edits: [
-      { file: 'src/client/follow/follow.ts', find: '(own ?? root) !== root) throw', replace: 'false) throw' },
+      { file: 'src/client/follow/tree-writer.ts', find: '(own ?? root) !== root) throw', replace: 'false) throw' },
       {
-        file: 'src/client/follow/follow.ts',
-        find: 'await this.#send(EMPTY, this.#cursor, root)',
+        file: 'src/client/follow/tree-writer.ts',
+        find: 'await this.#send(EMPTY, this.cursor, root)',
         replace: 'await Promise.resolve()',
       },
     ],
@@ -159,29 +159,33 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'follow-last-event-unchecked',
     description: 'A follower keeps a last event that its node reports differently.',
-    edits: [{ file: 'src/client/follow/follow.ts', find: ' && digestOf(log) === cursor.digest', replace: '' }],
+    edits: [{ file: 'src/client/follow/chain-reader.ts', find: ' && digestOf(log) === cursor.digest', replace: '' }],
   },
   {
     id: 'follow-foreign-change',
     description: 'A follower continues a tree that another client changed.',
-    edits: [{ file: 'src/client/follow/follow.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
+    edits: [{ file: 'src/client/follow/tree-writer.ts', find: '!isIntact(current, cursor)', replace: 'false' }],
   },
   {
     id: 'follow-unconditional',
     description: 'A follower writes without expected_version.',
-    edits: [{ file: 'src/client/follow/follow.ts', find: 'expected_version: version,', replace: '' }],
+    edits: [{ file: 'src/client/follow/tree-writer.ts', find: 'expected_version: version,', replace: '' }],
   },
   {
     id: 'follow-parent-unchecked',
     description: 'A follower applies a block that does not continue the previous one.',
     edits: [
-      { file: 'src/client/follow/follow.ts', find: 'block.hash : block.parentHash', replace: 'block.hash : tip.hash' },
+      {
+        file: 'src/client/follow/chain-reader.ts',
+        find: 'block.hash : block.parentHash',
+        replace: 'block.hash : tip.hash',
+      },
     ],
   },
   {
     id: 'follow-range-unchecked',
     description: 'A follower applies a range of logs without checking that the tree is still on the chain.',
-    edits: [{ file: 'src/client/follow/follow.ts', find: '? [end, anchor] : [anchor]', replace: '? [end] : []' }],
+    edits: [{ file: 'src/client/follow/chain-reader.ts', find: '? [end, anchor] : [anchor]', replace: '? [end] : []' }],
   },
   {
     id: 'follow-fight',
@@ -189,7 +193,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/follow/follow.ts',
-        find: 'this.#overruledAt === this.#head.hash',
+        find: 'this.#overruledAt === this.#reader.head.hash',
         replace: "this.#overruledAt === ''",
       },
     ],
@@ -197,7 +201,9 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'follow-lag-rolled-back',
     description: 'A follower rolls back for a node that is only behind.',
-    edits: [{ file: 'src/client/follow/follow.ts', find: 'if (fork <= applied.number)', replace: 'if (fork >= 0)' }],
+    edits: [
+      { file: 'src/client/follow/chain-reader.ts', find: 'if (fork <= applied.number)', replace: 'if (fork >= 0)' },
+    ],
   },
   {
     id: 'follow-empty-logs',
