@@ -66,9 +66,7 @@ export interface CircuitsOptions {
    * also holds its proving key.
    */
   readonly loadedMax: number;
-  /** By default, `loadCircuit` in src/prover/artifacts/load.ts. */
   readonly loadCircuit: LoadCircuit;
-  /** Calls `Link.connected` in src/worker/link/link.ts. */
   readonly connected: (signal: AbortSignal) => Promise<Pick<Connection, 'fetchArtifact'>>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;

@@ -159,10 +159,7 @@ export class Connection {
     await this.#report({ $case: 'start', value: { lease } }, NOTICE_MS);
   }
 
-  /**
-   * Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. The leader receives the
-   * report in `createReportStreams` in src/coordinator/service/report-streams.ts.
-   */
+  /** Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
   async reportCompletion(proofs: TaskProof[]): Promise<Map<number, RemoteError>> {
     const { rejected } = await this.#report({ $case: 'completion', value: { proofs } }, REPORT_MS);
     const errors = new Map<number, RemoteError>();
@@ -178,8 +175,7 @@ export class Connection {
 
   /**
    * Opens the task stream. The connection closes when the stream ends for any reason. The leader writes each message
-   * with `TaskStreams.push` in src/coordinator/service/task-streams.ts, and `onMessage` passes it to
-   * `Link.#onMessage` in src/worker/link/link.ts.
+   * with `TaskStreams.push` in src/coordinator/service/task-streams.ts.
    */
   receiveTasks(onMessage: (message: ReceiveTasksResponse) => void): void {
     const stream = this.#client.receiveTasks({ workerId: this.#workerId, sessionId: this.sessionId }, this.#metadata());

@@ -50,10 +50,7 @@ import {
 import { LeaderWatch } from './leader-watch.ts';
 import { leaseKey } from './report.ts';
 
-/**
- * Callbacks through which `Link` reads the worker's state and delivers events. They are defined in the constructor of
- * `RunningWorker` in src/worker/worker.ts.
- */
+/** Callbacks through which `Link` reads the worker's state and delivers events. */
 export interface LinkHost {
   heldLeases(): Lease[];
   cachedCircuits(): CircuitRef[];
@@ -64,9 +61,7 @@ export interface LinkHost {
   backendProblem(): BackendProblem | undefined;
   /** Returns the number of slots that the worker offers now, and the fewest and the most that it has offered. */
   slots(): { readonly now: number; readonly least: number; readonly peak: number };
-  /** Calls `AssignmentIntake.receive` in src/worker/tasks/intake.ts. */
   onAssignment(assignment: TaskAssignment, connection: Connection): void;
-  /** Calls `AssignmentIntake.revoke` in src/worker/tasks/intake.ts. */
   onCancellation(cancellation: TaskCancellation): void;
   /** Called with the leases that the worker must give up, according to a registration or heartbeat response. */
   onDrop(leases: readonly Lease[]): void;

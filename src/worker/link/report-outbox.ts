@@ -38,15 +38,15 @@ interface Message {
 export type Settlement = 'acknowledged' | 'stale' | 'refused';
 
 export interface OutboxOptions {
-  /** Waits for a registered connection or for `signal`, with `Link.connected` in src/worker/link/link.ts. */
+  /** Waits for a registered connection or for `signal`. */
   readonly connected: (signal: AbortSignal) => Promise<Connection>;
   readonly backoff: BackoffOptions;
   readonly clock: Clock;
   readonly random: () => number;
   readonly logger: Logger;
   /**
-   * Passes an acknowledged or permanently rejected report to `Reporter.#onSettled` in src/worker/tasks/result-reporter.ts.
-   * `elapsedMs` is the time since the first report of its message was added.
+   * Receives each acknowledged or permanently rejected report. `elapsedMs` is the time since the first report of its
+   * message was added.
    */
   readonly onSettled: (report: Report, settlement: Settlement, elapsedMs: number) => void;
 }

@@ -61,23 +61,17 @@ export type TaskResult =
 export interface TaskRunnerOptions {
   readonly concurrency: () => number;
   readonly queueMax: () => number;
-  /** Implemented by `PooledProver` in src/prover/prover.ts. */
   readonly prover: Prover;
   readonly tester?: BackendTester | undefined;
-  /** Calls `Circuits.get` in src/worker/circuits/circuits.ts. */
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
   /**
    * Called once per assignment when proving has outlasted its notice delay, or as soon as proving starts if loading the
-   * circuit took that long. `task` is an unfinished task that represents the whole assignment. Calls
-   * `Reporter.reportStart` in src/worker/tasks/result-reporter.ts.
+   * circuit took that long. `task` is an unfinished task that represents the whole assignment.
    */
   readonly onLongRunning: (task: Task) => void;
-  /**
-   * Passes a result to `Reporter.reportResult` in src/worker/tasks/result-reporter.ts. `expectsMore` is true for a quick proof that
-   * is not the last of its assignment.
-   */
+  /** Receives each task's result. `expectsMore` is true for a quick proof that is not the last of its assignment. */
   readonly onEnd: (task: Task, end: TaskResult, expectsMore?: boolean) => void;
   readonly onStageMs: (stage: Stage, ms: number) => void;
 }
@@ -444,7 +438,6 @@ export class TaskRunner {
     const onItemStart = (position: number): void => {
       chunk.begun.add(remaining[position]);
     };
-    // For Merkle tasks, the work continues in `merkleOperations.prove` in src/tasks/merkle.ts, which calls the prover.
     const items = kindOf(payload).prove(remaining, {
       prover,
       circuit: artifacts,
@@ -467,7 +460,6 @@ export class TaskRunner {
           'result' in value
             ? { kind: 'proved', result: value.result }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
-        // The proof leaves here, and reaches `Reporter.reportResult` in src/worker/tasks/result-reporter.ts.
         this.#finish(chunk, leaseKey(task.lease), result);
         hasTimedOut = result.kind === 'failed' && failureRuleOf(result.error.code).deadline === 'witness';
       }
