@@ -98,7 +98,8 @@ export function requireMemory(
   const need = `a worker needs at least ${OFFER_BYTES_MIN / MIB} MiB for keys and proofs`;
   const isHostTooSmall = provingMemoryBytes(slots, budget) < OFFER_BYTES_MIN;
   if (isHostTooSmall) {
-    const message = `the container or machine has only ${Math.floor(budget.memoryBytes / MIB)} MiB of memory, and ${need} besides its own`;
+    const hostMib = Math.floor(budget.memoryBytes / MIB);
+    const message = `the container or machine has only ${hostMib} MiB of memory, and ${need} besides its own`;
     const remedy = `give it at least ${(RESERVED_BYTES + slots * THREAD_BYTES + OFFER_BYTES_MIN) / MIB} MiB`;
     throw new ZkraftError('config_invalid', message, { remedy });
   }
@@ -122,14 +123,13 @@ export function requireAddressSpace(
   const memories = THREAD_MEMORIES * (threads + OTHER_THREADS) + Math.ceil(offeredBytes / WASM_MEMORY.bytesMax);
   const neededBytes = memories * WASM_MEMORY.reservedBytes;
   if (limit >= neededBytes) return;
-  throw new ZkraftError(
-    'backend_unavailable',
-    `the process has an address-space limit of ${Math.round(limit / GIB)} GiB, but this worker can need ${neededBytes / GIB} GiB, because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`,
-    {
-      remedy:
-        'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead; if you cannot, set NODE_OPTIONS=--disable-wasm-trap-handler',
-    },
-  );
+  const message =
+    `the process has an address-space limit of ${Math.round(limit / GIB)} GiB, ` +
+    `but this worker can need ${neededBytes / GIB} GiB, ` +
+    `because Node reserves ${WASM_MEMORY.reservedBytes / GIB} GiB for each WebAssembly memory`;
+  const remedy =
+    'remove the limit (ulimit -v unlimited, or LimitAS=infinity in systemd), and limit memory with worker.memory_mb instead; if you cannot, set NODE_OPTIONS=--disable-wasm-trap-handler';
+  throw new ZkraftError('backend_unavailable', message, { remedy });
 }
 
 /**

@@ -111,11 +111,9 @@ export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAdd
   }
   const invalid = options.coordinatorAddresses.find((address) => !COORDINATOR_ADDRESS.test(address));
   if (invalid !== undefined || options.coordinatorAddresses.length === 0) {
-    throw new ZkraftError(
-      'config_invalid',
-      `worker.coordinator_address ${invalid === undefined ? 'is empty' : `"${invalid}" is invalid`}; expected host:port`,
-      { field: 'worker.coordinator_address' },
-    );
+    const field = 'worker.coordinator_address';
+    const problem = invalid === undefined ? 'is empty' : `"${invalid}" is invalid`;
+    throw new ZkraftError('config_invalid', `${field} ${problem}; expected host:port`, { field });
   }
   const { concurrency = 1 } = options;
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > THREADS_MAX) {

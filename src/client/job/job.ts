@@ -347,8 +347,10 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   }
 }
 
-const exportAdvice = ({ circuit_id }: JobCircuit, version?: string): string =>
-  `A verifier of the old key rejects the new proofs, so export it again: zkraft circuits verifier ${circuit_id}${version ? ` --circuit-version ${version}` : ''} > Verifier.sol`;
+function exportAdvice({ circuit_id }: JobCircuit, version?: string): string {
+  const flag = version ? ` --circuit-version ${version}` : '';
+  return `A verifier of the old key rejects the new proofs, so export it again: zkraft circuits verifier ${circuit_id}${flag} > Verifier.sol`;
+}
 
 /** Creates the error of a job that has tasks but cannot succeed. */
 function stopped(job: JobDirectory, code: ErrorCode, reason: string, field = 'out'): ZkraftError {
@@ -379,8 +381,10 @@ async function describeChanges(
   const keyAdvice = latest?.verification_key_id === circuit.verification_key_id ? '' : `. ${exportAdvice(circuit)}`;
   const isPinned = request.circuit_version !== undefined;
   if (own === undefined || own.status === 'retired') {
-    const steps = `${latest ? '' : `add ${id} to the network, then `}${isPinned ? 'omit --circuit-version and ' : ''}`;
-    const reason = `that version of ${id} is ${own ? 'retired' : 'not on this network'}. To use the current versions, ${steps}${RESTART}${keyAdvice}`;
+    const state = own ? 'retired' : 'not on this network';
+    const adding = latest ? '' : `add ${id} to the network, then `;
+    const unpinning = isPinned ? 'omit --circuit-version and ' : '';
+    const reason = `that version of ${id} is ${state}. To use the current versions, ${adding}${unpinning}${RESTART}${keyAdvice}`;
     throw stopped(job, own ? 'circuit_retired' : 'job_outdated', reason);
   }
   const isReplaced = !isPinned && !own.is_default;

@@ -94,7 +94,8 @@ export class TreeUse {
   /** Returns a warning if a row selects an index that this version of the tree, with `size` leaves, does not have. */
   compare(name: string, size: number): string | undefined {
     if (this.#indexMax < size) return undefined;
-    return `tree ${name} has ${plural(size, 'leaf', 'leaves')}, but a row selects a later one. Check the indices, which count from 0. If the tree's import is unfinished, finish it`;
+    const leaves = plural(size, 'leaf', 'leaves');
+    return `tree ${name} has ${leaves}, but a row selects a later one. Check the indices, which count from 0. If the tree's import is unfinished, finish it`;
   }
 }
 

@@ -211,11 +211,10 @@ export function createTaskClient(transport: Transport): TaskClient {
         throw new ZkraftError('cancelled', `the wait for task ${taskId} was aborted`, { cause: signal.reason, remedy });
       }
       if (!deadline.isTimedOut) throw thrown;
-      throw new ZkraftError(
-        'request_timeout',
-        `timed out waiting: task ${taskId} is ${last?.status ?? 'in an unknown state'} after ${formatDurationMs(timeoutMs)}; the timeout does not cancel the task, so you can wait for the task again`,
-        { cause: thrown },
-      );
+      const status = last?.status ?? 'in an unknown state';
+      const waited = formatDurationMs(timeoutMs);
+      const message = `timed out waiting: task ${taskId} is ${status} after ${waited}; the timeout does not cancel the task, so you can wait for the task again`;
+      throw new ZkraftError('request_timeout', message, { cause: thrown });
     } finally {
       deadline.release();
     }
@@ -247,11 +246,9 @@ export function createTaskClient(transport: Transport): TaskClient {
       } catch (thrown) {
         if (signal?.aborted) throw cancelled(signal);
         if (!deadline.isTimedOut) throw thrown;
-        throw new ZkraftError(
-          'request_timeout',
-          `not all results of batch ${taskId} arrived within ${formatDurationMs(timeoutMs)}; the timeout does not cancel the batch, so you can resume by passing the last position received as the "after" option`,
-          { cause: thrown },
-        );
+        const waited = formatDurationMs(timeoutMs);
+        const message = `not all results of batch ${taskId} arrived within ${waited}; the timeout does not cancel the batch, so you can resume by passing the last position received as the "after" option`;
+        throw new ZkraftError('request_timeout', message, { cause: thrown });
       } finally {
         deadline.release();
       }

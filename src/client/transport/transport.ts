@@ -583,8 +583,10 @@ const byteLengthOf = (content: string | Uint8Array = ''): number =>
   typeof content === 'string' ? new Blob([content]).size : content.length;
 
 /** Returns the remedy for a proxy that must accept request bodies of `bytes`. */
-export const proxyLimitRemedy = (bytes: number): string =>
-  `make the proxy accept request bodies of at least ${bytes} bytes (in nginx, set client_max_body_size ${Math.ceil(bytes / 2 ** 20)}m)`;
+export function proxyLimitRemedy(bytes: number): string {
+  const mib = Math.ceil(bytes / 2 ** 20);
+  return `make the proxy accept request bodies of at least ${bytes} bytes (in nginx, set client_max_body_size ${mib}m)`;
+}
 
 /** Returns the error of a body of `bytes` that a proxy refused with a response, or else by closing the connection. */
 function refusedByProxy({ origin }: URL, bytes: number, hasResponse: boolean): ZkraftError {

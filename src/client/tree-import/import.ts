@@ -153,12 +153,13 @@ export async function importLeaves(
   function withWarning(result: ImportResult): ImportResult {
     const { row_length: length } = result.tree;
     const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
+    const values = plural(length ?? 0, 'value');
     const warnings = [
       duplicates?.readsTree === false &&
         'the API key lacks the leaves scope, so only the source was checked for duplicates, and not the leaves that the tree already had.',
       existing?.row_length &&
         rowLength === undefined &&
-        `the tree holds hashes of rows of ${plural(length ?? 0, 'value')}, but the source was stored without hashing. ` +
+        `the tree holds hashes of rows of ${values}, but the source was stored without hashing. ` +
           `Unless it holds such hashes, undo the import and ${passing('hash-columns', wording)}.`,
       existing?.row_length === null &&
         rowLength !== undefined &&
@@ -339,7 +340,8 @@ async function duplicateError(
     return refusal(problem, 'remove the repeated leaf. ');
   }
   if (first >= start || base === undefined) {
-    const problem = `${name} repeats ${await nameOf(first)}, so the tree would have that leaf at index ${first} and at index ${index}`;
+    const firstName = await nameOf(first);
+    const problem = `${name} repeats ${firstName}, so the tree would have that leaf at index ${first} and at index ${index}`;
     return refusal(problem, 'remove one of the two rows, or select other columns if these do not identify a member. ');
   }
   const problem = `${name} is already in the tree at index ${first}, so the import would duplicate it at index ${index}`;
@@ -424,7 +426,8 @@ async function runSync<Diff extends { changes: SyncChanges }>(
       await client.rollbackTree(id, base.version, { ...call, ...unchanged(tree) });
       throw thrown;
     }
-    const remedy = `The sync is unfinished; run it again, or undo it with zkraft trees rollback ${tree.name ?? id} --to-version ${base.version}`;
+    const command = `zkraft trees rollback ${tree.name ?? id} --to-version ${base.version}`;
+    const remedy = `The sync is unfinished; run it again, or undo it with ${command}`;
     throw new ZkraftError(code, `${message}. ${remedy}`, { field, cause: thrown, quotes: { remedy } });
   } finally {
     await steps.return?.();
@@ -592,7 +595,8 @@ async function addEntries(
     onProgress?.({ imported: skipped + to, count: entries.size, tree });
   }
   if (changes === 0 && root !== undefined && tree.root !== String(root)) {
-    const message = `the tree already holds the ${skipped} entries of the source and ${tree.size - skipped} others, and its root is not the expected one`;
+    const others = tree.size - skipped;
+    const message = `the tree already holds the ${skipped} entries of the source and ${others} others, and its root is not the expected one`;
     throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
   }
   // The skipped entries are known to be present only in the version that was compared.
@@ -634,7 +638,8 @@ async function newEntries(
   });
   const { removed, changed } = changes;
   if (removed + changed === 0) return missing;
-  const problem = `the tree has ${plural(removed, 'key')} that the source lacks and ${changed} with another value, so nothing was imported`;
+  const keys = plural(removed, 'key');
+  const problem = `the tree has ${keys} that the source lacks and ${changed} with another value, so nothing was imported`;
   const merging = wording.canMerge && `to set the source's entries and keep all others, ${wording.rerun('merge')}`;
   const advice = [merging, syncAdvice(tree, wording)];
   const hasMostKeys = 2 * removed < tree.size;
@@ -654,7 +659,8 @@ async function findTree(target: Pick<TreeClient, 'getTree'>, destination: string
     if (ZkraftError.from(error).code !== 'tree_not_found') throw error;
   });
   if (!tree || !shapesDiffer(shapeOf(tree), shapeOf(destination))) return tree ?? undefined;
-  const message = `the tree ${destination.name} exists with another shape (${shapeFlags(shapeOf(tree), options.wording)})`;
+  const shape = shapeFlags(shapeOf(tree), options.wording);
+  const message = `the tree ${destination.name} exists with another shape (${shape})`;
   const remedy = `to import into that tree, give its shape or none. For a new tree, choose another name, or first delete this one with zkraft trees rm ${destination.name}`;
   throw new ZkraftError('invalid_request', message, { field: 'name', remedy });
 }

@@ -392,11 +392,9 @@ export class TaskRunner {
       }
       if (tester?.isFailing) await this.#untilPassed(tester, chunk, startMs + TEST_WAIT_SHARE * first.preparationMs);
       cancelTimeout();
-      cancelTimeout = abortAfter(
-        first.timeoutMs,
-        'prover_timeout',
-        `the proof was not completed within ${formatMs(first.timeoutMs)}, the lower of worker.task_timeout and the assignment's deadline`,
-      );
+      const limit = formatMs(first.timeoutMs);
+      const message = `the proof was not completed within ${limit}, the lower of worker.task_timeout and the assignment's deadline`;
+      cancelTimeout = abortAfter(first.timeoutMs, 'prover_timeout', message);
       const fetchMs = clock.nowMs() - startMs;
       onStageMs('fetch', fetchMs);
       chunk.startedAtMs = clock.nowMs();
