@@ -91,15 +91,6 @@ export function modulo(x: bigint, p: bigint): bigint {
   return rest < 0n ? rest + p : rest;
 }
 
-export function inverseModulo(x: bigint, p: bigint): bigint {
-  let [r0, r1, t0, t1] = [p, modulo(x, p), 0n, 1n];
-  while (r1 !== 0n) {
-    const quotient = r0 / r1;
-    [r0, r1, t0, t1] = [r1, r0 - quotient * r1, t1, t0 - quotient * t1];
-  }
-  return modulo(t0, p);
-}
-
 export const entry = <T>(list: readonly T[], i: number): T => {
   const found = list[i];
   if (found === undefined) throw new RangeError(`index ${i} is out of range for a list of length ${list.length}`);

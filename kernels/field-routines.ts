@@ -15,9 +15,9 @@
  */
 import binaryen from 'binaryen';
 import { R } from '../src/common/index.ts';
+import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
 import { leb128, ModuleReader, parseModule } from '../src/prover/witness/module.ts';
 import { WIRE_BUFFER } from '../src/prover/witness/rewrite.ts';
-import { inverseModulo } from './arithmetic.ts';
 import { wordInversion } from './inversion.ts';
 
 /** The positions of the replaced routines among a calculator's own functions. */

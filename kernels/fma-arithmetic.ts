@@ -15,8 +15,10 @@
  * Reduction first divides by 2^153: it multiplies 51-bit digit i of the product, for i = 0, 1, 2, by 2^(51 * (i - 3))
  * mod p, which takes 15 independent limb products. Two Montgomery steps then divide by 2^102.
  */
+
+import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
 import { FIELD_CELL_STRIDE, TWIDDLE_BYTES } from '../src/prover/kernels/layout-constants.ts';
-import { type Arithmetic, entry, inverseModulo, modulo, type Representation, type Size } from './arithmetic.ts';
+import { type Arithmetic, entry, modulo, type Representation, type Size } from './arithmetic.ts';
 import {
   type Bits,
   bitsOf,

@@ -9,8 +9,10 @@
  * A multiplication adds the limb products of equal weight in a 64-bit column sum, which has space for 18 products of up
  * to 2^58 and the 9 products that Montgomery reduction adds.
  */
+
+import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
 import { FIELD_CELL_STRIDE, TWIDDLE_BYTES } from '../src/prover/kernels/layout-constants.ts';
-import { type Arithmetic, entry, inverseModulo, modulo, type Representation, type Size } from './arithmetic.ts';
+import { type Arithmetic, entry, modulo, type Representation, type Size } from './arithmetic.ts';
 import { type Bits, InexactError, type IrBuilder, type Narrow } from './ir.ts';
 import { kernelFunction } from './wat.ts';
 

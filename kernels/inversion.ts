@@ -11,7 +11,7 @@
  * An inversion takes 2 to 3 microseconds, compared with about 15 microseconds for computing x^(p - 2).
  */
 
-import { inverseModulo } from './arithmetic.ts';
+import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
 import { get } from './control.ts';
 
 const LIMB_BITS = 30;

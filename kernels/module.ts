@@ -1,6 +1,7 @@
 /** Assembles a WebAssembly module from the kernels and their constants. Every module imports one shared memory. */
 import binaryen from 'binaryen';
 import { Q, R } from '../src/common/index.ts';
+import { inverseModulo } from '../src/prover/bn254/prime-field.ts';
 import {
   ELEMENTS,
   ELEMENTS_AT,
@@ -8,7 +9,7 @@ import {
   elementAddress,
   NIBBLES_AT,
 } from '../src/prover/kernels/layout-constants.ts';
-import { inverseModulo, type Representation } from './arithmetic.ts';
+import type { Representation } from './arithmetic.ts';
 import {
   copyFunction,
   fermatInverse,

@@ -179,9 +179,8 @@ export function fusedPointKernels(options: PointKernelOptions): string[] {
       }),
     ];
   }
-  const partBytes = 16 * LIMBS;
   const partial = (part: 0 | 1): string => {
-    const [at, a, b] = ['scratch', 'x', 'y'].map((p) => `(i32.add ${get(p)} (i32.const ${part * partBytes}))`);
+    const [at, a, b] = ['scratch', 'x', 'y'].map((p) => `(i32.add ${get(p)} (i32.const ${part * PART_BYTES}))`);
     return `(call $fq_mul ${at} ${a} ${b})`;
   };
   return [

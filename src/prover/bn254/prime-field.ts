@@ -68,10 +68,10 @@ export function batchInverse<T>(F: Field<T>, values: readonly T[]): T[] {
 }
 
 /**
- * Returns the inverse of `a` modulo the prime `modulus`. Uses the extended Euclidean algorithm, which is about ten
- * times faster than computing a^(modulus - 2).
+ * Returns the inverse of `a` modulo `modulus`, with which it must share no factor. Uses the extended Euclidean
+ * algorithm, which is about ten times faster than computing a^(modulus - 2) for a prime.
  */
-function inverseModulo(a: bigint, modulus: bigint): bigint {
+export function inverseModulo(a: bigint, modulus: bigint): bigint {
   if (a === 0n) throw new RangeError('zero has no inverse');
   let r0 = modulus;
   let r1 = a;
