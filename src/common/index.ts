@@ -1,6 +1,5 @@
 /** The services' helpers, with `core`, `node` and `inputs`. The libraries may not import this module. See README.md. */
 
-export * from './address-ranges.ts';
 export * from './admission.ts';
 export * from './core/index.ts';
 export * from './heap-growth.ts';

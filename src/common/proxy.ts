@@ -9,9 +9,8 @@ import https from 'node:https';
 import { connect, isIP, type Socket } from 'node:net';
 import { unescape as percentDecode } from 'node:querystring';
 import { type Duplex, Readable } from 'node:stream';
-import { isInRange } from './address-ranges.ts';
 import { systemCodeOf, ZkraftError } from './core/errors.ts';
-import { isWildcard } from './network.ts';
+import { isInRange, isWildcard } from './network.ts';
 
 export interface HttpProxy {
   readonly host: string;
