@@ -72,7 +72,7 @@ export {
 } from './setup/index.ts';
 export * from './standalone.ts';
 export { allowedThreads } from './threads/thread-count.ts';
-export { hashRows } from './trees/leaves.ts';
+export { hashRows } from './trees/leaf-readers.ts';
 export {
   appendLeaves,
   emptyTree,

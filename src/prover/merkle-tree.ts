@@ -10,7 +10,7 @@ import { type LeafChanges, type PlannedLink, planTransition } from './circuits/t
 import type { KernelChoice } from './node/index.ts';
 import { hashBlocks, leavesToBoundary, unlessCancelled } from './trees/block-hasher.ts';
 import { createBlockHasher, type GpuOptions } from './trees/gpu-block-hasher.ts';
-import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaves.ts';
+import { type Leaf, type Leaves, leafBatches, parseLeaf } from './trees/leaf-readers.ts';
 import { emptyTree, finishAppend, pathIn, updateLeaves } from './trees/paged-tree.ts';
 import { BLOCK_LEAVES, nodeAt, PAGE_LEAVES, type PageId, pageOf } from './trees/pages.ts';
 import type { TreePath } from './trees/path.ts';

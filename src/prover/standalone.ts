@@ -49,7 +49,7 @@ export {
   LeafFile,
   type LeafFileOptions,
   type Leaves,
-} from './trees/leaves.ts';
+} from './trees/leaf-readers.ts';
 export { pathToJson, type SparsePath, type TreePath } from './trees/path.ts';
 export type {
   BadProof,

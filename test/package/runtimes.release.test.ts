@@ -20,7 +20,7 @@ import {
   openDirectoryArtifacts,
   proveTransition,
 } from '../../src/prover/index.ts';
-import { hashRows } from '../../src/prover/trees/leaves.ts';
+import { hashRows } from '../../src/prover/trees/leaf-readers.ts';
 import { Anvil } from '../support/anvil.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
