@@ -1,4 +1,4 @@
-/** `zkraft trees import`: stores a file of leaves or entries in a tree. */
+/** `zkraft trees import`: stores a file of leaves or entries in a tree. The parsers of such files are in src/common/inputs. */
 import type { ImportOptions, SyncChanges, SyncResult, Tree } from '../../../client/index.ts';
 import { FLAG_WORDING, shellWord, type Wording, ZkraftError } from '../../../common/index.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
