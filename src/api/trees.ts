@@ -1,6 +1,6 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 
-import { POSEIDON_INPUTS_MAX } from '../common/index.ts';
+import { POSEIDON_INPUTS_MAX, TREE_LEAVES_MAX } from '../common/index.ts';
 import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
 import {
   closed,
@@ -285,7 +285,7 @@ export const truncateBody = Type.Object(
   {
     count: Type.Integer({
       minimum: 1,
-      maximum: 2 ** 24,
+      maximum: TREE_LEAVES_MAX,
       description: 'the number of leaves to drop, from 1 to the size of the tree',
     }),
     ...changeOptions,

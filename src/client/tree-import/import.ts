@@ -15,7 +15,7 @@
  * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
 
-import { hashRowsInBigInt, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
+import { hashRowsInBigInt, parseElement, plural, TREE_LEAVES_MAX, ZkraftError } from '../../common/core/index.ts';
 import {
   checkEntryCount,
   checkExportedShape,
@@ -63,7 +63,6 @@ import {
 
 const APPEND_LEAVES = 2 ** 16;
 const APPEND_LEAVES_MAX = 2 ** 18;
-const TREE_LEAVES_MAX = 2 ** 24;
 const DEPTH_DEFAULT = 20;
 const CHECKED_BATCH_LEAVES = 1024;
 /** Setting an entry costs about as much as downloading this many, so a larger tree is not compared with the source. */

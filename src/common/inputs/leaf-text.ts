@@ -5,6 +5,7 @@
 
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
+import { TREE_LEAVES_MAX } from '../core/merkle.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
 import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
@@ -23,7 +24,6 @@ import {
 } from './rows.ts';
 import type { OpenEntries } from './sorted-entries.ts';
 
-const LEAVES_MAX = 2 ** 24;
 const LEVELS_MAX = 33;
 const PAGE_LEAVES = 1024;
 /** Maximum number of hashed leaves that are kept after a pass over the file, so that the next pass needs no hashing. */
@@ -376,7 +376,8 @@ class LeafSorter {
     const { option } = this.#wording;
     const position = indexIn(this.#indexOf(row)) - this.#base;
     const fail = (problem: string) => this.#invalid(`the index in ${this.#table.locate(row)} ${problem}`);
-    if (!(position < LEAVES_MAX)) throw fail(`is not an integer from 0 to ${LEAVES_MAX}; ${this.#table.summary}`);
+    if (!(position < TREE_LEAVES_MAX))
+      throw fail(`is not an integer from 0 to ${TREE_LEAVES_MAX}; ${this.#table.summary}`);
     if (position < 0) throw fail(`is below ${this.#base}, the sum of ${option('first-index')} and ${option('start')}`);
     const number = Math.floor(position / PAGE_LEAVES);
     const at = position % PAGE_LEAVES;
@@ -431,7 +432,7 @@ class OrderGuard {
       const isSelected = selected.includes(name) || selected.includes(String(i + 1));
       if (isSelected && !isNamed) return [];
       const cell = table.column(name, wording.option('index-column'));
-      return [{ name, isNamed, cell, offset: Number.NaN, counts: true, min: LEAVES_MAX, max: 0, sum: 0 }];
+      return [{ name, isNamed, cell, offset: Number.NaN, counts: true, min: TREE_LEAVES_MAX, max: 0, sum: 0 }];
     });
   }
 
