@@ -133,12 +133,13 @@ function chartHtml(result: Result): string {
   const highest = Math.max(...bars.map(({ value, high }) => high ?? value));
   const scale = Math.min(highest, SCALE_MAX * longest);
   const percent = (length: number): string => `${((100 * length) / (scale || 1)).toFixed(1)}%`;
+  const intervalOf = (low: number, high: number): string => {
+    const style = `left:${percent(low)};width:${percent(Math.min(high, scale) - low)}`;
+    return `<div class="interval${high > scale ? ' cut' : ''}" style="${style}"></div>`;
+  };
   const rows = bars.map(({ name, baseline, text, value, low, high }) => {
     const bar = `<div class="bar${baseline ? ' baseline' : ''}" style="width:${percent(value)}"></div>`;
-    const interval =
-      low === undefined || high === undefined
-        ? ''
-        : `<div class="interval${high > scale ? ' cut' : ''}" style="left:${percent(low)};width:${percent(Math.min(high, scale) - low)}"></div>`;
+    const interval = low === undefined || high === undefined ? '' : intervalOf(low, high);
     return `<div class="row"><span>${html(name)}</span><b>${text}</b><div class="track">${bar}${interval}</div></div>`;
   });
   const legend = [

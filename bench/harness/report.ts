@@ -218,8 +218,10 @@ export const paramsText = (params: Params): string =>
     .map(([key, value]) => `${wordsOf(key)} ${typeof value === 'number' ? formatFigure(key, value) : value}`)
     .join(', ');
 
-export const machineText = ({ machine, node, isRemote }: Report): string =>
-  `${isRemote ? 'Client only: ' : ''}${machine.cpu}, ${plural(machine.cores, 'core')}, ${machine.memory_gb} GiB, ${machine.platform}, Node ${node}`;
+export function machineText({ machine, node, isRemote }: Report): string {
+  const facts = [machine.cpu, plural(machine.cores, 'core'), `${machine.memory_gb} GiB`, machine.platform];
+  return `${isRemote ? 'Client only: ' : ''}${facts.join(', ')}, Node ${node}`;
+}
 
 /** Returns a line about the GPU, if the report has one. */
 export const gpuTexts = ({ gpu }: Report): string[] => (gpu === undefined ? [] : [`GPU: ${paramsText(gpu)}`]);

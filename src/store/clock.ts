@@ -117,11 +117,9 @@ export class DatabaseClock {
     await this.refresh();
     const { skewMs } = this;
     if (Math.abs(skewMs) <= CLOCK_SKEW_MS_MAX) return;
-    throw new ZkraftError(
-      'clock_skew',
-      `the clock of a zkraft process is ${Math.round(Math.abs(skewMs) / 1_000)} s ${skewMs > 0 ? 'ahead of' : 'behind'} the database's clock (limit ${CLOCK_SKEW_MS_MAX / 1_000} s)`,
-      { remedy: 'correct the wrong clock, then retry' },
-    );
+    const offset = `${secondsOf(skewMs)} ${skewMs > 0 ? 'ahead of' : 'behind'}`;
+    const message = `the clock of a zkraft process is ${offset} the database's clock (limit ${secondsOf(CLOCK_SKEW_MS_MAX)})`;
+    throw new ZkraftError('clock_skew', message, { remedy: 'correct the wrong clock, then retry' });
   }
 
   /**
@@ -137,12 +135,12 @@ export class DatabaseClock {
     if (Math.abs(byMs) > CLOCK_SKEW_MS_MAX) this.#jump ??= { byMs, pausedUntilMs: nowMs + JUMP_PAUSE_MS };
     if (this.#jump === undefined) return;
     const { byMs: jumpMs, pausedUntilMs } = this.#jump;
-    throw new ZkraftError(
-      'clock_skew',
-      `this host's clock has jumped ${jumpMs > 0 ? 'forward' : 'back'} by ${Math.round(Math.abs(jumpMs) / 1_000)} s, because it was set or the host slept`,
-      {
-        remedy: `if it is wrong, correct it or stop the gateways before cleanup resumes in ${Math.ceil((pausedUntilMs - nowMs) / 60_000)} min`,
-      },
-    );
+    const direction = jumpMs > 0 ? 'forward' : 'back';
+    const pauseMinutes = Math.ceil((pausedUntilMs - nowMs) / 60_000);
+    const message = `this host's clock has jumped ${direction} by ${secondsOf(jumpMs)}, because it was set or the host slept`;
+    const remedy = `if it is wrong, correct it or stop the gateways before cleanup resumes in ${pauseMinutes} min`;
+    throw new ZkraftError('clock_skew', message, { remedy });
   }
 }
+
+const secondsOf = (ms: number): string => `${Math.round(Math.abs(ms) / 1_000)} s`;
