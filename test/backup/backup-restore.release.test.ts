@@ -19,7 +19,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from 'pg';
 import { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from '../../src/backup/index.ts';
 import { decodeManifest, encodeManifest } from '../../src/backup/manifest.ts';
 import { createClient, type Task } from '../../src/client/index.ts';
@@ -31,7 +30,7 @@ import { MISCOUNTED_TASKS } from '../store/task-counts.ts';
 import { start as startCli, startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 
 const DEPTH = 4;
@@ -105,19 +104,11 @@ describe('backup and restore of a network', () => {
     const vkey = await fetch(`${gatewayUrl}/api/v1/circuits/${body.circuit_id}/verification-key`);
     assert.ok(await verifier.verify((await vkey.json()) as VerificationKey, body.proof, body.public_signals));
   };
-  const query = async (url: string, sql: string): Promise<Record<string, unknown>[]> => {
-    const client = new Client({ connectionString: url });
-    await client.connect();
-    try {
-      return (await client.query(sql)).rows;
-    } finally {
-      await client.end();
-    }
-  };
   const lastLine = (stdout: string): Record<string, Record<string, unknown> & string> =>
     JSON.parse(stdout.trim().split('\n').at(-1) ?? '{}');
   const tablesOf = async (url: string): Promise<unknown> =>
-    (await query(url, "SELECT count(*)::int AS n FROM pg_class WHERE relnamespace = to_regnamespace('zkraft')"))[0]?.n;
+    (await execute(url, "SELECT count(*)::int AS n FROM pg_class WHERE relnamespace = to_regnamespace('zkraft')"))[0]
+      ?.n;
 
   /** Calls the implementation of `zkraft admin restore` directly, to avoid starting a process. */
   const restore = (overrides: Partial<RestoreBackupOptions>, url = databaseUrl): Promise<RestoredBackup> =>
@@ -185,14 +176,14 @@ describe('backup and restore of a network', () => {
     databaseUrl = await postgres.createDatabase({ migrated: false });
     const restored = await zkraft(['admin', 'restore', '--from', at('full'), '--raft-dir', raftDir, '--json'], env());
     assert.equal(restored.code, 0, restored.stdout + restored.stderr);
-    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
+    assert.deepEqual(await execute(databaseUrl, MISCOUNTED_TASKS), []);
     await start();
     await verifies(old);
     assert.equal((await fetch(`${gatewayUrl}/api/v1/tasks/${lost}`)).status, 404);
     await verifies(await proved(pending));
     await verifies(await prove(3));
     await stop();
-    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
+    assert.deepEqual(await execute(databaseUrl, MISCOUNTED_TASKS), []);
     // The coordinator must have appended to the restored log instead of starting a new cluster.
     const { lastIndex, identity } = await inspectDirectory(raftDir);
     const { raft } = JSON.parse(readFileSync(join(at('full'), 'manifest.json'), 'utf8'));
@@ -201,7 +192,7 @@ describe('backup and restore of a network', () => {
   });
 
   it('restore requires confirmation to replace data, and refuses to replace a database that is in use or has another schema version', async () => {
-    const rows = await query(databaseUrl, 'SELECT id FROM tasks ORDER BY id');
+    const rows = await execute(databaseUrl, 'SELECT id FROM tasks ORDER BY id');
     await assert.rejects(restore({ only: 'database' }), { code: 'target_not_empty', field: 'replace-database' });
     await assert.rejects(restore({ only: 'raft' }), { code: 'target_not_empty', field: 'replace-raft-dir' });
     await assert.rejects(restore({ only: 'database', replaceDatabase: 'other' }), { code: 'usage' });
@@ -226,17 +217,17 @@ describe('backup and restore of a network', () => {
     await startGateway();
     await assert.rejects(restore({ only: 'database', replaceDatabase }), { code: 'already_running' });
     await stop();
-    assert.deepEqual(await query(databaseUrl, 'SELECT id FROM tasks ORDER BY id'), rows);
+    assert.deepEqual(await execute(databaseUrl, 'SELECT id FROM tasks ORDER BY id'), rows);
     assert.ok((await inspectDirectory(raftDir)).lastIndex > 0);
   });
   it('after a database-only restore, a task that was pending in the backup but completed later is proved again', async () => {
-    const newer = await query(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
+    const newer = await execute(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
     await restore({ only: 'database', replaceDatabase: nameOf(databaseUrl) });
-    const back = await query(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
+    const back = await execute(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
     assert.ok(Number(back[0]?.cursor) < Number(newer[0]?.cursor));
     const status = `SELECT status FROM tasks WHERE id = '${pending}'`;
-    assert.deepEqual(await query(databaseUrl, status), [{ status: 'pending' }]);
-    assert.deepEqual(await query(databaseUrl, MISCOUNTED_TASKS), []);
+    assert.deepEqual(await execute(databaseUrl, status), [{ status: 'pending' }]);
+    assert.deepEqual(await execute(databaseUrl, MISCOUNTED_TASKS), []);
     await start();
     await verifies(old);
     // The coordinator discarded this proof after writing it to PostgreSQL, and the restore undid that write, so the
@@ -244,7 +235,7 @@ describe('backup and restore of a network', () => {
     await verifies(await proved(pending));
     await prove(4);
     await stop();
-    const after = await query(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
+    const after = await execute(databaseUrl, 'SELECT cursor::int AS cursor FROM cluster');
     assert.ok(Number(after[0]?.cursor) > Number(newer[0]?.cursor), 'the projection cursor must catch up with the log');
   });
 
@@ -261,7 +252,7 @@ describe('backup and restore of a network', () => {
     await verifies(old);
     await verifies(await prove(0));
     await stop();
-    const [row] = await query(databaseUrl, 'SELECT cluster_id, generation::int AS generation FROM cluster');
+    const [row] = await execute(databaseUrl, 'SELECT cluster_id, generation::int AS generation FROM cluster');
     assert.equal(row?.cluster_id, (await inspectDirectory(raftDir)).identity.clusterId);
     assert.equal(row?.generation, 2);
   });
@@ -312,7 +303,7 @@ describe('backup and restore of a network', () => {
     const blocked = await postgres.createDatabase({ migrated: false });
     const target = at('half-way');
     // Create an SQL function that the dump also defines, so that pg_restore fails inside its transaction.
-    await query(
+    await execute(
       blocked,
       `CREATE SCHEMA zkraft;
        CREATE FUNCTION zkraft.zkraft_check_task_update() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$`,

@@ -6,9 +6,9 @@ import { chmodSync, mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { Client } from 'pg';
 import { fetchPostgres } from '../../scripts/setup/postgres.ts';
 import { startPrivatePostgres } from '../../src/dev/postgres/index.ts';
+import { execute } from '../support/postgres.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
 
 const lacks = (command: string): string | false =>
@@ -34,11 +34,9 @@ describe('PostgreSQL download', () => {
 
     const dir = `${link}-data`;
     const server = await startPrivatePostgres({ dir, binDir, durable: false });
-    const client = new Client({ connectionString: server.connectionString });
-    await client.connect();
-    const { rows } = await client.query("SELECT gen_random_uuid() AS id, timestamptz '2026-01-02 03:04Z' AS at");
-    assert.deepEqual(rows[0].at, new Date('2026-01-02T03:04:00Z'));
-    await client.end();
+    const query = "SELECT gen_random_uuid() AS id, timestamptz '2026-01-02 03:04Z' AS at";
+    const [row] = await execute(server.connectionString, query);
+    assert.deepEqual(row?.at, new Date('2026-01-02T03:04:00Z'));
     await server.stop();
     await removePrivatePostgres(dir);
     return messages;

@@ -17,7 +17,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { Client } from 'pg';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chooseAccount } from '../../src/dev/postgres/account.ts';
 import {
@@ -28,6 +27,7 @@ import {
 import { chooseLayout } from '../../src/dev/postgres/layout.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
+import { execute } from '../support/postgres.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { scaled } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -75,16 +75,6 @@ describe('private PostgreSQL', () => {
     dirs.push(dir);
     return dir;
   };
-  const query = async (connectionString: string, sql: string): Promise<Record<string, unknown>[]> => {
-    const client = new Client({ connectionString });
-    client.on('error', () => {});
-    await client.connect();
-    try {
-      return (await client.query(sql)).rows;
-    } finally {
-      await client.end();
-    }
-  };
   /** Starts a server from a child process, which runs as `uid` if given. */
   const startChild = async (dir: string, { uid }: { uid?: number } = {}) => {
     const child = spawn(process.execPath, [CHILD, dir], {
@@ -116,11 +106,11 @@ describe('private PostgreSQL', () => {
   test('by default, the private PostgreSQL server enables fsync, opens no TCP port and leaves no processes after it stops', async () => {
     const dir = sharedDir;
     const first = await startPrivatePostgres({ dir });
-    await query(
+    await execute(
       first.connectionString,
       'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (17)',
     );
-    const settings = await query(
+    const settings = await execute(
       first.connectionString,
       `SELECT name, setting FROM pg_settings
        WHERE name IN ('fsync', 'synchronous_commit', 'full_page_writes', 'listen_addresses') ORDER BY name`,
@@ -140,7 +130,7 @@ describe('private PostgreSQL', () => {
     await eventually(async () => (await leftovers(first.serverDir)).length === 0);
 
     const second = await startPrivatePostgres({ dir });
-    assert.deepEqual(await query(second.connectionString, 'SELECT x FROM kept'), [{ x: 17 }]);
+    assert.deepEqual(await execute(second.connectionString, 'SELECT x FROM kept'), [{ x: 17 }]);
     await second.stop();
   });
 
@@ -151,7 +141,7 @@ describe('private PostgreSQL', () => {
     const other = await startChild(dir);
     assert.equal(other.code, 'already_running');
     await assert.rejects(removePrivatePostgres(dir), { code: 'already_running' });
-    await query(first.connectionString, 'SELECT 1');
+    await execute(first.connectionString, 'SELECT 1');
     await first.stop();
     const starts = await Promise.allSettled([1, 2, 3, 4].map(() => start({ dir })));
     const won = starts.filter((start) => start.status === 'fulfilled');
@@ -162,21 +152,21 @@ describe('private PostgreSQL', () => {
   test('the PostgreSQL server stops when its parent process is killed, and committed data survives', async () => {
     const dir = sharedDir;
     const first = await startChild(dir);
-    await query(
+    await execute(
       first.connectionString,
       'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (1)',
     );
     first.child.kill('SIGKILL');
     await waitForExit(first.pid);
     const next = await start({ dir });
-    assert.deepEqual(await query(next.connectionString, 'SELECT x FROM kept'), [{ x: 1 }]);
+    assert.deepEqual(await execute(next.connectionString, 'SELECT x FROM kept'), [{ x: 1 }]);
     await next.stop();
   });
 
   test('before starting a new server, startPrivatePostgres cleanly stops a server that a killed process left running', async () => {
     const dir = sharedDir;
     const first = await startChild(dir);
-    await query(
+    await execute(
       first.connectionString,
       'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (2)',
     );
@@ -189,7 +179,7 @@ describe('private PostgreSQL', () => {
     const next = await start({ dir });
     assert.notEqual(next.pid, first.pid);
     assert.equal(isAlive(first.pid), false);
-    assert.deepEqual(await query(next.connectionString, 'SELECT x FROM kept'), [{ x: 2 }]);
+    assert.deepEqual(await execute(next.connectionString, 'SELECT x FROM kept'), [{ x: 2 }]);
     await next.stop();
     assert.doesNotMatch(readFileSync(join(dir, 'postgres.log'), 'utf8').split('\n').slice(-6).join('\n'), /recovery/);
   });
@@ -197,7 +187,7 @@ describe('private PostgreSQL', () => {
   test('killing the PostgreSQL server resolves its "exited" promise, and a restart recovers the data', async () => {
     const dir = sharedDir;
     const first = await start({ dir });
-    await query(
+    await execute(
       first.connectionString,
       'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (3)',
     );
@@ -205,14 +195,17 @@ describe('private PostgreSQL', () => {
     await first.exited;
     await first.stop();
     const next = await start({ dir });
-    assert.deepEqual(await query(next.connectionString, 'SELECT x FROM kept'), [{ x: 3 }]);
+    assert.deepEqual(await execute(next.connectionString, 'SELECT x FROM kept'), [{ x: 3 }]);
     await next.stop();
   });
 
   test('with restart, a killed PostgreSQL server returns on the same socket, even if its lock file names a live process', async () => {
     const server = await start({ dir: sharedDir, restart: true });
     const { connectionString, pid } = server;
-    await query(connectionString, 'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (4)');
+    await execute(
+      connectionString,
+      'DROP TABLE IF EXISTS kept; CREATE TABLE kept (x int); INSERT INTO kept VALUES (4)',
+    );
     // To PostgreSQL, a killed server that is still a zombie looks like any other live process of its account.
     const { uid, gid } = statSync(server.serverDir);
     const zombie = spawn('sleep', ['600'], { uid, gid });
@@ -222,7 +215,7 @@ describe('private PostgreSQL', () => {
     process.kill(pid, 'SIGKILL');
     try {
       await eventually(() => server.pid !== pid);
-      assert.deepEqual(await query(connectionString, 'SELECT x FROM kept'), [{ x: 4 }]);
+      assert.deepEqual(await execute(connectionString, 'SELECT x FROM kept'), [{ x: 4 }]);
     } finally {
       await server.stop();
     }
@@ -340,11 +333,11 @@ describe('private PostgreSQL', () => {
     const server = await start({ dir });
     assert.equal(server.serverDir.startsWith(outer), false);
     assert.equal(statSync(server.serverDir).mode & 0o777, 0o700);
-    await query(server.connectionString, 'CREATE TABLE kept (x int)');
+    await execute(server.connectionString, 'CREATE TABLE kept (x int)');
     await server.stop();
     const again = await start({ dir });
     assert.equal(again.serverDir, server.serverDir);
-    assert.deepEqual(await query(again.connectionString, 'SELECT x FROM kept'), []);
+    assert.deepEqual(await execute(again.connectionString, 'SELECT x FROM kept'), []);
     await again.stop();
     await removePrivatePostgres(dir);
     assert.equal(existsSync(server.serverDir), false);
@@ -373,12 +366,12 @@ describe('private PostgreSQL', () => {
     assert.equal(statSync(own.serverDir).uid, NOBODY);
     assert.equal(own.serverDir.startsWith(home), true);
     assert.equal(statSync(`/proc/${own.pid}`).uid, NOBODY);
-    await query(own.connectionString, 'CREATE TABLE kept (x int)');
+    await execute(own.connectionString, 'CREATE TABLE kept (x int)');
     await own.stop();
     assert.equal(isAlive(own.pid), false);
     const root = await start({ dir });
     assert.equal(statSync(`/proc/${root.pid}`).uid, NOBODY);
-    assert.deepEqual(await query(root.connectionString, 'SELECT x FROM kept'), []);
+    assert.deepEqual(await execute(root.connectionString, 'SELECT x FROM kept'), []);
     await root.stop();
   });
 

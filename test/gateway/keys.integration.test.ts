@@ -5,13 +5,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from 'pg';
 import { sha256Hex } from '../../src/common/index.ts';
 import type { Gateway, GatewayOptions, KeyLookup } from '../../src/gateway/index.ts';
 import { newApiKey, openStore, type Scope, type Store } from '../../src/store/index.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { until } from '../support/polling.ts';
-import { auditRows, type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
+import { auditRows, type DedicatedPostgres, execute, startDedicatedPostgres } from '../support/postgres.ts';
 import { freezeClock, gatewayOn, get, submit, testGateway } from './support.ts';
 
 const AUDIT_IDENTITY = { actor: 'operator', requestId: 'test' };
@@ -191,14 +190,8 @@ describe('database API keys', () => {
   test('an API key that was just used does not appear in pg_stat_activity', async () => {
     const { key, headers } = await createKey('quiet');
     assert.equal((await circuits(headers)).status, 200);
-    const client = new Client({ connectionString });
-    await client.connect();
-    try {
-      const { rows } = await client.query('SELECT query FROM pg_stat_activity');
-      assert.ok(!rows.some(({ query }) => String(query).includes(key)));
-    } finally {
-      await client.end();
-    }
+    const rows = await execute(connectionString, 'SELECT query FROM pg_stat_activity');
+    assert.ok(!rows.some(({ query }) => String(query).includes(key)));
   });
 });
 

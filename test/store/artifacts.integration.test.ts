@@ -8,7 +8,7 @@ import { sha256Hex } from '../../src/common/index.ts';
 import { openDirectoryArtifacts } from '../../src/prover/index.ts';
 import type { Store } from '../../src/store/index.ts';
 import { artifactStoreConformance, storeCircuit } from '../support/artifact-conformance.ts';
-import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
+import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, openTestStore } from './support.ts';
 
@@ -38,13 +38,10 @@ artifactStoreConformance('PostgreSQL', async () => (await open()).artifacts);
 test('reading a blob with a modified or missing chunk fails with artifact_corrupt', async () => {
   const { url, artifacts } = await open();
   const digest = await artifacts.blobs.put(new Uint8Array(randomBytes(300_000)));
-  const client = new Client({ connectionString: url });
-  await client.connect();
-  await client.query(`UPDATE blob_chunks SET content = set_byte(content, 9, get_byte(content, 9) # 1) WHERE seq = 1`);
+  await execute(url, `UPDATE blob_chunks SET content = set_byte(content, 9, get_byte(content, 9) # 1) WHERE seq = 1`);
   await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
-  await client.query('DELETE FROM blob_chunks WHERE seq = 1');
+  await execute(url, 'DELETE FROM blob_chunks WHERE seq = 1');
   await assert.rejects(artifacts.blobs.get(digest), { code: 'artifact_corrupt' });
-  await client.end();
 });
 
 test("one owner's downloads of large blobs use two connections, and none while their readers wait [mutant:file-reads-unshared]", async () => {
@@ -78,12 +75,9 @@ test("one owner's downloads of large blobs use two connections, and none while t
 test('a circuit cannot be pinned if a file listed in its manifest is missing', async () => {
   const { url, artifacts } = await open();
   const digest = await storeCircuit(artifacts, 'square', 0);
-  const client = new Client({ connectionString: url });
-  await client.connect();
-  await client.query('DELETE FROM blobs WHERE digest = $1', [
+  await execute(url, 'DELETE FROM blobs WHERE digest = $1', [
     Buffer.from(sha256Hex('zkey of square, variant 0'), 'hex'),
   ]);
-  await client.end();
   await assert.rejects(artifacts.circuits.pin('square', digest), { code: 'artifact_not_found' });
   assert.equal(await artifacts.circuits.find('square'), undefined);
 });
@@ -97,14 +91,12 @@ test("a prefix selects one version, an ambiguous prefix is an error, and other o
   }
   const prefix = sha256Hex(text).slice(0, 4);
   const digests = await Promise.all([text, `${byPrefix.get(prefix)}`].map((t) => artifacts.blobs.put(Buffer.from(t))));
-  const client = new Client({ connectionString: url });
-  await client.connect();
-  await client.query(
+  await execute(
+    url,
     `INSERT INTO circuit_versions (digest, owner, circuit_id, manifest, cost)
      SELECT decode(unnest($1::text[]), 'hex'), 'alice', 'c', '{"circuitId": "c", "owner": "alice"}', '{}'`,
     [digests],
   );
-  await client.end();
   const { circuits } = artifacts;
   for (const digest of digests)
     assert.equal((await circuits.findVersion('alice', 'c', digest.slice(0, 7)))?.digest, digest);

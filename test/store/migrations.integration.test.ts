@@ -48,22 +48,16 @@ describe('migrations', () => {
   };
   /** Returns the columns, constraints, indexes, triggers and functions of a database as text. */
   const describeSchema = async (url: string): Promise<string> => {
-    const client = new Client({ connectionString: url });
-    await client.connect();
-    try {
-      const { rows } = await client.query(`
-        SELECT 'column ' || table_name || '.' || column_name || ' ' || data_type AS line FROM information_schema.columns
-          WHERE table_schema = 'zkraft'
-        UNION ALL SELECT 'constraint ' || conname || ' ' || pg_get_constraintdef(oid) FROM pg_constraint
-          WHERE connamespace = to_regnamespace('zkraft')
-        UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'zkraft'
-        UNION ALL SELECT 'trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
-        UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = to_regnamespace('zkraft')
-        ORDER BY line`);
-      return rows.map((row) => row.line).join('\n');
-    } finally {
-      await client.end();
-    }
+    const query = `
+      SELECT 'column ' || table_name || '.' || column_name || ' ' || data_type AS line FROM information_schema.columns
+        WHERE table_schema = 'zkraft'
+      UNION ALL SELECT 'constraint ' || conname || ' ' || pg_get_constraintdef(oid) FROM pg_constraint
+        WHERE connamespace = to_regnamespace('zkraft')
+      UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'zkraft'
+      UNION ALL SELECT 'trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
+      UNION ALL SELECT 'function ' || proname FROM pg_proc WHERE pronamespace = to_regnamespace('zkraft')
+      ORDER BY line`;
+    return (await execute(url, query)).map((row) => row.line).join('\n');
   };
 
   test('migrating up, fully down and up again produces the same schema', async () => {
