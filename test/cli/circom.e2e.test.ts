@@ -1,15 +1,14 @@
 /** Tests `zkraft circuits add --circom` and the signal names of its circuit on a real network. The tests run in order. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createServer, request as httpRequest } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Circuit, Client } from '../../src/client/node.ts';
 import { sha256Hex } from '../../src/common/index.ts';
 import { compile } from '../prover/witness/compilers.ts';
 import { callCli, type DevProcess } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { scaled } from '../support/scale.ts';
 import { AGE, AGE_FLAGS, areaKeyOfTwoParties, writeProject, writeSource } from './circom-project.ts';
 import { devNetwork } from './dev-network.ts';
@@ -169,10 +168,9 @@ describe('a circuit that is registered from its source', () => {
         answer.pipe(response.writeHead(answer.statusCode as number, answer.headers)),
       );
       request.pipe(forward);
-    }).listen(0, '127.0.0.1');
-    await once(proxy, 'listening');
+    });
+    const { url } = await listen(proxy);
     t.after(() => proxy.close());
-    const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
     const { stderr } = await callCli([...ADD.split(' '), '--url', url], {}, dir);
     assert.match(stderr, /--zkey FILE.*circuits rm tag.*\[artifact_corrupt\]/s);
   });

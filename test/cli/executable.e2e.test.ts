@@ -4,20 +4,20 @@ import { execFileSync, spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import { readLocalWorker } from '../../src/cli/shared/network/local-worker.ts';
 import { MAIN, succeeded, zkraft } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('executable');
 
 test('a service writes only JSON to a pipe, including its failure, unless the format is console', async (t) => {
-  const occupant = createServer().listen(0, '127.0.0.1');
+  const occupant = createServer();
   t.after(() => occupant.close());
-  await once(occupant, 'listening');
-  const { port } = occupant.address() as AddressInfo;
+  const { port } = await listen(occupant);
   const args = ['worker', '--data-dir', dir, '--worker-concurrency', '1', '--metrics-port', String(port)];
   const piped = await zkraft(args);
   const lines = (piped.stdout + piped.stderr).trimEnd().split('\n');

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { callCli, start } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('exit-codes');
@@ -26,10 +26,10 @@ async function startGateway(t: TestContext) {
     const body = bodies.get(/(\w+)(\?|$)/.exec(request.url ?? '')?.[1] ?? '');
     response.writeHead(body ? 200 : 403, { 'content-type': 'application/json' });
     response.end(JSON.stringify({ success: body !== undefined, ...body }));
-  }).listen(0, '127.0.0.1');
+  });
   t.after(() => server.close());
-  await once(server, 'listening');
-  return { bodies, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` };
+  const { url } = await listen(server);
+  return { bodies, url };
 }
 
 test('a command that has nothing to prove or change fails, and writes nothing', async () => {

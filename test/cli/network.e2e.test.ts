@@ -5,7 +5,6 @@ import { once } from 'node:events';
 import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
-import type { AddressInfo } from 'node:net';
 import os from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
@@ -15,6 +14,7 @@ import { saveLogin } from '../../src/cli/shared/network/saved-login.ts';
 import { loadConfig } from '../../src/config/index.ts';
 import { checkAvailable } from '../../src/dev/network.ts';
 import { startDev, succeeded, zkraft } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { describeLocalNetwork, networkDirs, root, workingDirectory } from './local-networks.ts';
 
 describeLocalNetwork('dev');
@@ -74,10 +74,9 @@ describe('a network with API keys', () => {
     const other = createServer((request, response) => {
       seen.push(request.headers.authorization);
       response.writeHead(404).end();
-    }).listen(0, '127.0.0.1');
+    });
     t.after(() => other.close());
-    await once(other, 'listening');
-    const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+    const { url } = await listen(other);
     await user.run(`tasks ls --url ${url}`);
     await user.run('tasks ls', { ZKRAFT_URL: url });
     assert.deepEqual(seen, [undefined, undefined]);
@@ -85,10 +84,9 @@ describe('a network with API keys', () => {
   });
 
   it('zkraft login refuses a list with a gateway of another network', async (t) => {
-    const other = createServer((_, response) => response.writeHead(401).end()).listen(0, '127.0.0.1');
+    const other = createServer((_, response) => response.writeHead(401).end());
     t.after(() => other.close());
-    await once(other, 'listening');
-    const url = `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+    const { url } = await listen(other);
     const { code, stderr } = await user.run(`login ${network.gatewayUrl},${url}`, { ZKRAFT_API_KEY: key });
     assert.ok(code !== 0 && stderr.includes(url), stderr);
     assert.ok(!readFileSync(join(configHome, 'zkraft/login.json'), 'utf8').includes(url));

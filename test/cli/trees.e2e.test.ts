@@ -1,10 +1,8 @@
 /** Tests `zkraft trees`, `zkraft submit` and the SDK's tree methods on a real network, with interrupted requests. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { linkSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -14,6 +12,7 @@ import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { type Client, createClient, followTree, pathFromBlocks, proveItems, type Tree } from '../../src/client/node.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { callCli, type DevProcess, MAIN } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { until } from '../support/polling.ts';
 import { startHost } from '../support/static-host.ts';
 import { devNetwork } from './dev-network.ts';
@@ -523,9 +522,8 @@ describe('stored trees', () => {
       const path = method === 'POST' ? `/api/v1/tasks/${taskId}` : url;
       response.end(await (await fetch(network.gatewayUrl + path)).text());
     });
-    await once(liar.listen(0, '127.0.0.1'), 'listening');
+    const { url } = await listen(liar);
     t.after(() => liar.close().closeAllConnections());
-    const url = `http://127.0.0.1:${(liar.address() as AddressInfo).port}`;
     const { stderr } = await callCli(`submit --url ${url} --tree any --leaf 1 --root 5`.split(' '));
     assert.match(stderr, /is not for the requested root/);
   });

@@ -1,8 +1,6 @@
 /** Uses the SDK as an application does, on real networks: many calls at once, from a web page, and with viem. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { after, it, type TestContext } from 'node:test';
 import { buildSync } from 'esbuild';
@@ -14,6 +12,7 @@ import { Anvil } from '../support/anvil.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { startDev } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { closeSnarkjs } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -77,8 +76,7 @@ it('a web page is told to allow its origin, and then submits while it waits', {
   const entryPoints = [join(PACKAGE_ROOT, 'src/client/index.ts')];
   const script = buildSync({ entryPoints, bundle: true, globalName: 'sdk', write: false }).outputFiles[0]?.text;
   const server = createServer((_, response) => response.setHeader('content-type', 'text/html').end('<p>'));
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { url: origin } = await listen(server);
   const { url, client } = await setUp(t, ['--cors-enabled=true', `--cors-allowed-origins=${origin}`]);
   const browser = await launchBrowser();
   t.after(() => browser.close().then(() => server.close()));

@@ -1,7 +1,6 @@
 /** Tests the SDK against a scripted HTTP server that sends valid, malformed, late or no responses. */
 import assert from 'node:assert/strict';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { after, afterEach, before, describe, it } from 'node:test';
 import {
   type Batch,
@@ -12,6 +11,7 @@ import {
   TaskError,
   ZkraftError,
 } from '../../src/client/index.ts';
+import { listen } from '../support/listen.ts';
 
 interface RecordedRequest {
   readonly method: string;
@@ -46,8 +46,7 @@ before(async () => {
       else reply(response, entry);
     });
   });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  url = (await listen(server)).url;
 });
 after(() => {
   server.closeAllConnections();
@@ -370,8 +369,7 @@ describe('SDK transport', () => {
 
   it('the client rejects with gateway_unavailable if the connection is refused', async () => {
     const closedServer = createServer();
-    await new Promise<void>((resolve) => closedServer.listen(0, '127.0.0.1', resolve));
-    const { port } = closedServer.address() as AddressInfo;
+    const { port } = await listen(closedServer);
     await new Promise((resolve) => closedServer.close(resolve));
     const unreachable = client({ url: `http://127.0.0.1:${port}`, retry: { retriesMax: 1, initialMs: 1 } });
     await rejects(unreachable.circuits(), 'gateway_unavailable', /check that the gateway is running/);

@@ -1,9 +1,9 @@
 /** A fake gateway with the routes that a proving job uses. Each batch finishes immediately, with placeholder proofs. */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
+import { listen } from '../support/listen.ts';
 
 interface Batch {
   readonly version: number;
@@ -147,8 +147,7 @@ export async function startFakeGateway(t: TestContext) {
     if (isLast) read += 1;
     send({ results, next_after: isLast ? undefined : first + 99 });
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  gateway.url = (await listen(server)).url;
   t.after(() => server.close().closeAllConnections());
-  gateway.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return gateway;
 }

@@ -1,13 +1,12 @@
 /** The rule that selects a proxy, and HTTP requests through one. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { createServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
 import { it } from 'node:test';
 import { inspect } from 'node:util';
 import { proxiedFetch, proxyFor } from '../../src/common/proxy.ts';
 import { createCa, issueCertificate } from '../../src/common/x509/index.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
+import { listen } from '../support/listen.ts';
 
 it('each protocol has its variable, and the lower-case name takes precedence', () => {
   const hosts = (env: NodeJS.ProcessEnv) =>
@@ -46,9 +45,8 @@ it('proxiedFetch reuses a tunnel, verifies the server, and can be cancelled whil
     await issueCertificate(ca, 'zk', ['zk.invalid', '127.0.0.1'], validity),
     (request, response) => request.pipe(response),
   );
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = await listen(server);
   t.after(() => server.close());
-  const { port } = server.address() as AddressInfo;
   const post = (host: string, more = {}) =>
     proxiedFetch(ca.cert)(`https://${host}:${port}`, { method: 'POST', body: 'echo', ...more }).then(
       (response) => response.text(),

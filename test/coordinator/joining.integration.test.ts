@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { connect, createSecureServer } from 'node:http2';
 import { syncBuiltinESMExports } from 'node:module';
-import { type AddressInfo, createConnection, type Socket } from 'node:net';
+import { createConnection, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -30,6 +30,7 @@ import { Connection } from '../../src/worker/link/connection.ts';
 import { describeFault } from '../../src/worker/link/connection-faults.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
+import { listen } from '../support/listen.ts';
 import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { startTestWorker } from '../support/worker-fixtures.ts';
@@ -315,8 +316,8 @@ describe('authentication of the coordinator', () => {
         requests += 1;
         response.end();
       });
-      await once(impostor.listen(0, '127.0.0.1'), 'listening');
-      const addresses = [`127.0.0.1:${(impostor.address() as AddressInfo).port}`];
+      const { address } = await listen(impostor);
+      const addresses = [address];
       const joining = open(encodeJoinToken({ ...token, addresses }), newDir(), { timeoutMs: 0 });
       await assert
         .rejects(joining, { code: /^(join_ca_mismatch|coordinator_unavailable)$/ })

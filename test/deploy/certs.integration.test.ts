@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { connect, createServer, type TLSSocket } from 'node:tls';
@@ -18,6 +17,7 @@ import { caFiles, ensureCertificate, filesOf, GATEWAY_DAYS } from '../../src/dep
 import { ensureCertificates } from '../../src/dev/cluster/certificates.ts';
 import { createTestCa as opensslCa, WITHOUT_OPENSSL } from '../support/certificates.ts';
 import { fc } from '../support/fast-check.ts';
+import { listen } from '../support/listen.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const dir = temporaryDirectory('certs');
@@ -97,9 +97,7 @@ describe('issued certificate', () => {
   it('issued certificates authenticate both sides of a mutual TLS connection', async () => {
     const [server, client] = [await issue('server'), await issue('client')];
     const listener = createServer({ ...server, ca: rootCa.cert, requestCert: true, rejectUnauthorized: true });
-    listener.listen(0, '127.0.0.1');
-    await once(listener, 'listening');
-    const { port } = listener.address() as AddressInfo;
+    const { port } = await listen(listener);
     const seen = once(listener, 'secureConnection') as Promise<[TLSSocket]>;
     const socket = connect({ host: '127.0.0.1', port, servername: 'localhost', ...client, ca: rootCa.cert });
     await once(socket, 'secureConnect');

@@ -1,10 +1,8 @@
 /** Runs the commands of the guide to Merkle tasks, and examples/python, on a network that requires API keys. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it, type TestContext } from 'node:test';
@@ -13,6 +11,7 @@ import { Webhook } from 'standardwebhooks';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { type DevProcess, MAIN, startDev } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { skipWithout } from '../support/programs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -64,9 +63,9 @@ describe('from the shell and from Python', { skip: skipWithout('python3', 'curl'
       else if (body === 'busy') response.writeHead(503, { 'retry-after': '0' }).end(body);
       else response.writeHead(reply.status).end(body);
     });
-    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const { url } = await listen(server);
     t.after(() => server.close());
-    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    return url;
   }
 
   it("the guide's commands and programs print the output that it shows", async () => {

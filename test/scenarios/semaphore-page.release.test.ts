@@ -3,10 +3,8 @@
  * proxy, which records every request of the page and its workers, to any host.
  */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { cpSync, renameSync } from 'node:fs';
 import { createServer, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it, type TestContext } from 'node:test';
@@ -22,6 +20,7 @@ import { Anvil } from '../support/anvil.ts';
 import { benchCircuit } from '../support/bench-circuits.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { FREE_PORTS } from '../support/cli.ts';
+import { listen } from '../support/listen.ts';
 import { TestProcess } from '../support/network/process.ts';
 
 const PROOF_VALIDATED = parseAbiItem(
@@ -68,8 +67,7 @@ describe("the Semaphore tutorial's page", { skip: skipWithoutBrowser }, () => {
       if (url !== 'content-autofill.googleapis.com:443') requests.push(`CONNECT ${url}`);
       socket.destroy();
     });
-    await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const server = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const { url: server } = await listen(proxy);
     const page = await browser.newPage({ proxy: { server, bypass: '<-loopback>' } });
     t.after(() => page.close().then(() => proxy.close().closeAllConnections()));
     await page.goto(poll.url);

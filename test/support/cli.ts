@@ -2,15 +2,14 @@
 
 import { execFile } from 'node:child_process';
 import { Console } from 'node:console';
-import { once } from 'node:events';
 import { createServer, request as httpRequest } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { ZKRAFT_ENCRYPTION_KEY } from './encryption.ts';
+import { listen } from './listen.ts';
 import { type ProcessOptions, TestProcess } from './network/process.ts';
 import { putMerkleKeys } from './shared-keys.ts';
 
@@ -152,8 +151,7 @@ export async function zkraftThroughProxy(
     response.on('close', () => upstream.destroy());
     request.pipe(upstream.on('error', () => response.destroy()));
   });
-  await once(proxy.listen(0, '127.0.0.1'), 'listening');
-  const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const { url } = await listen(proxy);
   const running = promisify(execFile)(process.execPath, [MAIN, ...command.split(' '), '--url', url], { cwd });
   return await running.finally(() => proxy.close().closeAllConnections());
 }

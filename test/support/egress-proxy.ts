@@ -1,9 +1,9 @@
 /** An HTTP proxy that tunnels every host name to 127.0.0.1, so that a name under .invalid works only through it. */
-import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { type AddressInfo, connect, type Socket } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import type { TestContext } from 'node:test';
+import { listen } from './listen.ts';
 
 export async function startEgressProxy() {
   const tunnels: string[] = [];
@@ -17,8 +17,7 @@ export async function startEgressProxy() {
     socket.write('HTTP/1.1 200 OK\r\n\r\n');
     pipeline(socket, connect(Number(url.split(':').at(-1)), '127.0.0.1'), socket, () => {});
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { address } = await listen(server);
   return {
     address,
     /** The proxy's URL, with the credentials that it requires. */

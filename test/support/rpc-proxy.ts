@@ -1,10 +1,9 @@
 /** A JSON-RPC endpoint in front of a node, with which a test plays a faulty or limited provider. */
-import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import type { Chain } from '../../examples/chain.ts';
+import { listen } from './listen.ts';
 
 export interface RpcCall {
   readonly method: string;
@@ -32,7 +31,7 @@ export async function rpcProxy(t: TestContext, handle: (call: RpcCall) => unknow
       response.end(JSON.stringify({ jsonrpc: '2.0', id: 1, error: { code: -32_000, message } }));
     }
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { url } = await listen(server);
   t.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return url;
 }

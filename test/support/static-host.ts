@@ -1,10 +1,9 @@
 /** A static web host on the loopback address, which records its requests. It sends no isolation or cache headers. */
-import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { extname, join } from 'node:path';
 import { CONTENT_TYPES } from '../../bench/browser/server.ts';
+import { listen } from './listen.ts';
 
 export type Resource = string | Uint8Array | ((response: ServerResponse) => void);
 
@@ -47,9 +46,9 @@ export async function startHost({ files, directories = [], policy }: HostOptions
   });
   // A test that blocks this process would otherwise reuse a connection just as it expires.
   server.keepAliveTimeout = 0;
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { url } = await listen(server);
   const host: StaticHost = {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    url,
     files: { ...files },
     paths: [],
     requests: [],

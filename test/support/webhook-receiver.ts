@@ -1,9 +1,8 @@
 /** A webhook endpoint on loopback that records its requests. */
 import { createHmac } from 'node:crypto';
-import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { listen } from './listen.ts';
 
 export interface ReceivedWebhook {
   readonly headers: IncomingHttpHeaders;
@@ -27,9 +26,9 @@ export async function startWebhookReceiver(
     const received = { headers: request.headers, body };
     respond(response, received, requests.push(received) - 1);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { url } = await listen(server);
   return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/hook`,
+    url: `${url}/hook`,
     requests,
     [Symbol.asyncDispose]: async () => {
       server.close().closeAllConnections();

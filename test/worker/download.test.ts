@@ -1,8 +1,6 @@
 /** Blob downloads over streams that fail, stall or deliver corrupt data. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
 import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
@@ -16,6 +14,7 @@ import { collectChunks } from '../../src/prover/internal.ts';
 import { type DownloadOptions, download } from '../../src/worker/circuits/download.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
 import { FakeClock } from '../support/fake-clock.ts';
+import { listen } from '../support/listen.ts';
 
 const blob = Uint8Array.from({ length: 10_000 }, (_, i) => (i * 7 + (i >> 8)) & 0xff);
 const digest = sha256Hex(blob);
@@ -146,9 +145,9 @@ describe('download', () => {
   it('a download from S3 uses the proxy, and its error names the proxy', async (t) => {
     const proxy = await useEgressProxy(t, 'HTTP_PROXY');
     const s3 = createServer((_request, response) => response.setHeader('connection', 'close').end(blob));
-    await once(s3.listen(0, '127.0.0.1'), 'listening');
+    const { port } = await listen(s3);
     t.after(() => s3.close());
-    const url = `http://s3.invalid:${(s3.address() as AddressInfo).port}/key`;
+    const url = `http://s3.invalid:${port}/key`;
     const open = async function* () {
       yield { totalBytes: 10_000n, chunk: new Uint8Array(), url };
     };

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, it, type TestContext } from 'node:test';
 import { Registry } from 'prom-client';
 import { silentLogger } from '../../../src/common/logging/index.ts';
 import { createRaftMetrics, grpcTransport, RAFT_METRICS, type RaftMetrics } from '../../../src/raft/index.ts';
 import { freePort } from '../../support/free-port.ts';
+import { listen } from '../../support/listen.ts';
 import { appliedTexts, DiskCluster, eventually, retried, text } from './cluster-fixture.ts';
 
 /** Public metric names that dashboards depend on. */
@@ -24,11 +24,9 @@ async function serve(test: TestContext, registry: Registry): Promise<string> {
   const server = createServer(async (_request, response) => {
     response.end(await registry.metrics());
   });
-  await new Promise<void>((resolve) => {
-    server.listen(0, '127.0.0.1', resolve);
-  });
+  const { url } = await listen(server);
   test.after(() => server.close());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}/metrics`;
+  return `${url}/metrics`;
 }
 
 describe('Raft metrics', () => {

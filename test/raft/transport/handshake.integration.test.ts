@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import type { AddressInfo } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
 import { createServer } from 'node:tls';
 import { callRaft } from '../../../src/cli/commands/admin/raft-calls.ts';
@@ -8,6 +6,7 @@ import { raftPeer } from '../../../src/common/rpc/index.ts';
 import { isServerRole, issueCertificate } from '../../../src/common/x509/index.ts';
 import { PROTOCOL_VERSION, type TransportSecurity } from '../../../src/raft/index.ts';
 import { useEgressProxy } from '../../support/egress-proxy.ts';
+import { listen } from '../../support/listen.ts';
 import { helloOf, nodeOf, sendRaw, wireHeartbeat } from './raw-peer.ts';
 import {
   CLUSTER,
@@ -177,9 +176,8 @@ describe('Raft peer certificates', () => {
       assert.match((await sendRaw(t, b, security, [hello, hello])).message, message);
 
       const impostor = createServer({ ...pair, ALPNProtocols: ['h2'] }, (socket) => socket.destroy());
-      await once(impostor.listen(0, '127.0.0.1'), 'listening');
+      const { address } = await listen(impostor);
       t.after(() => impostor.close());
-      const address = `127.0.0.1:${(impostor.address() as AddressInfo).port}`;
       await assert.rejects(b.transport.identify(address), { message });
       await assert.rejects(callRaft({ address, security: own }, 'status', {}), { message });
     });
