@@ -1,28 +1,19 @@
 /** Database fencing in a cluster: late writes by a deposed leader, and a database that belongs to another cluster. */
 import assert from 'node:assert/strict';
-import { after, before, describe } from 'node:test';
+import { after, describe } from 'node:test';
 import { eventually, pause } from '../raft/node/cluster-fixture.ts';
-import { type ClusterFixture, clusterTest } from './cluster-fixture.ts';
-import { makeProofs, type Proofs, SHORT_HEARTBEAT } from './fixture.ts';
+import { clusterTestWith } from './cluster-fixture.ts';
+import { makeProofs, SHORT_HEARTBEAT } from './fixture.ts';
 
-let proofs: Proofs;
-before(async () => {
-  proofs = await makeProofs();
-});
+const proofs = await makeProofs();
 after(() => proofs.close());
-
-const withCluster = (name: string, body: (fixture: ClusterFixture) => Promise<void>, options = {}): void =>
-  clusterTest(name, () => proofs, body, options);
+const withCluster = clusterTestWith(proofs);
 
 describe('a leader that stalls between the Raft commit and the database write', () => {
   withCluster(
     "a new leader stores a result that its stalled predecessor committed, and the predecessor's late write has no effect",
     async (fixture) => {
-      const first = await fixture.leader();
-      const worker = await fixture.joined(first, 'w1');
-      const row = fixture.submit();
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
+      const { first, worker, row, lease } = await fixture.leasedTask();
       await eventually(() => first.coordinator.status().outbox === 0);
       const held = fixture.holdWrites(first.name);
       await worker.complete(lease, proofs.proof, proofs.signals);

@@ -203,6 +203,16 @@ export class ClusterFixture {
     return this.store.insert({ circuitDigest, payload, ...fields });
   }
 
+  /** Submits a task, and returns once the new worker `w1` has acknowledged its lease to the leader `first`. */
+  async leasedTask() {
+    const first = await this.leader();
+    const worker = await this.joined(first, 'w1');
+    const row = this.submit();
+    const { lease } = await worker.assignment();
+    await worker.acknowledge(lease);
+    return { first, worker, row, lease };
+  }
+
   async stop(name: string): Promise<void> {
     await this.members.get(name)?.coordinator.close();
     this.members.delete(name);
@@ -283,23 +293,20 @@ export async function whenServing<T>(work: () => Promise<T>): Promise<T> {
 }
 
 /**
- * Defines a test that runs on a new cluster. Afterwards, checks that all nodes had the same state at each log index and
- * that only leaders started database writes.
+ * Returns a function that defines a test on a new cluster. Afterwards, the test checks that all nodes had the same state at
+ * each log index and that only leaders started database writes.
  */
-export function clusterTest(
-  name: string,
-  proofs: () => Proofs,
-  body: (fixture: ClusterFixture) => Promise<void>,
-  options: Partial<CoordinatorOptions> = {},
-): void {
-  test(name, async () => {
-    const fixture = await ClusterFixture.start(proofs(), options);
-    try {
-      await body(fixture);
-      assert.deepEqual(fixture.differences, [], 'all nodes have the same state at the same index');
-      assert.deepEqual(fixture.wroteWithoutLeading, [], 'only leaders write to the database');
-    } finally {
-      await fixture.close();
-    }
-  });
-}
+export const clusterTestWith =
+  (proofs: Proofs) =>
+  (name: string, body: (fixture: ClusterFixture) => Promise<void>, options: Partial<CoordinatorOptions> = {}): void => {
+    test(name, async () => {
+      const fixture = await ClusterFixture.start(proofs, options);
+      try {
+        await body(fixture);
+        assert.deepEqual(fixture.differences, [], 'all nodes have the same state at the same index');
+        assert.deepEqual(fixture.wroteWithoutLeading, [], 'only leaders write to the database');
+      } finally {
+        await fixture.close();
+      }
+    });
+  };

@@ -3,14 +3,14 @@
  * not be used until every coordinator supports it.
  */
 import assert from 'node:assert/strict';
-import { after, before, describe } from 'node:test';
+import { after, describe } from 'node:test';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { Replica } from '../../src/coordinator/replica.ts';
 import { STATE_VERSION, type StateVersions } from '../../src/coordinator/state/index.ts';
 import { eventually, pause } from '../raft/node/cluster-fixture.ts';
-import { type ClusterFixture, type ClusterNode, clusterTest, whenServing } from './cluster-fixture.ts';
-import { makeProofs, type Proofs } from './fixture.ts';
+import { type ClusterFixture, type ClusterNode, clusterTestWith, whenServing } from './cluster-fixture.ts';
+import { makeProofs } from './fixture.ts';
 
 /**
  * State version of the simulated next release. The tests pretend that this release introduces the `outbox_refilled`
@@ -22,11 +22,9 @@ const NEXT: StateVersions = {
   since: (kind) => (kind === 'outbox_refilled' ? NEXT_VERSION : 1),
 };
 
-let proofs: Proofs;
-before(async () => {
-  proofs = await makeProofs();
-});
+const proofs = await makeProofs();
 after(() => proofs.close());
+const withCluster = clusterTestWith(proofs);
 
 const versions = (fixture: ClusterFixture): number[] =>
   [...fixture.members.values()].map(({ coordinator }) => coordinator.status().stateVersion);
@@ -50,52 +48,47 @@ const proposeNew = ({ node, coordinator }: ClusterNode): Promise<unknown> => {
 };
 
 describe('a rolling upgrade', { concurrency: true }, () => {
-  clusterTest(
-    'the leader raises the state version only after the last coordinator is upgraded',
-    () => proofs,
-    async (fixture) => {
-      await eventually(() => versions(fixture).every((version) => version === STATE_VERSION));
-      const row = fixture.submit();
-      const worker = await fixture.joined(await fixture.leader(), 'w1');
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
-      for (const name of ['c3', 'c1']) {
-        const member = await upgrade(fixture, name);
-        assert.deepEqual(new Set(versions(fixture)), new Set([STATE_VERSION]), `${name} is upgraded, and c2 is not`);
-        const first = await fixture.leader();
-        if (first !== member) await fixture.handOver(first, name);
-        await eventually(() => member.node.status().state === 'Leader');
-        // Wait long enough for the leader to try to raise the state version.
-        await pause(1_200);
-        assert.deepEqual(new Set(versions(fixture)), new Set([STATE_VERSION]), `${name} leads, and c2 is not upgraded`);
-        await assert.rejects(proposeNew(member), (error: ZkraftError) => {
-          assert.equal(error.code, 'upgrade_pending');
-          assert.match(
-            error.message,
-            new RegExp(
-              `outbox_refilled requires state version ${NEXT_VERSION}, .* at version ${STATE_VERSION}.*list-peers`,
-            ),
-          );
-          return true;
-        });
-      }
-      await upgrade(fixture, 'c2');
-      await eventually(() => versions(fixture).every((version) => version === NEXT_VERSION));
-      await whenServing(() =>
-        proposeNew([...fixture.members.values()].find(({ node }) => node.status().state === 'Leader') as ClusterNode),
-      );
-      // A lease granted before the upgrade is still valid afterwards.
-      const reconnected = fixture.worker(await fixture.leader(), 'w1');
-      await whenServing(() => reconnected.register({ heldLeases: [lease] }));
-      await reconnected.complete(lease, proofs.proof, proofs.signals);
-      await eventually(() => row.status === 'completed');
-      assert.equal(row.attempt, 1);
-    },
-  );
+  withCluster('the leader raises the state version only after the last coordinator is upgraded', async (fixture) => {
+    await eventually(() => versions(fixture).every((version) => version === STATE_VERSION));
+    const row = fixture.submit();
+    const worker = await fixture.joined(await fixture.leader(), 'w1');
+    const { lease } = await worker.assignment();
+    await worker.acknowledge(lease);
+    for (const name of ['c3', 'c1']) {
+      const member = await upgrade(fixture, name);
+      assert.deepEqual(new Set(versions(fixture)), new Set([STATE_VERSION]), `${name} is upgraded, and c2 is not`);
+      const first = await fixture.leader();
+      if (first !== member) await fixture.handOver(first, name);
+      await eventually(() => member.node.status().state === 'Leader');
+      // Wait long enough for the leader to try to raise the state version.
+      await pause(1_200);
+      assert.deepEqual(new Set(versions(fixture)), new Set([STATE_VERSION]), `${name} leads, and c2 is not upgraded`);
+      await assert.rejects(proposeNew(member), (error: ZkraftError) => {
+        assert.equal(error.code, 'upgrade_pending');
+        assert.match(
+          error.message,
+          new RegExp(
+            `outbox_refilled requires state version ${NEXT_VERSION}, .* at version ${STATE_VERSION}.*list-peers`,
+          ),
+        );
+        return true;
+      });
+    }
+    await upgrade(fixture, 'c2');
+    await eventually(() => versions(fixture).every((version) => version === NEXT_VERSION));
+    await whenServing(() =>
+      proposeNew([...fixture.members.values()].find(({ node }) => node.status().state === 'Leader') as ClusterNode),
+    );
+    // A lease granted before the upgrade is still valid afterwards.
+    const reconnected = fixture.worker(await fixture.leader(), 'w1');
+    await whenServing(() => reconnected.register({ heldLeases: [lease] }));
+    await reconnected.complete(lease, proofs.proof, proofs.signals);
+    await eventually(() => row.status === 'completed');
+    assert.equal(row.attempt, 1);
+  });
 
-  clusterTest(
+  withCluster(
     'once the state version has been raised, the previous release fails to start with upgrade_needed',
-    () => proofs,
     async (fixture) => {
       for (const name of ['c3', 'c1', 'c2']) await upgrade(fixture, name);
       await eventually(() => versions(fixture).every((version) => version === NEXT_VERSION));
@@ -116,9 +109,8 @@ describe('a rolling upgrade', { concurrency: true }, () => {
     },
   );
 
-  clusterTest(
+  withCluster(
     'a running node shuts down when a log entry raises the state version beyond what the node supports',
-    () => proofs,
     async (fixture) => {
       // Simulate a node that was downgraded just after advertising support for the new version. The other two nodes
       // support that version, so they keep running and notify the downgraded node that the `version_raised` entry is

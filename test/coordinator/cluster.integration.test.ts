@@ -1,6 +1,6 @@
 /** A three-node cluster: formation, failover, redirects, catch-up and recovery. */
 import assert from 'node:assert/strict';
-import { after, before, describe } from 'node:test';
+import { after, describe } from 'node:test';
 import { VERSION, type ZkraftError } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import type { RemoteError } from '../../src/common/rpc/index.ts';
@@ -13,17 +13,12 @@ import { startWorker, type Worker } from '../../src/worker/index.ts';
 import { eventually, pause } from '../raft/node/cluster-fixture.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { gate, memoryArtifacts } from '../support/worker-fixtures.ts';
-import { type ClusterFixture, type ClusterNode, clusterTest, TIMEOUT_MS, whenServing } from './cluster-fixture.ts';
-import { DEPTH, LEAVES, makeProofs, type Proofs, SHORT_HEARTBEAT } from './fixture.ts';
+import { type ClusterFixture, type ClusterNode, clusterTestWith, TIMEOUT_MS, whenServing } from './cluster-fixture.ts';
+import { DEPTH, LEAVES, makeProofs, SHORT_HEARTBEAT } from './fixture.ts';
 
-let proofs: Proofs;
-before(async () => {
-  proofs = await makeProofs();
-});
+const proofs = await makeProofs();
 after(() => proofs.close());
-
-const withCluster = (name: string, body: (fixture: ClusterFixture) => Promise<void>, options = {}): void =>
-  clusterTest(name, () => proofs, body, options);
+const withCluster = clusterTestWith(proofs);
 
 describe('a cluster of coordinators', { concurrency: 4 }, () => {
   withCluster('the cluster elects a leader, and followers redirect workers to the leader', async (fixture) => {
@@ -44,11 +39,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
   withCluster(
     "a lease survives a failover, so the new leader accepts the worker's proof without retrying the task",
     async (fixture) => {
-      const first = await fixture.leader();
-      const worker = await fixture.joined(first, 'w1');
-      const row = fixture.submit();
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
+      const { first, worker, row, lease } = await fixture.leasedTask();
       worker.stopHeartbeats();
       fixture.network.isolate(first.name);
       const next = await fixture.leader([first.name]);
@@ -145,11 +136,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
   withCluster(
     'a partitioned leader commits nothing, and writes nothing to the database after it rejoins [mutant:deposed-leader-writes]',
     async (fixture) => {
-      const first = await fixture.leader();
-      const worker = await fixture.joined(first, 'w1');
-      const row = fixture.submit();
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
+      const { first, worker, row, lease } = await fixture.leasedTask();
       await eventually(() => first.coordinator.status().outbox === 0);
       const { projections } = fixture.store;
       const workersGauge = async () => {
@@ -239,11 +226,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
   withCluster(
     'a node recovered after the loss of a majority keeps its leases and takes over the database',
     async (fixture) => {
-      const first = await fixture.leader();
-      const worker = await fixture.joined(first, 'w1');
-      const row = fixture.submit();
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
+      const { first, row, lease } = await fixture.leasedTask();
       await eventually(() => row.status === 'assigned');
       await eventually(
         () => fixture.members.get('c2')?.node.status().appliedIndex === first.node.status().appliedIndex,
@@ -266,11 +249,7 @@ describe('a cluster of coordinators', { concurrency: 4 }, () => {
   withCluster(
     'a new leader gives inherited leases a full timeout before expiring them',
     async (fixture) => {
-      const first = await fixture.leader();
-      const worker = await fixture.joined(first, 'w1');
-      const row = fixture.submit();
-      const { lease } = await worker.assignment();
-      await worker.acknowledge(lease);
+      const { first, worker, row, lease } = await fixture.leasedTask();
       worker.held = [lease];
       fixture.network.isolate(first.name);
       let beforeElectionMs = performance.now();
@@ -313,9 +292,8 @@ describe('shutdown', () => {
 const DAY_MS = 86_400_000;
 
 describe('clock skew', () => {
-  clusterTest(
+  withCluster(
     'a log entry with a timestamp one day ahead neither delays retries nor puts task times in the future',
-    () => proofs,
     async (fixture) => {
       const leader = await fixture.leader();
       const ahead = new Replica({ log: leader.node, now: () => Date.now() + DAY_MS, logger: silentLogger });
@@ -373,9 +351,8 @@ function startGatedWorker(fixture: ClusterFixture, wait: () => Promise<void>): P
 }
 
 describe('a proof finished while the cluster has no leader', () => {
-  clusterTest(
+  withCluster(
     'the next leader accepts a proof that was finished while there was no leader, without retrying the task',
-    () => proofs,
     async (fixture) => {
       const finished = gate();
       const proving = await startGatedWorker(fixture, () => finished.wait());
