@@ -11,6 +11,8 @@ import {
   TaskError,
   ZkraftError,
 } from '../../src/client/index.ts';
+import type { ErrorCode } from '../../src/common/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { listen } from '../support/listen.ts';
 
 interface RecordedRequest {
@@ -87,12 +89,8 @@ const client = (options: Partial<ClientOptions> = {}): Client =>
  * request that arrives late cannot disturb the next test.
  */
 const hangingFetch: typeof fetch = (_input, init) => fetch(`${url}/hang`, init);
-const rejects = (promise: Promise<unknown>, code: string, message?: RegExp): Promise<void> =>
-  assert.rejects(
-    promise,
-    (error) =>
-      error instanceof ZkraftError && error.code === code && (message === undefined || message.test(error.message)),
-  );
+const rejects = (promise: Promise<unknown>, code: ErrorCode, message?: RegExp): Promise<void> =>
+  assert.rejects(promise, isCodedError(code, message));
 
 describe('SDK batches', () => {
   const result = (position: number) => ({ position, leaf_index: 9 - position, task_id: id, status: 'completed' });

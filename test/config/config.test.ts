@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { isErrorCode, ZkraftError } from '../../src/common/index.ts';
+import { type ErrorCode, isErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { DEFAULT_SETTINGS, envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = temporaryDirectory('config');
@@ -14,11 +15,8 @@ function yaml(text: string): string {
   writeFileSync(path, text);
   return path;
 }
-const assertRejected = (sources: Parameters<typeof loadConfig>[0], code: string, pattern: RegExp) =>
-  assert.throws(
-    () => loadConfig(sources),
-    (error) => error instanceof ZkraftError && error.code === code && pattern.test(error.message),
-  );
+const assertRejected = (sources: Parameters<typeof loadConfig>[0], code: ErrorCode, pattern: RegExp) =>
+  assert.throws(() => loadConfig(sources), isCodedError(code, pattern));
 
 describe('loadConfig', () => {
   it('flags override environment variables, which override the configuration file, which overrides the defaults', () => {

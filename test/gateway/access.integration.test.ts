@@ -1,10 +1,11 @@
 /** Tests the gateway's access controls: bind addresses, API keys, rate limits, CORS and the pending task limit. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { addressKey, addressMatcher, sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { addressKey, addressMatcher, sha256Hex } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { createQuotas, type Quotas } from '../../src/gateway/quotas.ts';
 import { TokenBuckets } from '../../src/gateway/rate-limit.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { freezeClock, get, parseRaw, raw, submit, testGateway, withGateway } from './support.ts';
 
 const BODY = { leaves: ['1', '2', '3'], leaf_index: 1 };
@@ -18,15 +19,12 @@ const KEYS: GatewayOptions['authentication'] = {
 const alice = { authorization: 'Bearer alice-key' };
 const bob = { authorization: 'Bearer bob-key' };
 
-const errorMatching = (code: string, pattern: RegExp) => (thrown: unknown) =>
-  thrown instanceof ZkraftError && thrown.code === code && pattern.test(thrown.message);
-
 describe('gateway bind address', () => {
   for (const host of ['0.0.0.0', '::', '192.0.2.1', 'gateway.example', '', '127.0.0.1.example', '::ffff:127.0.0.1']) {
     test(`the gateway refuses to listen on "${host}" without authentication, and the error names the settings to change`, async () => {
       await assert.rejects(
         testGateway({ 'server.host': host }),
-        errorMatching('bind_unauthenticated', /auth\.mode.*server\.host/),
+        isCodedError('bind_unauthenticated', /auth\.mode.*server\.host/),
       );
     });
   }
@@ -41,14 +39,14 @@ describe('gateway bind address', () => {
       const { port } = gateway;
       await assert.rejects(
         testGateway({ 'server.port': port }),
-        errorMatching('port_in_use', new RegExp(`127\\.0\\.0\\.1:${port}.*server\\.port`)),
+        isCodedError('port_in_use', new RegExp(`127\\.0\\.0\\.1:${port}.*server\\.port`)),
       );
     }));
 
   test('the gateway fails to start with config_invalid if its listen address does not belong to this machine', async () => {
     await assert.rejects(
       testGateway({ 'server.host': '192.0.2.1', authentication: KEYS }),
-      errorMatching('config_invalid', /192\.0\.2\.1/),
+      isCodedError('config_invalid', /192\.0\.2\.1/),
     );
   });
 });
@@ -193,11 +191,11 @@ describe('rate limit', () => {
   test('the gateway fails to start if rate_limit.whitelist or server.trust_proxy has an invalid entry', async () => {
     await assert.rejects(
       testGateway({ 'rate_limit.whitelist': ['10.0.0.0/33'] }),
-      errorMatching('config_invalid', /rate_limit\.whitelist\[0\]/),
+      isCodedError('config_invalid', /rate_limit\.whitelist\[0\]/),
     );
     await assert.rejects(
       testGateway({ 'server.trust_proxy': ['the proxy'] }),
-      errorMatching('config_invalid', /server\.trust_proxy/),
+      isCodedError('config_invalid', /server\.trust_proxy/),
     );
   });
 

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
-import { sha256, ZkraftError } from '../../src/common/index.ts';
+import { sha256 } from '../../src/common/index.ts';
 import { type ApiKeyRow, KEY_PATTERN, newApiKey, type Scope, type Store } from '../../src/store/index.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { auditRows, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { failed, sampleTask } from '../support/store-samples.ts';
 import { HOUR_MS, openTestStore } from './support.ts';
@@ -35,8 +36,6 @@ describe('store access control', () => {
     const row = await store.keys.create({ name, hash, scopes, ...(expiresInMs ? { expiresInMs } : {}) }, BY);
     return { key, hash, row };
   };
-  const coded = (code: string, names: RegExp) => (thrown: unknown) =>
-    thrown instanceof ZkraftError && thrown.code === code && names.test(thrown.message);
 
   describe('API keys', () => {
     test('an API key is random, matches KEY_PATTERN and is found by its hash', async () => {
@@ -86,10 +85,13 @@ describe('store access control', () => {
       await client.query(`INSERT INTO api_keys (id, name, hash, scopes) VALUES
         ('abcdabcd-0000-4000-8000-000000000001', 'twin', sha256('1'), '{read}'),
         ('abcdabcd-0000-4000-8000-000000000002', 'twin', sha256('2'), '{read}')`);
-      await assert.rejects(store.keys.revoke('abcdabcd', BY), coded('invalid_request', /several/));
-      await assert.rejects(store.keys.revoke('abcdabcd-0000-4000-8000-000000000003', BY), coded('key_not_found', /ls/));
+      await assert.rejects(store.keys.revoke('abcdabcd', BY), isCodedError('invalid_request', /several/));
+      await assert.rejects(
+        store.keys.revoke('abcdabcd-0000-4000-8000-000000000003', BY),
+        isCodedError('key_not_found', /ls/),
+      );
       for (const text of ['', 'abc', '%', 'abcd%', "abcd' OR true"]) {
-        await assert.rejects(store.keys.revoke(text, BY), coded('invalid_request', /specify a key by its ID/));
+        await assert.rejects(store.keys.revoke(text, BY), isCodedError('invalid_request', /specify a key by its ID/));
       }
       const { rows } = await client.query(`SELECT FROM api_keys WHERE name = 'twin' AND revoked_at IS NOT NULL`);
       assert.equal(rows.length, 0);
@@ -136,7 +138,7 @@ describe('store access control', () => {
         [{ expiresInMs: Number.NaN }, /key lifetime/],
         [{ expiresInMs: 1e15 }, /key lifetime/],
       ] as const) {
-        await assert.rejects(store.keys.create({ ...good, ...change }, BY), coded('invalid_request', names));
+        await assert.rejects(store.keys.create({ ...good, ...change }, BY), isCodedError('invalid_request', names));
       }
     });
 

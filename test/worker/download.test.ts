@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
-import { sha256Hex, ZkraftError } from '../../src/common/index.ts';
+import { type ErrorCode, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import {
   type FetchArtifactResponse,
   fromServiceError,
@@ -12,6 +12,7 @@ import {
 } from '../../src/common/rpc/index.ts';
 import { collectChunks } from '../../src/prover/internal.ts';
 import { type DownloadOptions, download } from '../../src/worker/circuits/download.ts';
+import { isCodedError } from '../support/coded-errors.ts';
 import { useEgressProxy } from '../support/egress-proxy.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { listen } from '../support/listen.ts';
@@ -70,8 +71,8 @@ async function run(
   return result;
 }
 
-const rejectsWith = (promise: Promise<unknown>, code: string): Promise<void> =>
-  assert.rejects(promise, (error) => error instanceof ZkraftError && error.code === code);
+const rejectsWith = (promise: Promise<unknown>, code: ErrorCode): Promise<void> =>
+  assert.rejects(promise, isCodedError(code));
 
 describe('download', () => {
   it('a download returns the complete blob', async () => {

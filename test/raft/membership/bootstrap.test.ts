@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { isCodedError } from '../../support/coded-errors.ts';
 import type { ClusterNode } from '../node/cluster-fixture.ts';
 import { ListCluster } from '../node/memory-cluster.ts';
 import { ScriptedPeers } from '../node/scripted-peers.ts';
 import { eventually, pause, retried } from '../node/virtual-time.ts';
-import { hasCode } from '../storage/log-fixtures.ts';
 
 const PEERS = ['a', 'b', 'c'].map((name) => ({ name, raftAddress: name }));
 const voters = ({ node }: ClusterNode): number => node.confState?.voters.length ?? 0;
@@ -130,7 +130,7 @@ describe('a node that joins a cluster', () => {
 
   it('a joining node reports a fatal error if its log cannot be created', async () => {
     fixture.storage.disk.failNext(Object.assign(new Error('EIO: i/o error, fsync'), { code: 'EIO' }));
-    await assert.rejects(admitLeader(), hasCode('log_write_failed', /EIO/));
+    await assert.rejects(admitLeader(), isCodedError('log_write_failed', /EIO/));
     assert.deepEqual(fixture.fatal, ['log_write_failed']);
   });
 

@@ -3,12 +3,13 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { FreeSpaceGuard, type LogStorage } from '../../../src/raft/storage/index.ts';
-import { CONF, entry, entryRange, hasCode, IDENTITY, LOG_BACKENDS, textOf } from './log-fixtures.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
+import { CONF, entry, entryRange, IDENTITY, LOG_BACKENDS, textOf } from './log-fixtures.ts';
 
 const ALL = Number.MAX_SAFE_INTEGER;
 const texts = (log: LogStorage, lo: number, hi: number, bytesMax = ALL): string[] | undefined =>
   log.entries(lo, hi, bytesMax)?.map(({ data }) => new TextDecoder().decode(data));
-const invalidWrite = (pattern: RegExp) => hasCode('internal', pattern);
+const invalidWrite = (pattern: RegExp) => isCodedError('internal', pattern);
 
 for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
   describe(`durable log ${name}`, () => {
@@ -322,7 +323,7 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       await log.append({ entries: entryRange(1, 5, 1), hardState: { term: 1, vote: 1, commit: 0 } });
       full = true;
       const appends = [log.append({ entries: [entry(6, 1)] }), log.append({ entries: [entry(7, 1)] })];
-      for (const append of appends) await assert.rejects(append, hasCode('disk_full', /Free disk space/));
+      for (const append of appends) await assert.rejects(append, isCodedError('disk_full', /Free disk space/));
       assert.equal(log.lastIndex(), 5);
       // A vote must be persisted even when disk space is low.
       await log.append({ hardState: { term: 2, vote: 3, commit: 5 } });
@@ -350,7 +351,7 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       const second = log.append({ entries: entryRange(6, 7, 1) });
       isFull = false;
       for (const open of waiters) open();
-      for (const append of [first, second]) await assert.rejects(append, hasCode('disk_full'));
+      for (const append of [first, second]) await assert.rejects(append, isCodedError('disk_full'));
       await assert.rejects(log.append({ entries: entryRange(6, 7, 1) }), invalidWrite(/gap after the last index 0/));
       await log.append({ entries: entryRange(1, 5, 1), hardState });
       await log.append({ entries: entryRange(6, 7, 1) });
@@ -360,20 +361,20 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
 
     test('createLog reopens a log with the same identity and rejects a different identity', async () => {
       const fixture = await createFixture();
-      await assert.rejects(fixture.open(), hasCode('config_invalid', /contains no Raft log/));
+      await assert.rejects(fixture.open(), isCodedError('config_invalid', /contains no Raft log/));
       const log = await fixture.create();
       await log.append({ entries: entryRange(1, 3, 1), hardState: { term: 1, vote: 1, commit: 3 } });
-      await assert.rejects(fixture.open(), hasCode('already_running'));
+      await assert.rejects(fixture.open(), isCodedError('already_running'));
       await log.close();
       const other = { ...IDENTITY, incarnationId: 'another' };
-      await assert.rejects(fixture.create({ identity: other }), hasCode('config_invalid', /never overwritten/));
+      await assert.rejects(fixture.create({ identity: other }), isCodedError('config_invalid', /never overwritten/));
       await assert.rejects(
         fixture.create({ identity: { ...IDENTITY, nodeId: 0 } }),
-        hasCode('config_invalid', /nodeId/),
+        isCodedError('config_invalid', /nodeId/),
       );
       await assert.rejects(
         fixture.open({ nodeName: 'coordinator-2' }),
-        hasCode('config_invalid', /belongs to "coordinator-1"/),
+        isCodedError('config_invalid', /belongs to "coordinator-1"/),
       );
       const same = await fixture.create();
       assert.equal(same.lastIndex(), 3);
@@ -386,7 +387,7 @@ for (const [name, createFixture] of Object.entries(LOG_BACKENDS)) {
       const log = await fixture.create();
       const last = log.append({ entries: entryRange(1, 2, 1), hardState: { term: 1, vote: 1, commit: 0 } });
       const closing = log.close();
-      await assert.rejects(log.append({ entries: entryRange(3, 3, 1) }), hasCode('shutting_down'));
+      await assert.rejects(log.append({ entries: entryRange(3, 3, 1) }), isCodedError('shutting_down'));
       await last;
       await closing;
       await log.close();

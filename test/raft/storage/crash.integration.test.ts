@@ -14,10 +14,11 @@ import {
   openLog,
 } from '../../../src/raft/storage/index.ts';
 import type { HardState } from '../../../src/raft/types.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
 import { fc } from '../../support/fast-check.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
-import { CONF, entry, entryRange, hasCode, IDENTITY, textOf } from './log-fixtures.ts';
+import { CONF, entry, entryRange, IDENTITY, textOf } from './log-fixtures.ts';
 
 /** Waits for all pending microtasks, which is enough for the log to become idle on a simulated disk. */
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -201,7 +202,7 @@ describe('durable log crash recovery', () => {
       for (let again = 0; again < 2; again += 1) {
         await assert.rejects(
           openLog(disk),
-          hasCode('log_corrupt', new RegExp(`the log is truncated: batch 11 .* ends with batch ${11 - lost}`)),
+          isCodedError('log_corrupt', new RegExp(`the log is truncated: batch 11 .* ends with batch ${11 - lost}`)),
         );
       }
     }
@@ -228,7 +229,7 @@ describe('durable log crash recovery', () => {
     for (const slot of [0, 1] as const) await disk.writeMark(slot, marks?.[slot] ?? new Uint8Array(0), true);
     await assert.rejects(
       openLog(disk),
-      hasCode('log_corrupt', /digest of batch 12 does not match the digest recorded in the file end\.mark/),
+      isCodedError('log_corrupt', /digest of batch 12 does not match the digest recorded in the file end\.mark/),
     );
   });
 });
@@ -245,12 +246,12 @@ describe('durable log disk failures', () => {
     const { syncs } = disk;
     disk.sync();
     for (const append of [first, queued])
-      await assert.rejects(append, hasCode('log_write_failed', /EIO.*check the disk/));
+      await assert.rejects(append, isCodedError('log_write_failed', /EIO.*check the disk/));
     await assert.rejects(
       log.append({ hardState: { term: 2, vote: 1, commit: 0 } }),
-      hasCode('log_write_failed', /EIO/),
+      isCodedError('log_write_failed', /EIO/),
     );
-    await assert.rejects(log.compact(1), hasCode('log_write_failed'));
+    await assert.rejects(log.compact(1), isCodedError('log_write_failed'));
     await settle();
     assert.deepEqual([disk.pendingWrites, disk.syncs, log.lastIndex()], [0, syncs, 0]);
     await log.close();
@@ -282,7 +283,7 @@ describe('durable log disk failures', () => {
     disk.sync();
     await Promise.all([first, second]);
     assert.deepEqual([stallWatch.verdict(), stallWatch.oldestWaitMs], ['healthy', 0]);
-    await assert.rejects(log.append({ entries: [entry(9, 1)] }), hasCode('internal'));
+    await assert.rejects(log.append({ entries: [entry(9, 1)] }), isCodedError('internal'));
     nowMs = 50_000;
     assert.equal(stallWatch.verdict(), 'healthy', 'a rejected append must not count as pending');
   });
@@ -322,10 +323,10 @@ describe('FreeSpaceGuard', () => {
   test('FreeSpaceGuard rejects log entries that could reduce free disk space below the minimum, but admits writes without entries', async () => {
     let free = 1_000 + 39;
     const { guard } = guardOf(() => free);
-    await assert.rejects(guard.admit(10), hasCode('disk_full', /\/raft has 1\.01 KiB free/));
+    await assert.rejects(guard.admit(10), isCodedError('disk_full', /\/raft has 1\.01 KiB free/));
     assert.equal(guard.isLow, false);
     free = 999;
-    await assert.rejects(guard.admit(10), hasCode('disk_full'));
+    await assert.rejects(guard.admit(10), isCodedError('disk_full'));
     assert.equal(guard.isLow, true);
     await guard.admit(0);
     free = 1_000 + 40;
@@ -377,7 +378,7 @@ describe('log creation', () => {
     disk.damage('identity.json', () => undefined);
     await assert.rejects(
       hasLog(disk),
-      hasCode('log_corrupt', /identity.json is missing, although the directory contains log data/),
+      isCodedError('log_corrupt', /identity.json is missing, although the directory contains log data/),
     );
   });
 
@@ -386,16 +387,19 @@ describe('log creation', () => {
     assert.equal(await hasLevelLog(dir), false);
     mkdirSync(join(dir, 'log'));
     assert.equal(await hasLevelLog(dir), false);
-    await assert.rejects(openLevelLog(dir), hasCode('log_corrupt', /identity.json is missing/));
+    await assert.rejects(openLevelLog(dir), isCodedError('log_corrupt', /identity.json is missing/));
   });
 
   test('an fsync error while creating or opening a log is reported as log_write_failed', async () => {
     const disk = new SimulatedDisk({ autoSync: true });
     disk.failNext(EIO());
-    await assert.rejects(createLog(disk, { identity: IDENTITY, confState: CONF }), hasCode('log_write_failed', /EIO/));
+    await assert.rejects(
+      createLog(disk, { identity: IDENTITY, confState: CONF }),
+      isCodedError('log_write_failed', /EIO/),
+    );
     await (await createLog(disk, { identity: IDENTITY, confState: CONF })).close();
     disk.failNext(EIO());
-    await assert.rejects(openLog(disk), hasCode('log_write_failed', /EIO.*check the disk/));
+    await assert.rejects(openLog(disk), isCodedError('log_write_failed', /EIO.*check the disk/));
     await (await openLog(disk)).close();
   });
 });

@@ -14,8 +14,9 @@ import {
 } from '../../../src/raft/storage/batch-record.ts';
 import { decodeEntry, encodeEntry } from '../../../src/raft/storage/entry-codec.ts';
 import { createLog, openLevelLog, openLog } from '../../../src/raft/storage/index.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
-import { CONF, entry, entryRange, hasCode, IDENTITY } from './log-fixtures.ts';
+import { CONF, entry, entryRange, IDENTITY } from './log-fixtures.ts';
 import { boot, change, createRaftDirectory, digestsOf, filesOf, setFormat } from './raft-directory.ts';
 
 /** Creates a cleanly closed log with entries 1 to 20, written two at a time in batches 2 to 11. */
@@ -113,8 +114,8 @@ describe('log corruption detection', () => {
       const disk = await createDisk();
       damage(disk);
       for (let again = 0; again < 2; again += 1) {
-        await assert.rejects(openLog(disk), hasCode('log_corrupt', pattern));
-        await assert.rejects(openLog(disk), hasCode('log_corrupt', /remove-peer.*recover\.md/));
+        await assert.rejects(openLog(disk), isCodedError('log_corrupt', pattern));
+        await assert.rejects(openLog(disk), isCodedError('log_corrupt', /remove-peer.*recover\.md/));
       }
     });
   }
@@ -126,7 +127,7 @@ describe('log corruption detection', () => {
       const found = await digestsOf(dir);
       const message = new RegExp(`has format ${version}, .* needs format 2 .* use the release that created it`);
       for (const open of [boot, inspectDirectory, lockDirectory, () => recoverDirectory({ dir, consent: true })])
-        await assert.rejects(open(dir), hasCode('config_invalid', message));
+        await assert.rejects(open(dir), isCodedError('config_invalid', message));
       assert.deepEqual(await digestsOf(dir), found);
     });
   }
@@ -136,7 +137,10 @@ describe('log corruption detection', () => {
     await disk.writeMark(0, flip(Uint8Array.from((await disk.readMarks())?.[0] ?? [])), true);
     await (await openLog(disk.clone())).close();
     await disk.writeMark(1, new Uint8Array(64), true);
-    await assert.rejects(openLog(disk), hasCode('log_corrupt', /end\.mark, .* has no record with a valid checksum/));
+    await assert.rejects(
+      openLog(disk),
+      isCodedError('log_corrupt', /end\.mark, .* has no record with a valid checksum/),
+    );
   });
 
   test('openLog rejects a log whose last batch is newer than the batch recorded in its clean-shutdown mark', async () => {
@@ -148,7 +152,7 @@ describe('log corruption detection', () => {
     for (const slot of [0, 1] as const) await disk.writeMark(slot, marks?.[slot] ?? new Uint8Array(0), true);
     await assert.rejects(
       openLog(disk),
-      hasCode('log_corrupt', /closed after batch 11, but the log ends with batch 12/),
+      isCodedError('log_corrupt', /closed after batch 11, but the log ends with batch 12/),
     );
   });
 
@@ -156,8 +160,8 @@ describe('log corruption detection', () => {
     const disk = await createDisk();
     const log = await openLog(disk, { residentBytesMax: 40 });
     disk.damage(entryKey(3), flip);
-    assert.throws(() => log.entries(1, 5, 1e6), hasCode('log_corrupt', /entry 3 fails its checksum/));
-    await assert.rejects(log.append({ entries: [entry(21, 3)] }), hasCode('log_corrupt'));
+    assert.throws(() => log.entries(1, 5, 1e6), isCodedError('log_corrupt', /entry 3 fails its checksum/));
+    await assert.rejects(log.append({ entries: [entry(21, 3)] }), isCodedError('log_corrupt'));
     await log.close();
   });
 
@@ -167,7 +171,7 @@ describe('log corruption detection', () => {
     const log = await openLog(disk, { residentBytesMax: 40 });
     await log.append({ entries: entryRange(20, 30, 4), hardState: { term: 4, vote: 1, commit: 19 } });
     disk.damage(entryKey(20), () => old);
-    assert.throws(() => log.entries(20, 22, 1e6), hasCode('log_corrupt', /entry 20 has term 3, expected 4/));
+    assert.throws(() => log.entries(20, 22, 1e6), isCodedError('log_corrupt', /entry 20 has term 3, expected 4/));
     await log.close();
   });
 });
@@ -176,11 +180,11 @@ test('decodeEntry rejects a wrong index and a flipped bit in any byte after the 
   for (const data of ['seven', '']) {
     const { bytes } = encodeEntry(entry(7, 2, data, 'conf-change'), 99);
     assert.equal(decodeEntry(7, bytes).entry.term, 2);
-    assert.throws(() => decodeEntry(8, bytes), hasCode('log_corrupt'));
+    assert.throws(() => decodeEntry(8, bytes), isCodedError('log_corrupt'));
     for (let i = 1; i < bytes.length; i += 1) {
       const corrupted = Uint8Array.from(bytes);
       corrupted[i] = (corrupted[i] ?? 0) ^ 1;
-      assert.throws(() => decodeEntry(7, corrupted), hasCode('log_corrupt'), `byte ${i}`);
+      assert.throws(() => decodeEntry(7, corrupted), isCodedError('log_corrupt'), `byte ${i}`);
     }
   }
 });
@@ -197,7 +201,7 @@ describe('LevelDB directory damage', () => {
     const { size } = await stat(path);
     await change(path, (bytes) => bytes.subarray(0, size - 5));
     // The end.mark file, which records the last durable batch, shows that the truncated batch was acknowledged.
-    await assert.rejects(boot(directory.dir), hasCode('log_corrupt', /the log is truncated/));
+    await assert.rejects(boot(directory.dir), isCodedError('log_corrupt', /the log is truncated/));
 
     const other = await createRaftDirectory(false);
     const walFiles = (await filesOf(join(other.dir, 'log'))).filter(({ name }) => name.endsWith('.log'));
@@ -214,7 +218,7 @@ describe('LevelDB directory damage', () => {
     ] as const) {
       const { dir } = await createRaftDirectory(true, 2);
       await rm(join(dir, name), { recursive: true });
-      for (let again = 0; again < 2; again += 1) await assert.rejects(boot(dir), hasCode('log_corrupt', pattern));
+      for (let again = 0; again < 2; again += 1) await assert.rejects(boot(dir), isCodedError('log_corrupt', pattern));
     }
   });
 });

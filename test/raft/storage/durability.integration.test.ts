@@ -5,9 +5,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { openLevelLog } from '../../../src/raft/storage/index.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
 import { scaled } from '../../support/scale.ts';
 import { isSynced, tracedNode, WITHOUT_STRACE, writtenTo } from '../../support/system-calls.ts';
-import { freshDir, hasCode } from './log-fixtures.ts';
+import { freshDir } from './log-fixtures.ts';
 import { boot } from './raft-directory.ts';
 
 const KILLS = scaled(10, 40);
@@ -82,8 +83,8 @@ test(`acknowledged writes survive ${KILLS} SIGKILLs during appends`, async () =>
 test('a second process cannot open the Raft directory and does not disturb the first', async () => {
   const dir = await freshDir();
   const acknowledged = await appendAndKill(dir, 30, async () => {
-    await assert.rejects(openLevelLog(dir), hasCode('already_running', /is in use by another process/));
-    await assert.rejects(openLevelLog(dir), hasCode('already_running'));
+    await assert.rejects(openLevelLog(dir), isCodedError('already_running', /is in use by another process/));
+    await assert.rejects(openLevelLog(dir), isCodedError('already_running'));
   });
   const { state } = await boot(dir);
   assert.ok((state as [AcknowledgedState])[0].commit >= acknowledged.commit);

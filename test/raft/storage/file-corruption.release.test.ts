@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { ZkraftError } from '../../../src/common/index.ts';
 import { checkTables, crc32c } from '../../../src/raft/storage/level-preflight.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
 import { SEED } from '../../support/scale.ts';
-import { freshDir, hasCode } from './log-fixtures.ts';
+import { freshDir } from './log-fixtures.ts';
 import { boot, change, createRaftDirectory, filesOf, type RaftDirectory } from './raft-directory.ts';
 
 /** Returns a seeded random number generator (mulberry32), so that the random choices are reproducible. */
@@ -109,7 +110,7 @@ test('checkTables names a LevelDB table that has a flipped bit, and ignores tabl
           missed += 1;
           assert.ok(position >= bytes - 48 && position < bytes - 8, `byte ${position} of ${bytes} of ${name}`);
         },
-        (error: unknown) => assert.ok(hasCode('log_corrupt', new RegExp(`log/${name}: `))(error), String(error)),
+        (error: unknown) => assert.ok(isCodedError('log_corrupt', new RegExp(`log/${name}: `))(error), String(error)),
       );
       contents[position] = (contents[position] ?? 0) ^ 16;
     }

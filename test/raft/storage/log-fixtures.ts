@@ -1,5 +1,4 @@
 /** Fixtures for storage tests: entries, and logs on LevelDB or the simulated disk. */
-import { ZkraftError } from '../../../src/common/index.ts';
 import {
   type CreateLogOptions,
   createLog,
@@ -49,11 +48,6 @@ export const LOG_BACKENDS: Readonly<Record<string, () => Promise<LogFixture>>> =
     };
   },
 };
-
-export const hasCode =
-  (code: string, pattern?: RegExp) =>
-  (error: unknown): boolean =>
-    error instanceof ZkraftError && error.code === code && (pattern === undefined || pattern.test(error.message));
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 

@@ -15,9 +15,10 @@ import {
   type SnapshotStoreOptions,
 } from '../../../src/raft/storage/index.ts';
 import type { SnapshotMetadata } from '../../../src/raft/types.ts';
+import { isCodedError } from '../../support/coded-errors.ts';
 import { SimulatedDirectory } from '../support/simulated-directory.ts';
 import { SimulatedDisk } from '../support/simulated-disk.ts';
-import { CONF, entryRange, freshDir, hasCode, IDENTITY } from './log-fixtures.ts';
+import { CONF, entryRange, freshDir, IDENTITY } from './log-fixtures.ts';
 
 type Change = (bytes: Uint8Array) => Uint8Array | undefined;
 interface DirectoryFixture {
@@ -117,13 +118,13 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       });
       for (let position = 0; position < length; position += 1) {
         await damage(file, flip(position));
-        await assert.rejects(store.verify(at(7)), hasCode('log_corrupt'), `byte ${position}`);
-        await assert.rejects(stateOf(store, at(7)), hasCode('log_corrupt'), `byte ${position}`);
+        await assert.rejects(store.verify(at(7)), isCodedError('log_corrupt'), `byte ${position}`);
+        await assert.rejects(stateOf(store, at(7)), isCodedError('log_corrupt'), `byte ${position}`);
         await damage(file, flip(position));
       }
       assert.equal((await stateOf(store, at(7))).toString(), 'some state');
       await damage(file, (bytes) => bytes.subarray(0, length - 1));
-      await assert.rejects(store.verify(at(7)), hasCode('log_corrupt'));
+      await assert.rejects(store.verify(at(7)), isCodedError('log_corrupt'));
     });
 
     test('verify() rejects a snapshot whose metadata or cluster ID is not the expected one', async () => {
@@ -131,10 +132,10 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       const store = await storeOf(directory);
       await save(store, at(7), Buffer.from('state'));
       const other = { ...at(7), confState: { ...CONF, voters: [1, 2] } };
-      await assert.rejects(store.verify(other), hasCode('log_corrupt', /does not match the metadata/));
-      await assert.rejects(store.verify(at(7, 2)), hasCode('log_corrupt', /is missing/));
+      await assert.rejects(store.verify(other), isCodedError('log_corrupt', /does not match the metadata/));
+      await assert.rejects(store.verify(at(7, 2)), isCodedError('log_corrupt', /is missing/));
       const otherCluster = await storeOf(directory, { clusterId: 'another' });
-      await assert.rejects(otherCluster.verify(at(7)), hasCode('log_corrupt', /different cluster/));
+      await assert.rejects(otherCluster.verify(at(7)), isCodedError('log_corrupt', /different cluster/));
     });
 
     test('a snapshot write leaves no file if it is aborted, exceeds the size limit, fails its checksum or runs out of disk space', async () => {
@@ -147,19 +148,19 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       const aborted = await store.create(at(1));
       await aborted.write(Buffer.from('12345'));
       await aborted.abort();
-      await assert.rejects(aborted.write(Buffer.from('6')), hasCode('internal'));
+      await assert.rejects(aborted.write(Buffer.from('6')), isCodedError('internal'));
       const large = await store.create(at(1));
       await large.write(Buffer.from('1234567890'));
-      await assert.rejects(large.write(Buffer.from('1')), hasCode('artifact_too_large', /10 bytes/));
+      await assert.rejects(large.write(Buffer.from('1')), isCodedError('artifact_too_large', /10 bytes/));
       const wrong = await store.create(at(1));
       await wrong.write(Buffer.from('12345'));
       await assert.rejects(
         wrong.finish(new Uint8Array(32)),
-        hasCode('artifact_corrupt', /does not match its checksum/),
+        isCodedError('artifact_corrupt', /does not match its checksum/),
       );
       isFull = true;
       const full = await store.create(at(1));
-      await assert.rejects(full.write(Buffer.from('1')), hasCode('disk_full'));
+      await assert.rejects(full.write(Buffer.from('1')), isCodedError('disk_full'));
       isFull = false;
       assert.deepEqual(await directory.list(), []);
       await save(store, at(1), Buffer.from('fits'));
@@ -170,7 +171,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       const { directory } = await createFixture();
       const store = await storeOf(directory);
       const [operation, two] = [await store.create(at(1)), await store.create(at(1))];
-      await assert.rejects(store.create(at(3)), hasCode('overloaded'));
+      await assert.rejects(store.create(at(3)), isCodedError('overloaded'));
       await operation.abort();
       await two.finish();
       await (await store.create(at(3))).abort();
@@ -230,7 +231,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
         // Without that record, even an uncompacted log cannot be replayed.
         await assert.rejects(
           choice,
-          hasCode('log_corrupt', /is missing; .* is missing.*remove-peer/s),
+          isCodedError('log_corrupt', /is missing; .* is missing.*remove-peer/s),
           `compacted to ${compactTo}`,
         );
         await again.close();
@@ -261,7 +262,7 @@ for (const [name, createFixture] of Object.entries(DIRECTORY_BACKENDS)) {
       await damage(file, flip(100));
       await assert.rejects(
         chooseSnapshot(log, store, () => {}),
-        hasCode('log_corrupt', /remove-peer/),
+        isCodedError('log_corrupt', /remove-peer/),
       );
       await log.close();
     });
@@ -294,7 +295,7 @@ test('a failed fsync makes the snapshot store reject further writes', async () =
   const store = await storeOf(directory);
   const writer = await store.create(at(2));
   directory.failNext(new Error('EIO: i/o error, fsync'));
-  await assert.rejects(writer.finish(), hasCode('log_write_failed', /EIO/));
-  await assert.rejects(store.create(at(3)), hasCode('log_write_failed'));
+  await assert.rejects(writer.finish(), isCodedError('log_write_failed', /EIO/));
+  await assert.rejects(store.create(at(3)), isCodedError('log_write_failed'));
   assert.deepEqual(await directory.list(), []);
 });
