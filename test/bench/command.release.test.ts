@@ -1,19 +1,17 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { BENCHMARKS, type Report } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { zkraft } from '../support/cli.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { assertAbove, assertRatio, internalReport, rowsOf } from './reports.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-bench-test-'));
+const directory = temporaryDirectory('bench-test');
 const twice = ['--runs', '1', '--launches', '2'];
 const HASH = ['bench', 'trees', '--measures', 'hash'];
-
-after(() => rmSync(directory, { recursive: true, force: true }));
 
 function checkComparisons({ results, answers }: Report, titles: readonly string[]): void {
   assert.deepEqual(

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { type DevProcess, startDev, zkraft } from '../support/cli.ts';
+import { until } from '../support/polling.ts';
 
 const DEPTH = 8;
 const leaves = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8')) as string[];
@@ -43,13 +44,6 @@ describe('task and worker administration', () => {
 
   const workerHealth = async () =>
     (await (await fetch(`${network.ready.worker_url}/health`)).json()) as { running: number; connected: boolean };
-  const until = async (condition: () => Promise<boolean>, timeoutMs = 60_000): Promise<void> => {
-    const deadlineMs = performance.now() + timeoutMs;
-    while (!(await condition())) {
-      if (performance.now() > deadlineMs) throw new Error(`timed out waiting for ${condition}`);
-      await sleep(30);
-    }
-  };
   const submit = async (leafIndex: number): Promise<string> =>
     (await client.submitMerkleTask({ leaves, leaf_index: leafIndex, depth: DEPTH })).task_id;
   const tasks = async (...args: string[]) =>

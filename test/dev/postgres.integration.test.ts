@@ -17,7 +17,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { PACKAGE_ROOT } from '../../src/common/index.ts';
+import { isProcessAlive, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { chooseAccount } from '../../src/dev/postgres/account.ts';
 import {
   describePostgresBinaries,
@@ -27,6 +27,7 @@ import {
 import { chooseLayout } from '../../src/dev/postgres/layout.ts';
 import { eventually } from '../raft/node/cluster-fixture.ts';
 import { listeningSockets } from '../support/open-ports.ts';
+import { until } from '../support/polling.ts';
 import { execute } from '../support/postgres.ts';
 import { removePrivatePostgres } from '../support/remove-postgres.ts';
 import { scaled } from '../support/scale.ts';
@@ -126,7 +127,7 @@ describe('private PostgreSQL', () => {
     if (isRoot) assert.notEqual(statSync(first.serverDir).uid, 0);
     await Promise.all([first.stop(), first.stop()]);
     await first.exited;
-    assert.equal(isAlive(first.pid), false);
+    assert.equal(isProcessAlive(first.pid), false);
     await eventually(async () => (await leftovers(first.serverDir)).length === 0);
 
     const second = await startPrivatePostgres({ dir });
@@ -175,10 +176,10 @@ describe('private PostgreSQL', () => {
     process.kill(first.pid, 'SIGSTOP');
     first.child.kill('SIGKILL');
     await first.exited;
-    assert.equal(isAlive(first.pid), true);
+    assert.equal(isProcessAlive(first.pid), true);
     const next = await start({ dir });
     assert.notEqual(next.pid, first.pid);
-    assert.equal(isAlive(first.pid), false);
+    assert.equal(isProcessAlive(first.pid), false);
     assert.deepEqual(await execute(next.connectionString, 'SELECT x FROM kept'), [{ x: 2 }]);
     await next.stop();
     assert.doesNotMatch(readFileSync(join(dir, 'postgres.log'), 'utf8').split('\n').slice(-6).join('\n'), /recovery/);
@@ -219,7 +220,7 @@ describe('private PostgreSQL', () => {
     } finally {
       await server.stop();
     }
-    assert.equal(isAlive(server.pid), false);
+    assert.equal(isProcessAlive(server.pid), false);
   });
 
   test('PostgreSQL startup succeeds if a stale PID file names an unrelated live process, and does not kill that process', async () => {
@@ -237,7 +238,7 @@ describe('private PostgreSQL', () => {
     chownSync(join(data, 'postmaster.pid'), owner.uid, owner.gid);
     const next = await start({ dir });
     await next.stop();
-    assert.equal(isAlive(unrelated.pid ?? 0), true);
+    assert.equal(isProcessAlive(unrelated.pid ?? 0), true);
   });
 
   test('PostgreSQL is not started while a server that cannot be signalled from here listens on its socket', {
@@ -368,7 +369,7 @@ describe('private PostgreSQL', () => {
     assert.equal(statSync(`/proc/${own.pid}`).uid, NOBODY);
     await execute(own.connectionString, 'CREATE TABLE kept (x int)');
     await own.stop();
-    assert.equal(isAlive(own.pid), false);
+    assert.equal(isProcessAlive(own.pid), false);
     const root = await start({ dir });
     assert.equal(statSync(`/proc/${root.pid}`).uid, NOBODY);
     assert.deepEqual(await execute(root.connectionString, 'SELECT x FROM kept'), []);
@@ -389,22 +390,7 @@ describe('private PostgreSQL', () => {
   });
 });
 
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    // Treat a zombie as dead: it has exited, although kill(pid, 0) still succeeds.
-    return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
-  } catch {
-    return false;
-  }
-}
-
-async function waitForExit(pid: number): Promise<void> {
-  for (const end = Date.now() + 60_000; isAlive(pid); ) {
-    assert.ok(Date.now() < end, `process ${pid} still runs`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}
+const waitForExit = (pid: number) => until(() => !isProcessAlive(pid), `process ${pid} has exited`);
 
 /** Lists the processes whose command line contains `serverDir`. */
 async function leftovers(serverDir: string): Promise<string[]> {

@@ -1,16 +1,15 @@
 /** Tests keys that are too large for `readFile`. The tests need 5 GB of temporary disk space. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { builtInCircuit } from '../../bench/circuits/fixtures.ts';
 import { zkraft } from '../support/cli.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeTiledKey } from '../support/tiled-key.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-large-key-'));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('large-key');
 after(closeSnarkjs);
 
 const readJson = (...path: string[]) => JSON.parse(readFileSync(join(...path), 'utf8'));

@@ -1,7 +1,6 @@
 /** Tests the errors for snarkjs keys that use a proof system other than Groth16 or a curve other than BN254. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { R } from '../../src/common/index.ts';
@@ -11,10 +10,10 @@ import { zkraft } from '../support/cli.ts';
 import { isCodedError } from '../support/coded-errors.ts';
 import { cachedFixture } from '../support/fixture-cache.ts';
 import { BLS12_381_R, closeSnarkjs, inMemory, loadSnarkjs, smallPtau } from '../support/snarkjs-oracle.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const { plonk, fflonk, zKey } = await loadSnarkjs();
-const directory = mkdtempSync(join(tmpdir(), 'zkraft-unsupported-keys-'));
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = temporaryDirectory('unsupported-keys');
 after(closeSnarkjs);
 
 const PRODUCT: Row = [[[2, 1n]], [[3, 1n]], [[1, 1n]]];

@@ -7,6 +7,12 @@ import { type ChildNode, eventually, ProcessCluster, retried } from './cluster.t
 
 type Row = Readonly<Record<string, unknown>>;
 
+const tlsFlags = ({ options: { files } }: ChildNode): string[] => [
+  ...['--cert-file', files.cert],
+  ...['--key-file', files.key],
+  ...['--ca-file', files.ca],
+];
+
 describe('zkraft admin raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
   let fixture: ProcessCluster;
   before(async () => {
@@ -16,16 +22,11 @@ describe('zkraft admin raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
   after(() => fixture.close());
 
   const at = ({ options }: ChildNode): string[] => ['--address', options.raftAddress, '--json'];
-  const certificates = ({ options: { files } }: ChildNode): string[] => [
-    ...['--cert-file', files.cert],
-    ...['--key-file', files.key],
-    ...['--ca-file', files.ca],
-  ];
 
   it('zkraft admin raft list-peers succeeds with a client certificate from the cluster CA and fails without a certificate', async () => {
     const [a] = fixture.running();
     assert.ok(a);
-    const listed = await zkraft(['admin', 'raft', 'list-peers', ...at(a), ...certificates(a)]);
+    const listed = await zkraft(['admin', 'raft', 'list-peers', ...at(a), ...tlsFlags(a)]);
     assert.equal(listed.code, 0, listed.stdout + listed.stderr);
     const peers = listed.json().peers as Row[];
     assert.deepEqual(peers.map(({ node, role }) => `${node} ${role}`).sort(), ['a voter', 'b voter', 'c voter']);
@@ -46,7 +47,7 @@ describe('zkraft admin raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
       '--to',
       other.name,
       ...at(other),
-      ...certificates(other),
+      ...tlsFlags(other),
     ]);
     assert.deepEqual(moved.json(), { success: true, leader: other.name });
     assert.equal((await fixture.leader()).name, other.name);
@@ -54,7 +55,7 @@ describe('zkraft admin raft over mutual TLS', { skip: WITHOUT_OPENSSL }, () => {
 
   it('zkraft admin raft adds, promotes and removes a node, and refuses to add a member of another cluster', async () => {
     const leader = await fixture.leader();
-    const raft = (...args: string[]) => zkraft(['admin', 'raft', ...args, ...at(leader), ...certificates(leader)]);
+    const raft = (...args: string[]) => zkraft(['admin', 'raft', ...args, ...at(leader), ...tlsFlags(leader)]);
     const fresh = await fixture.start('d');
     assert.equal((await raft('add-peer', fresh.options.raftAddress)).code, 0);
     await eventually(async () => (await fresh.status()).state === 'Learner');
@@ -80,11 +81,6 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
   });
   after(() => fixture.close());
 
-  const tlsFlags = ({ options: { files } }: ChildNode): string[] => [
-    ...['--cert-file', files.cert],
-    ...['--key-file', files.key],
-    ...['--ca-file', files.ca],
-  ];
   const raft = (at: ChildNode, ...args: string[]) =>
     zkraft(['admin', 'raft', ...args, '--address', at.options.raftAddress, ...tlsFlags(at), '--json']);
 
