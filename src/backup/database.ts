@@ -9,6 +9,7 @@ import {
   createSchema,
   type DatabaseOptions,
   MAINTENANCE_CONNECTION,
+  onlyRow,
   PROBE_CONNECTION,
   type Run,
   raw,
@@ -48,7 +49,7 @@ SELECT current_database() AS name, current_setting('server_version_num')::int AS
   pg_database_size(current_database()) AS bytes`;
 
 async function readSummary(run: Run): Promise<DatabaseSummary> {
-  const { name, version, bytes } = (await run(SERVER))[0] as typeof SERVER.row;
+  const { name, version, bytes } = onlyRow(await run(SERVER));
   const serverMajor = Math.floor(version / 10_000);
   const base = { name, bytes: Number(bytes), serverMajor, serverVersion: `${serverMajor}.${version % 10_000}` };
   const schemaVersion = await readSchemaVersion(run);
@@ -104,7 +105,7 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
   const { database, binDir, signal } = options;
   return await withConnection(database, 'dumping the database', async (run, client) => {
     await run(sql`BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY`);
-    const [exported] = await run(sql<{ snapshot: string }>`SELECT pg_export_snapshot() AS snapshot`);
+    const { snapshot } = onlyRow(await run(sql<{ snapshot: string }>`SELECT pg_export_snapshot() AS snapshot`));
     const summary = await readSummary(run);
     requireSchema(summary);
     const masterKeys = await run(sql<{ id: string }>`SELECT DISTINCT master_key_id AS id FROM data_keys ORDER BY 1`);
@@ -114,7 +115,7 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
     signal?.throwIfAborted();
     // The snapshot exists only on the server that exported it.
     const env = libpqEnvironment(database, client, options.env);
-    await writeDump({ ...options, env }, tool.path, exported?.snapshot as string, summary.bytes);
+    await writeDump({ ...options, env }, tool.path, snapshot, summary.bytes);
     await verifyDump(options, tool.major);
     await run(sql`COMMIT`);
     return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.map(({ id }) => id) };
@@ -228,10 +229,8 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   const tool = await findPgRestore(pgDumpMajor, binDir);
   const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (run, client) => {
     await createSchema(run);
-    const [unknown] = await run(
-      sql<{ is: boolean }>`SELECT current_setting('transaction_timeout', true) IS NULL AS is`,
-    );
-    return [libpqEnvironment(database, client, options.env), unknown?.is] as const;
+    const rows = await run(sql<{ is: boolean }>`SELECT current_setting('transaction_timeout', true) IS NULL AS is`);
+    return [libpqEnvironment(database, client, options.env), onlyRow(rows).is] as const;
   });
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured', { remedy: 'set DATABASE_URL' });

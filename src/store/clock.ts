@@ -3,7 +3,7 @@
  * `DatabaseClock` checks it before a decision that cannot be undone. See "Clocks" in docs/design/operations.md.
  */
 import { ZkraftError } from '../common/index.ts';
-import { type Run, raw, type Sql, sql } from './sql.ts';
+import { onlyRow, type Run, raw, type Sql, sql } from './sql.ts';
 
 /** Largest difference at which two clocks agree. It exceeds the time that a query can wait, which distorts a reading. */
 const CLOCK_SKEW_MS_MAX = 300_000;
@@ -15,8 +15,7 @@ const JUMP_PAUSE_MS = 900_000;
 
 /** Returns the database's time, in milliseconds since the Unix epoch. */
 export async function databaseTime(run: Run): Promise<number> {
-  const [row] = await run(sql<{ ms: number }>`SELECT date_part('epoch', clock_timestamp()) * 1000 AS ms`);
-  return row?.ms as number;
+  return onlyRow(await run(sql<{ ms: number }>`SELECT date_part('epoch', clock_timestamp()) * 1000 AS ms`)).ms;
 }
 
 /** Returns the time `retentionMs` ago by the database's clock. */

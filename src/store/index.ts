@@ -76,7 +76,7 @@ export {
   type WebhookStore,
 } from './notifications/webhooks.ts';
 export { SCHEMA } from './session.ts';
-export { type Run, raw, runOn, sql } from './sql.ts';
+export { onlyRow, type Run, raw, runOn, sql } from './sql.ts';
 export { AUDIT_BYTES, storageQuotaExceeded, submissionBytes } from './storage.ts';
 export {
   type NetworkArtifacts,

@@ -6,7 +6,7 @@
  */
 import { type ClientBase, escapeIdentifier, escapeLiteral, type QueryResult } from 'pg';
 import { ZkraftError } from '../common/index.ts';
-import { compile, type Run, raw, type Sql, sql } from './sql.ts';
+import { compile, onlyRow, type Run, raw, type Sql, sql } from './sql.ts';
 
 /** PostgreSQL settings by name. A setting that the server's version does not have is ignored. */
 export type Settings = Readonly<Record<string, string | number>>;
@@ -128,11 +128,12 @@ export async function startSession(client: ClientBase, overrides: Settings, time
  * can end by itself, and systemd would not start a service again after `config_invalid`.
  */
 export async function assertWritesAllowed(run: Run): Promise<void> {
-  const [state] = await run(sql<NameColumns & { setting: string }>`
+  const rows = await run(sql<NameColumns & { setting: string }>`
     SELECT ${NAMES}, current_setting('default_transaction_read_only') AS setting`);
-  if (state?.setting === 'off') return;
+  const state = onlyRow(rows);
+  if (state.setting === 'off') return;
   const field = 'default_transaction_read_only';
-  const alter = alterRole(state as NameColumns, `${field} = off`);
+  const alter = alterRole(state, `${field} = off`);
   throw new ZkraftError('database_unavailable', `PostgreSQL's setting ${field} is on, but zkraft must write`, {
     field,
     remedy: `check that the server is the primary and has free disk space. If the setting is not meant for zkraft, run: BEGIN READ WRITE; ${alter}; COMMIT`,

@@ -9,6 +9,7 @@
  * docs/design/store.md.
  */
 import type { ClientBase } from 'pg';
+import { invariant } from '../common/index.ts';
 
 /** A statement that returns rows of type `Row`, or a fragment of a statement. */
 export class Sql<Row extends object = object> {
@@ -80,3 +81,9 @@ export const runOn =
   (client: ClientBase): Run =>
   async (statement, name) =>
     (await client.query({ name, ...compile(statement) })).rows;
+
+/** Returns the row of a statement that always returns one, such as an aggregate or an `INSERT ... RETURNING`. */
+export function onlyRow<Row>([row]: readonly Row[]): Row {
+  invariant(row, 'the statement must return a row');
+  return row;
+}

@@ -7,7 +7,7 @@
  */
 import { formatBytes, ZkraftError } from '../common/index.ts';
 import { isTimeout } from './pg-errors.ts';
-import { param, type Run, type Sql, sql } from './sql.ts';
+import { onlyRow, param, type Run, type Sql, sql } from './sql.ts';
 import type { NewBatchItem, Submission } from './tasks/submission-types.ts';
 
 /** The bytes that count against an owner's quota. */
@@ -84,8 +84,8 @@ export const storageOf = (row: StorageColumns): StorageUsage => ({
 
 /** Returns the bytes that count against the owner's quota, including those that the caller's transaction has added. */
 export async function storedBytes(run: Run, owner: string): Promise<number> {
-  const [row] = await run(storageQuery(param(owner)));
-  return Object.values(storageOf(row as StorageColumns)).reduce((sum, bytes) => sum + bytes);
+  const row = onlyRow(await run(storageQuery(param(owner))));
+  return Object.values(storageOf(row)).reduce((sum, bytes) => sum + bytes);
 }
 
 /** A file that an owner is about to upload. */

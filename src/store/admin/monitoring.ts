@@ -11,7 +11,7 @@ import type { CertificateExpiry } from '../../common/x509/index.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { param, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, raw, type Sql, sql } from '../sql.ts';
 import { isOwnedBy } from '../tasks/control.ts';
 import { type InputColumns, SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
 import { newestWith, type PageBounds, pageBounds } from '../tasks/lists.ts';
@@ -601,20 +601,20 @@ export class MonitoringStore {
 
   /** Returns the services' reports, and the most memory that a worker offers to the owner's registered circuits. */
   async capacityFor(owner: string): Promise<{ services: ServiceFacts[]; workerBytes: number | null }> {
-    const [row] = await this.#database.query(
+    const rows = await this.#database.query(
       "reading the network's capacity",
       sql<{ services: ServiceFacts[]; worker_bytes: number | null }>`
       SELECT ${SERVICES}, (SELECT greatest((capacity ->> ${capacityKey('circuit', owner)})::float8,
         CASE WHEN NOT ${hasDedicatedWorkers(param(owner))} THEN (capacity ->> ${capacityKey('circuit')})::float8 END)
       FROM cluster) AS worker_bytes`,
     );
-    return { services: row?.services ?? [], workerBytes: row?.worker_bytes ?? null };
+    const row = onlyRow(rows);
+    return { services: row.services, workerBytes: row.worker_bytes };
   }
 
   async healthFacts(withDetail: boolean, allowsSingleParty: boolean): Promise<HealthFacts> {
     const facts = healthFacts(param(withDetail), param(allowsSingleParty));
-    const [row] = await this.#database.query('diagnosing the network', facts);
-    return row as HealthFacts;
+    return onlyRow(await this.#database.query('diagnosing the network', facts));
   }
 }
 

@@ -5,7 +5,7 @@
 
 import type { AuditContext } from '../audit.ts';
 import type { Database } from '../database.ts';
-import { param, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Sql, sql } from '../sql.ts';
 import { type StorageColumns, type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
 
 /** The operator's settings for one owner. A limit of null means that the gateway's default applies. */
@@ -104,8 +104,7 @@ export class OwnerStore {
 
   async usage(owner: string, days: DayRange): Promise<OwnerUsage> {
     const names = sql`SELECT ${owner}::text AS owner`;
-    const [row] = await this.#database.query('reading usage', usageQuery(names, isDayIn(days)));
-    return usageOf(row as UsageColumns);
+    return usageOf(onlyRow(await this.#database.query('reading usage', usageQuery(names, isDayIn(days)))));
   }
 
   /** Returns the totals of each day on which a task of the owner finished, oldest first. */
@@ -140,8 +139,7 @@ export class OwnerStore {
       daily_proofs_max: dailyProofsMax,
     });
     const statement = updateOwner({ owner: param(owner), changes: param(columns), by });
-    const [row] = await this.#database.query('updating an owner', statement);
-    return settingsOf(row as SettingsColumns);
+    return settingsOf(onlyRow(await this.#database.query('updating an owner', statement)));
   }
 
   /** Returns the bytes that count against the owner's storage quota. */
@@ -151,8 +149,8 @@ export class OwnerStore {
 
   /** Returns the owner's limits. `defaultDailyMax` applies if the owner has no daily limit of its own. */
   async quota(owner: string, defaultDailyMax: number | null): Promise<OwnerQuota> {
-    const [row] = await this.#database.query('reading a quota', quotaQuery(param(owner), defaultDailyMax));
-    return { ...limitsOf(row as QuotaColumns), dailyProofs: Number(row?.daily_proofs) };
+    const row = onlyRow(await this.#database.query('reading a quota', quotaQuery(param(owner), defaultDailyMax)));
+    return { ...limitsOf(row), dailyProofs: Number(row.daily_proofs) };
   }
 }
 

@@ -10,7 +10,7 @@ import type { AuditContext } from '../audit.ts';
 import { ago } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { type PlannedFile, requireRoom } from '../storage.ts';
 import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
@@ -166,11 +166,11 @@ export class RegistrationStore {
     const requestJson = JSON.stringify(request);
     const insert = async (run: Run, ciphertext: Buffer | null): Promise<Registration> => {
       await audit(run, circuit, 'register', by, { registration_id: id, ...request.files });
-      const [row] = await run(sql<RegistrationColumns>`
+      const rows = await run(sql<RegistrationColumns>`
         INSERT INTO circuit_registrations (owner, circuit_id, validation_hash, actor, request, id, request_id, key_id, sample_input)
         VALUES (${owner}, ${circuitId}, ${hash}, ${by.actor}, ${requestJson}, ${id}, ${by.requestId}, ${by.keyId}, ${ciphertext})
         RETURNING ${COLUMNS}`);
-      return registrationOf(row as RegistrationColumns);
+      return registrationOf(onlyRow(rows));
     };
     const reuse = async (run: Run): Promise<Registration | undefined> => {
       await lockOwner(run, circuit);
@@ -347,17 +347,16 @@ async function finish(
   }
   const verb = request.baseDigest === undefined ? 'add' : 'set_key';
   await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
-  const [row] = await run(sql<RegistrationColumns>`
+  const rows = await run(sql<RegistrationColumns>`
     UPDATE circuit_registrations
     SET status = 'ready', stage = 'done', progress = 1, version_digest = ${fromHex(digest)}, ${FINISH_REGISTRATION}
     WHERE id = ${id} RETURNING ${COLUMNS}`);
-  return registrationOf(row as RegistrationColumns);
+  return registrationOf(onlyRow(rows));
 }
 
 async function checkQuota(run: Run, circuit: CircuitName, quota: CircuitQuota): Promise<void> {
   const [owner, circuitId] = keyOf(circuit);
-  const [usage] = await run(selectUsage(param(owner), circuitId));
-  const { registrations, circuits, versions, is_known } = usage as UsageColumns;
+  const { registrations, circuits, versions, is_known } = onlyRow(await run(selectUsage(param(owner), circuitId)));
   const check = (subject: string, used: number, max: number, remedy: string): void => {
     if (used < max) return;
     throw new ZkraftError('circuit_limit_exceeded', `the limit on ${subject} is reached (${used} of ${max})`, {

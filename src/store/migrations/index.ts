@@ -13,7 +13,7 @@ import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 import { assertWritesAllowed, SCHEMA } from '../session.ts';
-import { type Run, raw, runOn, sql } from '../sql.ts';
+import { onlyRow, type Run, raw, runOn, sql } from '../sql.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
@@ -147,7 +147,7 @@ async function runMigrations(
 export async function createSchema(run: Run): Promise<void> {
   await assertWritesAllowed(run);
   // CREATE SCHEMA IF NOT EXISTS would require the privilege even if an administrator has created the schema.
-  const { found, allowed, role } = (await run(SCHEMA_ACCESS))[0] as typeof SCHEMA_ACCESS.row;
+  const { found, allowed, role } = onlyRow(await run(SCHEMA_ACCESS));
   if (!allowed) {
     const remedy = found ? `ALTER SCHEMA ${SCHEMA} OWNER TO` : `CREATE SCHEMA ${SCHEMA} AUTHORIZATION`;
     const message = `the role ${role} may not create the tables of the schema ${SCHEMA}; as the owner of the database, run: ${remedy} ${role}`;

@@ -9,7 +9,7 @@ import { ZkraftError } from '../../common/index.ts';
 import { cutoffTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import type { Metadata } from '../tasks/metadata.ts';
 
@@ -145,7 +145,7 @@ export class EventStore {
   /** Deletes a bounded number of old events, and returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
     const before = param(await cutoffTime(this.#run, retentionMs));
-    return await this.#pruning.advance(async (after) => (await this.#run(pruneEvents(before, after)))[0] as SweepStep);
+    return await this.#pruning.advance(async (after) => onlyRow(await this.#run(pruneEvents(before, after))));
   }
 }
 

@@ -11,7 +11,7 @@ import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
 import { type EventType, mayHaveMore, readEvents, seqOf } from './events.ts';
@@ -269,7 +269,7 @@ export class WebhookStore {
 
   /** Returns whether any webhook or pending delivery exists. */
   async isInUse(): Promise<boolean> {
-    return (await this.#run(IS_IN_USE))[0]?.is_in_use === true;
+    return onlyRow(await this.#run(IS_IN_USE)).is_in_use;
   }
 
   /** Creates deliveries for a bounded number of new events, and returns whether more may remain. */
@@ -304,7 +304,7 @@ export class WebhookStore {
 
   /** Deletes a bounded number of old finished deliveries and of deleted webhooks' deliveries. Returns whether more may remain. */
   async prune(retentionMs: number): Promise<boolean> {
-    const hasMore = await this.#purge.advance(async (after) => (await this.#run(purge(after)))[0] as SweepStep);
+    const hasMore = await this.#purge.advance(async (after) => onlyRow(await this.#run(purge(after))));
     const isExpired = oldestExpired('webhook_deliveries', 'finished_at', retentionMs, PRUNE_ROWS_MAX);
     const deleted = await this.#run(sql`DELETE FROM webhook_deliveries WHERE ${isExpired} RETURNING 1`);
     return deleted.length >= PRUNE_ROWS_MAX || hasMore;
@@ -350,10 +350,10 @@ export class WebhookStore {
 
 /** Returns how many more pending deliveries a webhook may have. The caller must hold the lock on the webhook's row. */
 async function freeCapacity(run: Run, id: string): Promise<number> {
-  const [row] = await run(sql<{ capacity: number }>`
+  const rows = await run(sql<{ capacity: number }>`
     SELECT ${raw(PENDING_DELIVERIES_MAX)} - count(*)::int AS capacity FROM webhook_deliveries
     WHERE status = 'pending' AND webhook_id = ${id}`);
-  return row?.capacity as number;
+  return onlyRow(rows).capacity;
 }
 
 /** Creates or replaces a webhook. A new or re-enabled webhook starts after the owner's newest event. */

@@ -4,7 +4,7 @@
  * `metadata_index` has one row for each pair of each task, in the order of the lists. A search reads a limited number of
  * rows for each pair of its filter, and examines the tasks of the rarest pair. See "Metadata" in docs/design/store.md.
  */
-import { param, type Run, raw, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, sql } from '../sql.ts';
 
 /** The caller's own strings on a task. They are not encrypted, and the scheduler does not read them. */
 export type Metadata = Readonly<Record<string, string>>;
@@ -41,7 +41,7 @@ export async function searchMetadata(
   const id = ID_COLUMNS[list];
   const pairs = param(JSON.stringify(metadata));
   // The limit is a subquery for the same reason as in `newestWith`.
-  const [row] = await run(sql<{ found: number; oldest: Date; last_id: string; ids: string[] }>`
+  const rows = await run(sql<{ found: number; oldest: Date | null; last_id: string | null; ids: string[] }>`
     SELECT found, oldest, ids[found] AS last_id, ARRAY(
       SELECT candidate.id FROM unnest(ids, task_ids) AS candidate (id, task_id)
       WHERE (SELECT metadata FROM tasks WHERE tasks.id = task_id) @> ${pairs})::text[] AS ids
@@ -55,6 +55,6 @@ export async function searchMetadata(
             AND (created_at, ${id}) < (${after?.createdAt ?? 'infinity'}::timestamptz, ${after?.id ?? LAST_ID}::uuid)
           ORDER BY created_at DESC, ${id} DESC LIMIT (SELECT ${raw(SEARCH_ROWS_MAX)})) AS entries) AS newest
       ORDER BY found, oldest LIMIT 1) AS rarest`);
-  if (row?.found !== SEARCH_ROWS_MAX) return { ids: row?.ids ?? [] };
-  return { ids: row.ids, next: { createdAt: row.oldest, id: row.last_id } };
+  const { found, oldest, last_id, ids } = onlyRow(rows);
+  return found === SEARCH_ROWS_MAX && oldest && last_id ? { ids, next: { createdAt: oldest, id: last_id } } : { ids };
 }

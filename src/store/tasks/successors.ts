@@ -10,7 +10,7 @@ import { unnest } from '../arrays.ts';
 import { readinessError } from '../circuits/versions.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
@@ -285,8 +285,8 @@ export class TaskSuccessors {
     options: RequeueOptions,
   ): AsyncGenerator<RequeueOutcome[]> {
     // Later tasks are excluded, or the scan would never end on a network that fails the successors too.
-    const [clock] = await this.#run(sql<{ now: Date }>`SELECT now()::timestamptz(3)`);
-    const filter = { failedSince: since, createdUntil: clock?.now as Date, owner };
+    const { now } = onlyRow(await this.#run(sql<{ now: Date }>`SELECT now()::timestamptz(3)`));
+    const filter = { failedSince: since, createdUntil: now, owner };
     let after: ScanPosition | undefined = { created_at: '-infinity', id: LAST_ID };
     while (after) {
       const rows: ScanColumns[] = await this.#run(scanFailed(after, filter));

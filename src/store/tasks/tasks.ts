@@ -14,7 +14,7 @@ import { cutoffTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
-import { joinSql, param, type Run, type Sql, sql } from '../sql.ts';
+import { joinSql, onlyRow, param, type Run, type Sql, sql } from '../sql.ts';
 import { type CancelOutcome, cancellationPending, type TaskControl, type TaskHistory } from './control.ts';
 import { claimKey, findKey, type KeyClaim, rebindKey, rethrowConfirmed } from './idempotency-keys.ts';
 import {
@@ -219,11 +219,9 @@ export class TaskStore {
   }
 
   async countPendingOf(owner: string): Promise<number> {
-    const count = sql<{
-      waiting: number;
-    }>`SELECT coalesce(sum(pending), 0)::int AS waiting FROM task_counts WHERE owner = ${owner}`;
-    const [row] = await this.#database.query('counting pending tasks', count);
-    return row?.waiting as number;
+    const count = sql<{ waiting: number }>`
+      SELECT coalesce(sum(pending), 0)::int AS waiting FROM task_counts WHERE owner = ${owner}`;
+    return onlyRow(await this.#database.query('counting pending tasks', count)).waiting;
   }
 
   /** Returns the task, or undefined if it does not exist or belongs to another owner. */

@@ -1,9 +1,9 @@
 /** Removes expired tree versions and the rows of deleted trees, in steps of bounded size. */
 
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import { ago, oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
-import { param, type Run, raw, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import type { Sweep } from '../sweep.ts';
 import { lockTree } from './lock.ts';
 import type { TreeRetention } from './types.ts';
@@ -33,7 +33,7 @@ const hasExpiredPredecessor = ({ versionRetentionMs }: TreeRetention): Sql =>
 /** Examines the trees that follow the ID `after`. Owners take turns, so that one owner's trees cannot fill every step. */
 async function findPrunable(run: Run, retention: TreeRetention, after: string) {
   const versionsKept = param(retention.versionsKept);
-  const [found] = await run(sql<{ last: string | null; trees: { id: string; owner: string }[] }>`
+  const rows = await run(sql<{ last: string | null; trees: { id: string; owner: string }[] }>`
     WITH examined AS (
       SELECT *, row_number() OVER (ORDER BY id) AS number FROM trees
       WHERE id > ${after} AND deleted_at IS NULL AND version - oldest_version >= ${versionsKept}
@@ -45,8 +45,7 @@ async function findPrunable(run: Run, retention: TreeRetention, after: string) {
         WHEN (SELECT ${hasExpiredPredecessor(retention)} FROM tree_versions WHERE tree_id = t.id AND version = t.oldest_version + 1)
         THEN oldest_version < ${oldestMax(versionsKept)} END
       ORDER BY row_number() OVER (PARTITION BY owner), random() LIMIT ${raw(STEP_TREES_MAX)}) AS trees`);
-  invariant(found, 'a SELECT without FROM must return a row');
-  return found;
+  return onlyRow(rows);
 }
 
 /** Selects the oldest deleted tree of a random owner. */

@@ -3,10 +3,10 @@
  * A change inserts new rows and never modifies existing rows. An empty row means that the page does not exist. Any other
  * row starts with a format byte, which covers the layout of the page or of the index.
  */
-import { invariant, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import type { PageId, PageReader } from '../../prover/internal.ts';
 import { checkFormat, type DataKey } from '../encryption.ts';
-import { param, type Run, type Sql, sql } from '../sql.ts';
+import { onlyRow, param, type Run, type Sql, sql } from '../sql.ts';
 
 export const PAGE_FORMAT = 1;
 const FORMAT_BYTE = Buffer.of(PAGE_FORMAT);
@@ -148,15 +148,14 @@ export class VersionPages {
     const present = this.at;
     const past = { ...present, version: param(version) };
     // List the pages that were written after the past version and exist at either version, with their past size.
-    const [changed] = await this.#run(sql<{ ids: PageId[]; bytes: string }>`
+    const changed = await this.#run(sql<{ ids: PageId[]; bytes: string }>`
       SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(sum(octet_length(past.content)), 0) AS bytes
       FROM (SELECT DISTINCT unnest(pages) AS id FROM tree_versions
             WHERE tree_id = ${present.treeId} AND version > ${past.version} AND version <= ${present.version}) written
       LEFT JOIN LATERAL ${newestRow(sql`written.id`, past)} past ON true
       WHERE octet_length(past.content) > 0
         OR (SELECT octet_length(content) > 0 FROM ${newestRow(sql`written.id`, present)} present)`);
-    invariant(changed, 'an aggregate must return a row');
-    const { ids, bytes } = changed;
+    const { ids, bytes } = onlyRow(changed);
     await admit(Number(bytes));
     for (const slice of slicesOf(ids, STATEMENT_COPIES_MAX)) {
       await this.#run(sql`

@@ -17,7 +17,7 @@ import {
 import { ago } from '../../clock.ts';
 import type { Database } from '../../database.ts';
 import { isDiskFull } from '../../pg-errors.ts';
-import { param, type Run, raw, type Sql, sql } from '../../sql.ts';
+import { onlyRow, param, type Run, raw, type Sql, sql } from '../../sql.ts';
 import { lockQuota, storageQuotaExceeded, storedBytes } from '../../storage.ts';
 import { type BlobCheck, checkSuspectBlob, needsRepair, recordCheck, showsDamage } from './damage.ts';
 import { type ObjectColumns, type Objects, objectOf, type StoredObject } from './objects.ts';
@@ -121,8 +121,8 @@ export class UploadStore {
     await lockQuota(run, owner, 'storage');
     const existing = await touch(run, owner, 'digest', digest);
     if (existing) return existing;
-    const [usage] = await run(countUploads(param(owner)));
-    if (usage && usage.uploads >= OWNER_UPLOADS_MAX) {
+    const { uploads } = onlyRow(await run(countUploads(param(owner))));
+    if (uploads >= OWNER_UPLOADS_MAX) {
       throw new ZkraftError(
         'storage_quota_exceeded',
         `the limit of ${OWNER_UPLOADS_MAX} uploads per owner is reached`,
