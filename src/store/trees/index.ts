@@ -258,7 +258,7 @@ export class TreeStore {
         const [earlier] = await run(sql<VersionColumns & { request_hash: Buffer; removed_indices: Buffer | null }>`
           SELECT ${VERSION_COLUMNS}, request_hash, removed_indices FROM tree_versions WHERE key_hash = ${keyHash}`);
         if (earlier && !requestHash.equals(earlier.request_hash)) throw idempotencyConflict();
-        if (earlier) return replayOf({ ...row, ...earlier }, key);
+        if (earlier) return replayOf(treeOf({ ...row, ...earlier }, key), earlier.removed_indices, key);
       }
       checkChange(tree, request);
       const pages = new VersionPages(inOrder(run), key, tree);
@@ -657,10 +657,9 @@ async function resolveChange(
   return { change: { ...options, updates }, removedIndices: updates.map(({ leafIndex }) => leafIndex) };
 }
 
-/** Returns the result of the earlier request that created the version in `row`. */
-function replayOf(row: TreeVersionColumns & { removed_indices: Buffer | null }, key: DataKey): TreeWrite {
-  const tree = treeOf(row, key);
-  const packed = row.removed_indices && key.decrypt(removedIdentity(tree.id, tree.version), row.removed_indices);
+/** Returns the result of the earlier request that created this version of the tree. */
+function replayOf(tree: StoredTree, encryptedIndices: Buffer | null, key: DataKey): TreeWrite {
+  const packed = encryptedIndices && key.decrypt(removedIdentity(tree.id, tree.version), encryptedIndices);
   return { tree, created: false, removedIndices: packed ? unpackIndices(packed) : undefined };
 }
 
