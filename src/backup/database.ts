@@ -13,6 +13,7 @@ import {
   PROBE_CONNECTION,
   type Run,
   raw,
+  readCluster,
   readSchemaVersion,
   SCHEMA,
   sql,
@@ -54,16 +55,11 @@ async function readSummary(run: Run): Promise<DatabaseSummary> {
   const base = { name, bytes: Number(bytes), serverMajor, serverVersion: `${serverMajor}.${version % 10_000}` };
   const schemaVersion = await readSchemaVersion(run);
   if (schemaVersion === 0) return { ...base, schemaVersion, cluster: undefined, tasks: {} };
-  const [row] = await run(sql<{ cluster_id: string; generation: string; cursor: string }>`
-    SELECT cluster_id, generation, cursor FROM cluster`);
+  const cluster = await readCluster(run);
   const counts = await run(sql<{ status: string; tasks: string }>`
     SELECT status, count(*) AS tasks FROM tasks GROUP BY status ORDER BY status`);
-  return {
-    ...base,
-    schemaVersion,
-    cluster: row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) },
-    tasks: Object.fromEntries(counts.map(({ status, tasks }) => [status, Number(tasks)])),
-  };
+  const tasks = Object.fromEntries(counts.map((row) => [row.status, Number(row.tasks)]));
+  return { ...base, schemaVersion, cluster, tasks };
 }
 
 /** Throws `schema_outdated` if the database has no zkraft schema. */

@@ -29,12 +29,7 @@ export const ago = (ms: number | Sql): Sql => sql`now() - ${ms}::float8 * interv
  * Returns an SQL condition that selects and locks up to `limit` rows of `table` whose `time` is at least `ageMs`
  * ago. It needs an index on `time`. The order makes the planner use that index, even if it expects many expired rows.
  */
-export const oldestExpired = (
-  table: string,
-  time: string,
-  ageMs: number | Sql,
-  limit: number,
-): Sql => sql`ctid = ANY(ARRAY(
+export const oldestExpired = (table: string, time: string, ageMs: number, limit: number): Sql => sql`ctid = ANY(ARRAY(
   SELECT ctid FROM ${raw(table)} WHERE ${raw(time)} <= ${ago(ageMs)}
   ORDER BY ${raw(time)} LIMIT (SELECT ${raw(limit)}) FOR UPDATE SKIP LOCKED))`;
 

@@ -73,7 +73,7 @@ export class Database {
         await prepare?.(client);
         // Check the schema on every new connection: the database may have been unavailable at startup, or replaced
         // since.
-        await assertSchemaCompatible(client);
+        await assertSchemaCompatible(runOn(client));
         // The pool's own lifetime is fixed before any connection shows whether there is a pooler.
         if ((client as Connection).isPooled) setTimeout(() => void this.#expire(client), POOLED_LIFETIME_MS).unref();
       },

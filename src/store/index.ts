@@ -116,6 +116,7 @@ export {
   type ReadyFilter,
   type ReadyKey,
   type ReadyOwners,
+  readCluster,
   readyFromStart,
   type SchedulingStore,
   type TaskProjection,

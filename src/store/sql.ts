@@ -73,7 +73,10 @@ export function compile(statement: Sql): { text: string; values: unknown[] } {
   return { text: textOf(statement), values };
 }
 
-/** Executes a statement and returns its rows. With a `name`, the statement is prepared once per connection. */
+/**
+ * Executes a statement and returns its rows. With a `name`, the statement is prepared once per connection. A text with
+ * several statements can have no parameters, and its result is undefined.
+ */
 export type Run = <Row extends object>(statement: Sql<Row>, name?: string) => Promise<Row[]>;
 
 /** Returns a function that runs statements on one connection. It rejects with the driver's own errors. */

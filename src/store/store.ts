@@ -245,7 +245,7 @@ function initializer(options: StoreOptions, logger: Logger): (client: ClientBase
     const run = runOn(client);
     await assertWritesAllowed(run);
     if (await migrateIfEmpty(run, options)) logger.info('created the schema in the empty database');
-    await assertSchemaCompatible(client);
+    await assertSchemaCompatible(run);
     if (options.initialize.firstKeyHash) await storeFirstKey(run, options.initialize.firstKeyHash);
   };
   return (client) => {

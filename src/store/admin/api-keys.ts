@@ -108,7 +108,7 @@ export class ApiKeyStore {
       sql<KeyColumns>`WITH created AS (
          INSERT INTO api_keys (id, name, hash, scopes, expires_at)
          VALUES (${randomUUID()}, ${key.name}, ${key.hash}, ${distinct(key.scopes)},
-           now() + ${key.expiresInMs ?? null}::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
+           now() + ${key.expiresInMs}::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
        ), audited AS (
          INSERT INTO audit (actor, action, target, request_id, detail)
          SELECT ${by.actor}, 'key.create', id::text, ${by.requestId},
@@ -130,7 +130,7 @@ export class ApiKeyStore {
 
   /** Lists the keys that follow the key with the UUID `afterId`, oldest first, including revoked keys. */
   async list(afterId: string | undefined, limit: number): Promise<readonly ApiKeyRow[]> {
-    const after = param(afterId ?? null);
+    const after = param(afterId);
     const rowsMax = Math.min(ROWS_MAX, Math.max(1, limit));
     const rows = await this.#database.query(
       'listing API keys',

@@ -321,7 +321,7 @@ ON CONFLICT (owner, seconds, bucket) DO UPDATE SET pending = excluded.pending, r
 
 type StatisticsColumns = Omit<StatisticsRow, keyof ReturnType<typeof percentilesOf>> & { histogram: string };
 
-/** Returns a row for each step, followed by a row with the total of all steps. */
+/** Returns a row for each step, followed by a row with the total of all steps, whose `at` is null. */
 function statistics(ownerName: string, stepSeconds: number, steps: number) {
   const owner = param(ownerName);
   const step = sql`${param(stepSeconds)}::int`;
@@ -491,10 +491,8 @@ export class MonitoringStore {
     let hasMore = false;
     for (const table of ['task_statistics', 'queue_samples']) {
       const isExpired = oldestExpired(table, 'bucket', RETENTION_MS, PRUNE_ROWS_MAX);
-      const rows = await this.#database.query(
-        'pruning statistics',
-        sql`DELETE FROM ${raw(table)} WHERE ${isExpired} RETURNING 1`,
-      );
+      const deletion = sql`DELETE FROM ${raw(table)} WHERE ${isExpired} RETURNING 1`;
+      const rows = await this.#database.query('pruning statistics', deletion);
       hasMore ||= rows.length === PRUNE_ROWS_MAX;
     }
     return hasMore;

@@ -113,9 +113,9 @@ export async function pruneHistory(run: Run, retentionMs: number): Promise<boole
  * when `signal` is aborted. Deletions made before a rejection remain committed.
  */
 export function prune(target: DatabaseOptions, options: PruneOptions): Promise<Pruned & { readonly before: Date }> {
-  return withConnection(target, 'pruning old tasks', async (run, client) => {
+  return withConnection(target, 'pruning old tasks', async (run) => {
     const { retentionMs, actor, requestId, signal, onProgress } = options;
-    await assertSchemaCompatible(client);
+    await assertSchemaCompatible(run);
     const [lock] = await run(sql<{ acquired: boolean }>`SELECT pg_try_advisory_lock(${LOCK_KEY}) AS acquired`);
     if (!lock?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running', { remedy: 'wait for it to finish' });

@@ -7,13 +7,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { ClientBase } from 'pg';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 import { assertWritesAllowed, SCHEMA } from '../session.ts';
-import { onlyRow, type Run, raw, runOn, sql } from '../sql.ts';
+import { onlyRow, type Run, raw, sql } from '../sql.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
@@ -200,9 +199,9 @@ let buildMigrations: readonly Migration[] | undefined;
  * this build's migrations, unchanged. Later migrations are accepted if they declare compatibility with this build, so
  * that an operator can migrate before a rolling upgrade.
  */
-export async function assertSchemaCompatible(client: ClientBase): Promise<void> {
+export async function assertSchemaCompatible(run: Run): Promise<void> {
   buildMigrations ??= readMigrations();
-  const applied = await readApplied(runOn(client));
+  const applied = await readApplied(run);
   const current = versionOf(applied);
   const required = versionOf(buildMigrations);
   const problem =

@@ -231,9 +231,8 @@ export class WebhookStore {
 
   async remove({ owner, requestId }: WebhookCaller, id: string): Promise<void> {
     await this.#database.transaction('deleting a webhook', async (run) => {
-      const rows = await run(
-        sql<{ id: string }>`DELETE FROM webhooks WHERE owner = ${owner} AND id = ${id} RETURNING id`,
-      );
+      const rows = await run(sql<{ id: string }>`
+        DELETE FROM webhooks WHERE owner = ${owner} AND id = ${id} RETURNING id`);
       await writeAudit(run, { actor: owner, requestId }, 'webhook.delete', found(rows, id).id);
     });
   }

@@ -413,9 +413,8 @@ export class BatchStore {
         WITH open AS (SELECT id FROM tasks WHERE ${isUnmarked} FOR UPDATE SKIP LOCKED)
         UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}
         FROM open WHERE tasks.id = open.id`);
-      const [unmarked] = await run(
-        sql<{ items: number }>`SELECT count(*)::int AS items FROM tasks WHERE ${isUnmarked}`,
-      );
+      const [unmarked] = await run(sql<{ items: number }>`
+        SELECT count(*)::int AS items FROM tasks WHERE ${isUnmarked}`);
       if (unmarked?.items === 0) break;
       if (retries >= MARK_RETRIES_MAX) {
         throw new ZkraftError(
@@ -505,10 +504,8 @@ function progressOf(row: BatchColumns, counts: BatchRow['counts']): BatchProgres
 }
 
 function batchRowOf(row: BatchColumns): BatchRow {
-  const counts = Object.fromEntries(TASK_STATUSES.map((status) => [status, row[`count_${status}`]])) as Record<
-    TaskStatus,
-    number
-  >;
+  const entries = TASK_STATUSES.map((status) => [status, row[`count_${status}`]]);
+  const counts = Object.fromEntries(entries) as BatchRow['counts'];
   const { size } = row;
   const started = counts.pending < size || row.attempt > 0;
   const status = row.status === 'open' ? (started ? 'in_progress' : 'pending') : row.status;

@@ -108,7 +108,7 @@ export class TaskControl {
     throw concurrentChangeError();
   }
 
-  /** Deletes a finished task or batch. Foreign keys and a trigger also delete its items, inputs, events and keys. */
+  /** Deletes a finished task or batch. The schema also deletes its items, inputs, events and idempotency keys. */
   async deleteFinished(owner: string, id: string, requestId: string, keyId?: string): Promise<boolean> {
     if (!isUuid(id)) return false;
     const actor = param(owner);

@@ -99,15 +99,12 @@ export async function withInputs<Row extends InputColumns, T extends object>(
  * gateways can erase inputs at the same time.
  */
 export async function eraseInputs(database: Database, retentionMs: number): Promise<boolean> {
-  const erased = await database.query(
-    'erasing task inputs',
-    sql`
+  const erase = sql`
     DELETE FROM task_inputs WHERE task_id = ANY(ARRAY(
       SELECT task_id FROM task_inputs WHERE ended_at <= ${ago(retentionMs)}
       ORDER BY ended_at LIMIT ${raw(ERASE_ROWS_MAX)} FOR UPDATE SKIP LOCKED))
-    RETURNING task_id`,
-  );
-  return erased.length === ERASE_ROWS_MAX;
+    RETURNING task_id`;
+  return (await database.query('erasing task inputs', erase)).length === ERASE_ROWS_MAX;
 }
 
 interface StoredInput {

@@ -18,7 +18,7 @@ import { databaseTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import type { Listener } from '../listener.ts';
-import { param, raw, type Sql, sql } from '../sql.ts';
+import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { TaskInputs } from './inputs.ts';
 import {
   READY_COLUMNS,
@@ -357,13 +357,9 @@ export class PgSchedulingStore {
    *
    * Tasks with a cancellation request are always omitted.
    */
-  async readyTasks(
-    after: readonly ReadyKey[],
-    limit: number,
-    options: ReadyFilter = {},
-  ): Promise<readonly ReadyTask[]> {
+  async readyTasks(after: readonly ReadyKey[], limit: number, filter: ReadyFilter = {}): Promise<readonly ReadyTask[]> {
     checkLimit(limit);
-    const rows = await this.#queue.query('reading ready tasks', ready(after, limit, options));
+    const rows = await this.#queue.query('reading ready tasks', ready(after, limit, filter));
     // The rows of each priority arrive in queue order, which the stable sort preserves.
     return rows.map(readyTaskOf).sort((a, b) => b.priority - a.priority);
   }
@@ -529,8 +525,7 @@ export class PgSchedulingStore {
     const withoutFiles = events.filter(({ code }) => failureRuleOf(code ?? '').checksFiles).map(({ taskId }) => taskId);
     if (withoutFiles.length > 0)
       await this.#projection.query('reporting damaged files', suspectFilesOfTasks(withoutFiles));
-    const from = { clusterId: cluster.clusterId, generation: cluster.generation, cursor: expectedCursor };
-    const write = project(from, cursor, newestPerTask(rows), events);
+    const write = project({ ...cluster, cursor: expectedCursor }, cursor, newestPerTask(rows), events);
     const moved = await this.#projection.query('writing task changes', write, 'project');
     if (moved.length > 0) return true;
     const found = await this.#cluster();
@@ -594,17 +589,16 @@ export class PgSchedulingStore {
     return await this.#cluster();
   }
 
-  async #cluster(): Promise<ClusterRow | undefined> {
-    const [row] = await this.#database.query(
-      'reading the cluster ID',
-      sql<{
-        cluster_id: string;
-        generation: string;
-        cursor: string;
-      }>`SELECT cluster_id, generation, cursor FROM cluster`,
-    );
-    return row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) };
+  #cluster(): Promise<ClusterRow | undefined> {
+    return readCluster(this.#database.runner('reading the cluster ID'));
   }
+}
+
+/** Returns the cluster that has claimed the database, if any. */
+export async function readCluster(run: Run): Promise<ClusterRow | undefined> {
+  const [row] = await run(sql<{ cluster_id: string; generation: string; cursor: string }>`
+    SELECT cluster_id, generation, cursor FROM cluster`);
+  return row && { clusterId: row.cluster_id, generation: Number(row.generation), cursor: Number(row.cursor) };
 }
 
 /** The members of `PgSchedulingStore` that a coordinator uses, so that tests can substitute a store that injects faults. */

@@ -47,7 +47,7 @@ interface Waiting {
   suspended: string | null;
   /** The circuit's memory needs. If they are not stored, `manifest` is set instead. */
   cost: { keyBytes: number; proofBytes: number } | null;
-  manifest: CircuitManifest;
+  manifest: CircuitManifest | null;
   capacity: Record<string, number> | null;
   owner: string;
   dedicated: boolean;
@@ -100,7 +100,7 @@ function obstacleOf(waiting: Waiting, kind: string): string | undefined {
   if (offeredBytes < 0 && dedicated)
     return `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite --owners ${owner}`;
   if (offeredBytes < 0) return 'no worker is available for this kind of task; zkraft status shows the remedy';
-  const { keyBytes, proofBytes } = cost ?? estimateCost(manifest);
+  const { keyBytes, proofBytes } = cost ?? estimateCost(manifest as CircuitManifest);
   if (keyBytes + proofBytes <= offeredBytes) return undefined;
   const neededMib = Math.ceil((keyBytes + proofBytes) / MIB);
   const offeredMib = Math.floor(offeredBytes / MIB);

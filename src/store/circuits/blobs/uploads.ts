@@ -133,9 +133,8 @@ export class UploadStore {
     const s3Key = this.#objects.s3KeyOf(id);
     await run(sql`
       INSERT INTO blob_objects (id, bytes, s3_key, uploader) VALUES (${id}, ${file.bytes}, ${s3Key}, ${owner})`);
-    await run(
-      sql`INSERT INTO uploads (id, owner, digest, part_bytes) VALUES (${id}, ${owner}, ${digest}, ${partBytes})`,
-    );
+    await run(sql`
+      INSERT INTO uploads (id, owner, digest, part_bytes) VALUES (${id}, ${owner}, ${digest}, ${partBytes})`);
     // Measure after the insert, because a file that one of the owner's circuits already has counts only once.
     const bytes = await storedBytes(run, owner);
     if (bytes > ownerBytesMax) throw storageQuotaExceeded(bytes, ownerBytesMax);
