@@ -1220,8 +1220,8 @@ export const MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/store/tasks/scheduling.ts',
-        find: 'TERMINATE_OTHER_CONNECTIONS, [',
-        replace: "'SELECT $1::text', [",
+        find: 'pg_terminate_backend(pid)',
+        replace: 'pid',
       },
     ],
   },
