@@ -20,7 +20,7 @@ export interface CircuitRouteDependencies {
 
 const tags = ['circuits'];
 const errors = (...codes: ErrorCode[]) => apiErrorResponses('circuit_not_found', 'circuit_preparing', ...codes);
-export const BUILT_IN_NOTE = 'A built-in circuit needs the admin scope.';
+export const BUILT_IN_NOTE = 'A built-in circuit needs the admin scope instead.';
 
 export function addCircuitRoutes(api: HttpServer, deps: CircuitRouteDependencies): void {
   addReadRoutes(api, deps);
