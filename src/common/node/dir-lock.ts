@@ -13,6 +13,8 @@ import { closeSync, lstatSync, openSync, readdirSync, renameSync, statSync, unli
 import { lutimes } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
+// Under jsdom, the global `setInterval` returns a number, which has no `unref`.
+import timers from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ErrorCode } from '../core/error-table.ts';
 import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
@@ -226,7 +228,7 @@ async function addClaim(dir: string, { file, field }: DirLockOptions): Promise<D
   const path = join(dir, `${file}.${id}-${process.pid}-${startTimeOf(process.pid) ?? ''}-${namespace}-${mount}`);
   const server = pidNamespace() === undefined ? undefined : await listenAt(dir, path);
   if (server === undefined) closeSync(openSync(path, 'wx', 0o600));
-  const timer = setInterval(() => lutimes(path, new Date(), new Date()).catch(() => {}), REFRESH_MS).unref();
+  const timer = timers.setInterval(() => lutimes(path, new Date(), new Date()).catch(() => {}), REFRESH_MS).unref();
   return {
     path,
     check: () => {
@@ -235,7 +237,7 @@ async function addClaim(dir: string, { file, field }: DirLockOptions): Promise<D
       throw new ZkraftError('already_running', message, { field, remedy: 'start again when no other process uses it' });
     },
     release: () => {
-      clearInterval(timer);
+      timers.clearInterval(timer);
       tryRemove(path);
       server?.close();
     },
