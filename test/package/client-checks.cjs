@@ -29,6 +29,7 @@ async function checkTrees(client) {
   await client.removeLeaves(name, [0]);
   await client.truncateTree(name, 1);
   assert.equal((await collect(client.treeLeaves(name))).join(), '0,2,5');
+  assert.deepEqual([...(await client.removeMembers(name, [{ leaf: 5n }])).removed_indices], [2]);
   assert.equal((await client.treePath(name, 0, { version })).leaf, '1');
   const { root } = await client.rollbackTree(name, version);
   assert.equal((await client.treeVersion(name, version)).root, root);

@@ -67,7 +67,15 @@ async function checkTrees(zk, watch, expected) {
 
 /** Returns proofs, each as the arguments of `groth16.verify`. */
 async function checkProofs(zk, watch, zkey) {
-  const internalMembers = ['slots', 'usage', 'gpuFailure', 'loadedCircuits', 'warmVerifier', 'verifyPacked'];
+  const internalMembers = [
+    'slots',
+    'usage',
+    'gpuFailure',
+    'isSoftware',
+    'loadedCircuits',
+    'warmVerifier',
+    'verifyPacked',
+  ];
   const prover = watch(await zk.createProver({ threads: 2 }), internalMembers);
   assert.deepEqual([prover.backend, prover.threads, prover.device], ['wasm', 2, undefined]);
   assert.match(prover.kernel, /^(fma2|int2)$/);
