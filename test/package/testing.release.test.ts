@@ -57,7 +57,7 @@ it(`four copies of the guide's test start their networks at once and prove, ${RO
 });
 
 const PROVE = `test('proves', async () => {
-  const network = await startNetwork();
+  const network = await startNetwork({ settings: { 'logging.level': 'info' } });
   const task = await network.client.prove({ leaves: [1n, 2n], leaf_index: 1, depth: 1 });
   expect(task.circuit_id).toBe('merkle-1');
   await network[Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')]();
