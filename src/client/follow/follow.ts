@@ -168,7 +168,7 @@ class Follower {
     this.#settings.onRetry?.(error);
   }
 
-  /** Reads the tree, then the chain, and applies what the tree lacks. Returns whether no confirmed block is left. */
+  /** Applies the contract's events that follow the tree's cursor. Returns true if all confirmed blocks have been read. */
   async #pass(): Promise<boolean> {
     const reader = this.#reader;
     this.#writer.source ??= await reader.readSource();

@@ -309,7 +309,7 @@ export class WebhookStore {
     return deleted.length >= PRUNE_ROWS_MAX || hasMore;
   }
 
-  /** Runs a statement that makes one delivery of the webhook due now, and returns that delivery. */
+  /** Runs `statement`, which queues one delivery of the webhook for immediate sending, and returns that delivery. */
   #queueOne(owner: string, id: string, statement: Sql<DeliveryColumns>): Promise<DeliveryRow> {
     return this.#database.transaction('queueing a webhook delivery', async (run) => {
       if (!found(await run(lockWebhook(owner, id)), id).enabled) {
