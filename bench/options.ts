@@ -116,9 +116,9 @@ export const OPTIONS = {
     ),
     contenders: option('JavaScript provers to measure', 'zkraft,snarkjs', names(['zkraft', 'snarkjs'])),
     kernel: option(
-      'Kernel tier of zkraft: auto, avx2, fma2 or int2. Further tiers, as in auto,avx2, are compared with the first',
+      'Kernel tier of zkraft: auto, native, avx512, avx2, fma2 or int2. Further tiers, as in auto,native, are compared with the first',
       'auto',
-      list(oneOf(['auto', 'avx2', 'fma2', 'int2'])),
+      list(oneOf(['auto', 'native', 'avx512', 'avx2', 'fma2', 'int2'])),
     ),
     rapidsnark: optional(
       'Also compare calls with a finished witness with the rapidsnark executable at this path',

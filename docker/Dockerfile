@@ -13,7 +13,7 @@ ARG NODE_IMAGE=node:24.19.0-bookworm-slim
 ARG POSTGRES_IMAGE=postgres:18.6-bookworm
 
 # Compile src and bench into dist/src and dist/bench. Development dependencies stay in this stage, and so does the C
-# compiler for the AVX2 addon, which exists only on amd64.
+# compiler for the native addon, which exists only on amd64.
 FROM ${NODE_IMAGE} AS build
 RUN if [ "$(dpkg --print-architecture)" = amd64 ]; then \
     apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; \
@@ -28,7 +28,7 @@ COPY bench bench
 COPY src src
 RUN node scripts/build.mjs \
   && rm -r dist/kernels dist/scripts \
-  && if [ "$(dpkg --print-architecture)" = amd64 ]; then test -f dist/src/prover/kernels/binaries/avx2.node; fi
+  && if [ "$(dpkg --print-architecture)" = amd64 ]; then test -f dist/src/prover/kernels/binaries/native.node; fi
 
 # Install the production dependencies, without the optional packages: WebGPU and PGlite.
 FROM ${NODE_IMAGE} AS packages

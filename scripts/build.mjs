@@ -1,6 +1,6 @@
 /**
  * Compiles the source directories into `dist/`, which mirrors the repository, copies their assets, bundles the entry
- * points (see bundle.mjs), compiles the AVX2 addon and declares the libraries' types. The dependencies must be
+ * points (see bundle.mjs), compiles the native addon and declares the libraries' types. The dependencies must be
  * installed; `npm run build` does that first, through run.mjs.
  *
  * The build repeats only the steps whose inputs have changed (see docs/design/build.md). It does not check types;
@@ -14,9 +14,9 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 export const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 
-export const ADDON = 'dist/src/prover/kernels/binaries/avx2.node';
+export const ADDON = 'dist/src/prover/kernels/binaries/native.node';
 
-const ADDON_GENERATOR = 'kernels/avx2';
+const ADDON_GENERATOR = 'kernels/native';
 const STATE = 'dist/.zkraft-build';
 const SOURCE_DIRECTORIES = ['src', 'bench', 'kernels', 'scripts', 'test', 'examples'];
 const NOT_SOURCE = /\.md$|^bench\/results\/|^examples\/(?!.*\.ts$)/;
@@ -87,10 +87,10 @@ function declare(sources) {
   return { inputs: [...DECLARED_SUBSYSTEMS, ...read.map((path) => relative(ROOT, path))], outputs };
 }
 
-/** Compiles the AVX2 addon if this machine can, and otherwise says why not. Throws only if the compilation fails in CI. */
+/** Compiles the native addon if this machine can, and otherwise says why not. Throws only if the compilation fails in CI. */
 async function compileAddon() {
   function skip(reason, inputs = []) {
-    console.error(`The optional AVX2 addon was not built: ${reason}`);
+    console.error(`The optional native addon was not built: ${reason}`);
     return { inputs, outputs: [] };
   }
   if (process.platform !== 'linux' || process.arch !== 'x64') return skip('it is only for Linux on x64.');

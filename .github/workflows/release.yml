@@ -37,9 +37,9 @@ jobs:
           out="$RUNNER_TEMP/release"
           npm run pack:packages -- "$out"
           npm pack --pack-destination "$out"
-          # Packing works without a C compiler, but a release must have the AVX2 addon.
+          # Packing works without a C compiler, but a release must have the native addon.
           for package in zkraft zkraft-prover; do
-            tar -tzf "$out/$package-${GITHUB_REF_NAME#v}.tgz" package/dist/src/prover/kernels/binaries/avx2.node
+            tar -tzf "$out/$package-${GITHUB_REF_NAME#v}.tgz" package/dist/src/prover/kernels/binaries/native.node
           done
           # Helm gives its archive the same name as npm does.
           helm package docker/helm --destination "$RUNNER_TEMP"

@@ -603,11 +603,14 @@ export interface ClusterWorker {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  /**
+   * The kernel tier that computes the proofs, such as fma2 or avx512; absent if the worker has reported
+   * none.
+   */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
-   * unused_avx2; empty unless it is connected.
+   * unused_native; empty unless it is connected.
    */
   notes: readonly string[];
   /** Number of assignments that the worker can hold. */
@@ -2437,11 +2440,14 @@ export interface WorkerDetails {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
+  /**
+   * The kernel tier that computes the proofs, such as fma2 or avx512; absent if the worker has reported
+   * none.
+   */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
-   * unused_avx2; empty unless it is connected.
+   * unused_native; empty unless it is connected.
    */
   notes: readonly string[];
   /** Number of assignments that the worker can hold. */

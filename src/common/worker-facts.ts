@@ -45,10 +45,10 @@ export const TUNING_NOTES = {
     remedy:
       'Restart it without --worker-memory-mb and the setting worker.memory_mb. If it has neither, give its host or container more memory.',
   },
-  unused_avx2: {
-    label: 'AVX2 unused',
-    reason: 'The worker does not use AVX2, with which its CPU would prove faster.',
-    remedy: 'Restart it with --zkp-kernel avx2, or with ZKRAFT_KERNEL=avx2.',
+  unused_native: {
+    label: 'native kernels unused',
+    reason: 'The worker does not use the native kernels, with which its CPU would prove faster.',
+    remedy: 'Restart it with --zkp-kernel native, or with ZKRAFT_KERNEL=native.',
   },
 };
 export type TuningNote = keyof typeof TUNING_NOTES;

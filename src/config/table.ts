@@ -460,9 +460,9 @@ export const SETTINGS = {
     'The GPU to use (experimental). One or two digits are an index in the list of zkraft info --gpu-test; any other value, such as 4090, is part of a name. If empty, zkraft requests the high-performance WebGPU adapter.',
   ),
   'zkp.kernel': setting(
-    oneOf('auto', 'avx2', 'fma2', 'int2'),
+    oneOf('auto', 'native', 'avx512', 'avx2', 'fma2', 'int2'),
     'auto',
-    'Implementation of field arithmetic: fma2 (WebAssembly with fused multiply-add), int2 (portable WebAssembly) or avx2 (a faster native addon for Linux on x64). The value auto selects fma2 if it works on this machine, and int2 otherwise. Only proofs of the wasm and webgpu backends use avx2, and fail if it cannot run; everything else, including gateways and coordinators, treats it as auto.',
+    'Implementation of field arithmetic. The value auto selects WebAssembly: fma2 (with fused multiply-add) if it works on this machine, and int2 otherwise. The value native selects a faster addon for Linux on x64: avx512 if the CPU supports it, and avx2 otherwise. Only proofs of the wasm and webgpu backends use the addon, and fail if it cannot run; everything else, including gateways and coordinators, treats these three values as auto.',
   ),
   'zkp.rewrite_calculators': setting(
     flag,

@@ -19,8 +19,9 @@ import {
 import { silentLogger } from '../common/logging/index.ts';
 import type { Config } from '../config/index.ts';
 import {
-  canUseAvx2,
+  canUseAddon,
   createProver,
+  isNativeKernel,
   openDirectoryArtifacts,
   type Prover,
   type ProverConfig,
@@ -81,8 +82,9 @@ export async function launchWorker(
   const dir = await workerDirectory(config);
   const { device, isSoftware } = dependencies.prover;
   if (isSoftware) dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
-  if (config.get('zkp.kernel') === 'avx2' && dependencies.prover.kernel === undefined)
-    dependencies.logger.warn(`zkp.kernel is avx2, which the ${dependencies.prover.backend} backend does not use`);
+  const kernel = config.get('zkp.kernel');
+  if (isNativeKernel(kernel) && dependencies.prover.kernel === undefined)
+    dependencies.logger.warn(`zkp.kernel is ${kernel}, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =
     (joined ?? dependencies.coordinatorAddresses) !== undefined ||
     NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
@@ -95,7 +97,7 @@ export async function launchWorker(
     concurrency: dependencies.prover.threads,
     memoryBytes: memoryBytesOf(config),
     // The addon builds on fma2. An operator who has chosen a tier needs no advice.
-    hasUnusedAvx2: config.get('zkp.kernel') === 'auto' && dependencies.prover.kernel === 'fma2' && canUseAvx2(),
+    hasUnusedNative: kernel === 'auto' && dependencies.prover.kernel === 'fma2' && canUseAddon(),
     readCpuUse,
     prover: dependencies.prover,
     // Test without the GPU. The threads take over when it fails, so it cannot be the cause of a failed task.

@@ -47,8 +47,11 @@ export {
   witnessValue,
 } from './formats/index.ts';
 export {
-  canUseAvx2,
+  canUseAddon,
+  isNativeKernel,
   type KernelChoice,
+  NATIVE_TIERS,
+  type NativeTier,
   openFile,
   selectKernels,
   selectProvingKernels,

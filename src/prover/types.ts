@@ -309,8 +309,11 @@ export interface Prover extends AsyncDisposable {
   readonly device?: string | undefined;
   /** @internal Whether `device` only emulates a GPU on the CPU. */
   readonly isSoftware?: boolean | undefined;
-  /** The kernel tier that computes the proofs on the CPU. Undefined for the `snarkjs` and `command` backends. */
-  readonly kernel?: 'avx2' | 'fma2' | 'int2' | undefined;
+  /**
+   * The kernel tier that computes the proofs on the CPU. If `native` was requested, this is the tier that it selected.
+   * Undefined for the `snarkjs` and `command` backends.
+   */
+  readonly kernel?: 'avx512' | 'avx2' | 'fma2' | 'int2' | undefined;
   /** @internal Why the threads prove without the GPU: its process has died and not worked since, or it miscalculated. */
   readonly gpuFailure?: string | undefined;
   /**

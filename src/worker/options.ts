@@ -50,8 +50,8 @@ export interface WorkerOptions extends Partial<Settings>, Partial<typeof LIMITS>
   readonly concurrency?: number;
   /** Memory that the worker offers for proving keys and proofs in progress. Default: see `provingMemoryBytes`. */
   readonly memoryBytes?: number;
-  /** Whether the worker shows the tuning note that recommends the `avx2` tier. */
-  readonly hasUnusedAvx2?: boolean;
+  /** Whether the worker shows the tuning note that recommends the native kernels. */
+  readonly hasUnusedNative?: boolean;
   /** Measures the process, which must have no other worker. Default: the worker never notes that it is short of CPU. */
   readonly readCpuUse?: () => CpuUse | undefined;
   /** Directory for the worker key. Default: each process generates a key and keeps it in memory. */

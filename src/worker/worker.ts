@@ -222,7 +222,7 @@ class RunningWorker implements Worker {
       threads: prover.threads,
       offeredBytes: this.#link.memoryBytes,
       readCpuUse: options.readCpuUse,
-      hasUnusedAvx2: options.hasUnusedAvx2 ?? false,
+      hasUnusedNative: options.hasUnusedNative ?? false,
     });
     const connected = (signal: AbortSignal): Promise<Connection> => this.#link.connected(signal);
     this.#circuits = new Circuits({

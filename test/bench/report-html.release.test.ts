@@ -42,7 +42,7 @@ const FULL_REPORTS = [
       { subject: 'AVX2', figure: '1.5 (1.3 to 1.7) times as fast as the default' },
       { subject: '1 thread', figure: '1.9 (1.8 to 2.1) times as slow as the default' },
     ],
-    command: 'zkraft worker --zkp-kernel=avx2',
+    command: 'zkraft worker --zkp-kernel=native',
     warnings: ['other processes used up to 40% of the CPUs. Repeat the run on an idle machine.'],
     results: [
       {

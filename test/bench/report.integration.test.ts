@@ -144,7 +144,7 @@ it("the README's comparisons with snarkjs and rapidsnark agree with the saved re
   };
   for (const claim of [
     `**about ${warmMean('fma2')} times as fast as snarkjs**`,
-    `or about ${warmMean('avx2')} times with the optional AVX2`,
+    `or about ${warmMean('avx2')} times with the optional native addon`,
     `\`authv2\`** was ${defaultKernelEstimate('authv2.json', 'ratio_wall')} times as fast`,
     `and ${Math.round(warmSpeedup('circuits-repeat.json', 'authv2', 'fma2') ?? 0)} times in a second run`,
     `${defaultKernelEstimate('worker.json', 'core_hours_per_million')} core-hours`,

@@ -85,8 +85,8 @@ test('a command in the wrong group suggests its full name, and a kernel in the w
     'tasks prune': 'zkraft admin tasks prune',
     'admin trees ls': 'zkraft trees ls',
     init: 'zkraft ceremony init or zkraft cluster init or zkraft admin certs init',
-    'worker --kernel avx2': '--zkp-kernel avx2',
-    'worker --backend=avx2': '--zkp-kernel avx2',
+    'worker --kernel native': '--zkp-kernel native',
+    'worker --backend=avx512': '--zkp-kernel avx512',
     'tasks ls --kernel avx2': undefined,
     nothing: undefined,
   };

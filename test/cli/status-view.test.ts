@@ -88,7 +88,9 @@ test('a reason that a fleet shares is printed once', () => {
 });
 
 test('a note that a fleet shares is printed once with its remedy, and an unknown note is left out', () => {
-  const fleet = Array.from({ length: 500 }, (_, i) => worker(`w${i}`, { notes: [i < 100 ? 'later' : 'unused_avx2'] }));
+  const fleet = Array.from({ length: 500 }, (_, i) =>
+    worker(`w${i}`, { notes: [i < 100 ? 'later' : 'unused_native'] }),
+  );
   assert.deepEqual(textOf(fleet).match(/(?<=^Note +)\w.*:|--zkp-kernel/gm), ['w100 and 399 others:', '--zkp-kernel']);
 });
 

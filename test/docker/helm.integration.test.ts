@@ -37,7 +37,7 @@ const FULL = [
   '--set=ingress.enabled=true,ingress.host=zk.example,ingress.tlsSecret=tls,ingress.className=nginx',
   '--set=coordinator.external.enabled=true,coordinator.external.sourceRanges={203.0.113.0/24}',
   '--set=s3.bucket=circuits,s3.secret=aws,settings.logging.level=warn,pools.gpu.settings.logging.level=debug',
-  '--set=pools.cpu.settings.zkp.kernel=avx2',
+  '--set=pools.cpu.settings.zkp.kernel=native',
   '--set=pools.gpu.drainSeconds=3600,gateway.settings.circuits.validation_memory_bytes_max=1073741824',
   '--set=gateway.settings.rate_limit.enabled=false,gateway.settings.cors.allowed_methods={GET,POST}',
   '--set=followers.pool.secret=pool,followers.pool.flags={--address=0x11},followers.pool.mapping=export default 1',
@@ -188,9 +188,9 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.deepEqual(extraOf(full, 'worker-gpu'), [{ name: 'VK_LOADER_DRIVERS_DISABLE', value: 'lvp_*' }]);
   });
 
-  it('a pool that selects avx2 runs only on amd64 nodes, and the other pools are unchanged', () => {
+  it('a pool that selects native kernels runs only on amd64 nodes, and the other pools are unchanged', () => {
     const of = (name: string) => [configOf(name)['zkp.kernel'], named(podsOf(full), name).spec.nodeSelector];
-    assert.deepEqual(of('worker-cpu'), ['avx2', { 'example.com/pool': 'compute', 'kubernetes.io/arch': 'amd64' }]);
+    assert.deepEqual(of('worker-cpu'), ['native', { 'example.com/pool': 'compute', 'kubernetes.io/arch': 'amd64' }]);
     assert.deepEqual(of('worker-gpu'), ['auto', { 'example.com/pool': 'gpu' }]);
   });
 
@@ -274,7 +274,8 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'pools.cpu.settings.worker.cache_bytes_max=1': /pools\.cpu\.settings: .* worker\.cache_bytes_max/,
       'gateway.settings.auth.mode=none': /gateway\.settings: .* auth\.mode/,
       'pools.cpu.resources.limits.memory=1Gi': /pools\.cpu\.resources\.limits\.memory/,
-      'settings.zkp.kernel=avx2,pools.cpu.nodeSelector.kubernetes\\.io/arch=arm64': /pools\.cpu\.nodeSelector excludes/,
+      'settings.zkp.kernel=avx512,pools.cpu.nodeSelector.kubernetes\\.io/arch=arm64':
+        /pools\.cpu\.nodeSelector excludes/,
       'poolDefaults.backend=null': /poolDefaults.*backend/,
       'followers.pool.flags={--once}': /followers\/pool.*secret/,
       'ingress.enabled=true': /ingress\.host is required/,

@@ -12,7 +12,7 @@ import { createClient } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
 import { start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP, NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
 import { type DedicatedPostgres, startDedicatedPostgres } from '../support/postgres.ts';
@@ -31,7 +31,7 @@ const dir = temporaryDirectory('processes');
 const workers = new Map<string, TestProcess>();
 
 /** Services that do not prove accept the native tier on any machine. */
-const env = () => ({ DATABASE_URL: databaseUrl, ZKRAFT_KERNEL: 'avx2' });
+const env = () => ({ DATABASE_URL: databaseUrl, ZKRAFT_KERNEL: 'native' });
 const logOf = (name: string): string => join(dir, `${name}.log`);
 const logging = (name: string): string[] => ['--logging-format', 'json', '--logging-output', logOf(name)];
 
@@ -120,7 +120,7 @@ describe('a task retried after its worker was killed', () => {
     await until(() => messages('first', requestId).includes('task accepted'), 'the first worker has the task');
     await first.stop('SIGKILL');
     workers.delete('first');
-    await startWorker('second', AVX2_SKIP ? {} : { ZKRAFT_KERNEL: 'avx2' });
+    await startWorker('second', NATIVE_SKIP ? {} : { ZKRAFT_KERNEL: 'native' });
     await until(async () => {
       const result = await fetch(`${gateway.ready.http}/api/v1/tasks/${taskId}?wait=5s`);
       return ((await result.json()) as { status: string }).status === 'completed';
@@ -131,20 +131,20 @@ describe('a task retried after its worker was killed', () => {
     );
   });
 
-  it('with zkp.kernel avx2 in every service, only the worker has loaded the addon', { skip: AVX2_SKIP }, () => {
+  it('with zkp.kernel native in every service, only the worker has loaded the addon', { skip: NATIVE_SKIP }, () => {
     const hasAddon = (service?: TestProcess) =>
-      readFileSync(`/proc/${service?.pid}/maps`, 'utf8').includes('avx2.node');
+      readFileSync(`/proc/${service?.pid}/maps`, 'utf8').includes('native.node');
     assert.deepEqual([gateway, coordinator, workers.get('second')].map(hasAddon), [false, false, true]);
   });
 
-  it('each worker names its tier, and the one that could use avx2 says so once', { skip: AVX2_SKIP }, async () => {
-    const mentions = (name: string) => readFileSync(logOf(name), 'utf8').match(/"kernel":"\w+"|--zkp-kernel avx2/g);
+  it('each worker names its tier, and the one that could use native says so once', { skip: NATIVE_SKIP }, async () => {
+    const mentions = (name: string) => readFileSync(logOf(name), 'utf8').match(/"kernel":"\w+"|--zkp-kernel native/g);
     assert.deepEqual(['first', 'second'].map(mentions), [
-      ['"kernel":"fma2"', '--zkp-kernel avx2'],
-      ['"kernel":"avx2"'],
+      ['"kernel":"fma2"', '--zkp-kernel native'],
+      [`"kernel":"${NATIVE_TIER_NAMES[0]}"`],
     ]);
     const listed = await zkraft(['admin', 'workers', 'ls', '--url', gateway.ready.http as string]);
-    assert.match(listed.stdout, /^second .* wasm \(avx2\) /m, listed.stderr);
+    assert.match(listed.stdout, new RegExp(`^second .* wasm \\(${NATIVE_TIER_NAMES[0]}\\) `, 'm'), listed.stderr);
     assert.match(listed.stdout, /^second .*\nfirst +dead .* wasm \(fma2\) .* lost at \S+Z, 1 task retried/m);
     const client = createClient({ url: gateway.ready.http as string });
     const idsOf = async (ended: boolean) => (await client.workers({ ended })).workers.map(({ worker_id: id }) => id);

@@ -7,7 +7,7 @@ import { poseidon2 } from 'poseidon-lite';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { semaphoreKeys, semaphorePathSignals } from '../support/foreign-packages.ts';
 import { onEachGpuAdapter } from '../support/gpu-adapters.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP } from '../support/kernels.ts';
 import { closeSnarkjs, inMemory, loadSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { Application } from './application.ts';
 import { writeCheckFiles } from './check-files.ts';
@@ -43,10 +43,10 @@ const proveWith = (
   console.log(backend, ...publicSignals);
   await prover.close();`;
 
-it('the installation has at most 8 MB, no GPL package and no install script', async (t) => {
+it('the installation has at most 9 MB, no GPL package and no install script', async (t) => {
   const bytes = 1024 * Number.parseInt(await app.run('du', ['-skL', 'node_modules']), 10);
   t.diagnostic(`${bytes} bytes on disk`);
-  assert.ok(bytes <= 8e6, `${bytes} bytes`);
+  assert.ok(bytes <= 9e6, `${bytes} bytes`);
   assert.deepEqual(Object.keys(JSON.parse(installed('package.json')).dependencies), ['piscina']);
   const paths = readdirSync(app.path('node_modules'), { recursive: true, encoding: 'utf8' });
   for (const path of paths.filter((path) => /^(@[^/]+\/)?[^/]+\/package\.json$/.test(path))) {
@@ -101,20 +101,20 @@ it('the snarkjs backend proves once snarkjs is installed', async () => {
   assert.equal(await run(proveWith('snarkjs')), 'snarkjs 36');
 });
 
-it('the package has the addon, which proves on request', { skip: AVX2_SKIP }, async () => {
-  assert.equal(await run(proveWith('wasm', 'avx2')), 'wasm 36');
+it('the package has the addon, which proves on request', { skip: NATIVE_SKIP }, async () => {
+  assert.equal(await run(proveWith('wasm', 'native')), 'wasm 36');
 });
 
-it('without the addon, a request for avx2 fails with the reason, and the default kernels prove', async (t) => {
-  const addon = app.path(`node_modules/${NAME}/dist/src/prover/kernels/binaries/avx2.node`);
+it('without the addon, a request for native fails with the reason, and the default kernels prove', async (t) => {
+  const addon = app.path(`node_modules/${NAME}/dist/src/prover/kernels/binaries/native.node`);
   if (existsSync(addon)) {
     renameSync(addon, `${addon}.hidden`);
     t.after(() => renameSync(`${addon}.hidden`, addon));
   }
-  const request = "await createProver({ kernel: 'avx2' }).catch(({ code, message }) => console.log(code, message));";
+  const request = "await createProver({ kernel: 'native' }).catch(({ code, message }) => console.log(code, message));";
   const output = await run(`${request}\n${proveWith('wasm')}`);
-  assert.match(output, /^backend_unavailable kernel avx2 cannot run here: .*\nwasm 36$/);
-  if (!AVX2_SKIP) assert.match(output, /avx2\.node is missing/);
+  assert.match(output, /^backend_unavailable kernel native cannot run here: .*\nwasm 36$/);
+  if (!NATIVE_SKIP) assert.match(output, /native\.node is missing/);
 });
 
 it('TypeScript finds valid declarations without the DOM library, from an ES module and from CommonJS', async () => {

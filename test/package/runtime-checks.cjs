@@ -62,9 +62,9 @@ exports.prover = async ({ circuitFromFiles, createProver, MerkleTree }) => {
   return [...results, roots[0] === roots[1]].join(' ');
 };
 
-exports.avx2 = ({ circuitFromFiles, createProver }) =>
+exports.native = ({ circuitFromFiles, createProver }) =>
   codeOf(
-    createProver({ kernel: 'avx2', threads: 2 }).then(async (prover) => {
+    createProver({ kernel: 'native', threads: 2 }).then(async (prover) => {
       const circuit = await circuitFromFiles({ zkey: 'product.zkey', wasm: 'product.wasm' });
       return (await prover.prove(circuit, INPUT).finally(() => prover.close())).publicSignals;
     }),

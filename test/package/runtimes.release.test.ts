@@ -26,7 +26,7 @@ import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { type DevProcess, startDev } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import { BENIGN_INPUT, hostileCircuit } from '../support/hostile-calculators.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP } from '../support/kernels.ts';
 import { TestProcess } from '../support/network/process.ts';
 import { serveFiles } from '../support/pages.ts';
 import { until } from '../support/polling.ts';
@@ -71,7 +71,7 @@ const CHECKS = {
   snarkjs: { module: 'snarkjs', result: '42,6 true unsatisfied_constraint' },
   forwarded: { module: 'snarkjs', result: '42' },
   prover: { module: 'zkraft/prover', result: 'prover_aborted 42,6 prover_aborted 42,6 true' },
-  avx2: { module: 'zkraft/prover', result: AVX2_SKIP ? 'backend_unavailable' : '42,6' },
+  native: { module: 'zkraft/prover', result: NATIVE_SKIP ? 'backend_unavailable' : '42,6' },
 };
 type Check = keyof typeof CHECKS;
 
@@ -277,7 +277,7 @@ describe('runtimes', () => {
     ] as const) {
       it(`${name} runs every library from ${file} and exits by itself`, async () => {
         // The tier needs a fused multiply-add in WebAssembly, which Bun lacks.
-        const names = ALL.filter((check) => name !== 'Bun' || check !== 'avx2');
+        const names = ALL.filter((check) => name !== 'Bun' || check !== 'native');
         write(file, `${program(names, format)} run().then(console.log);`);
         assert.equal(await app.run(command, [...flags, file]), expected(names));
       });

@@ -7,7 +7,7 @@ import { build, buildSync, type Platform, type Plugin } from 'esbuild';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { groth16 } from '../../src/prover/drop-in/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP } from '../support/kernels.ts';
 import { Application } from './application.ts';
 
 const app = new Application({ '@zkraft/client': '@zkraft/client', snarkjs: '@zkraft/snarkjs' });
@@ -136,11 +136,11 @@ it('a browser bundle gets the browser prover and the browser build of the origin
   assert.ok(readFileSync(app.path(`node_modules/snarkjs/${path}`)).equals(readFileSync(join(PACKAGE_ROOT, path))));
 });
 
-it('the drop-in proves in the addon on request', { skip: AVX2_SKIP }, async () => {
-  const program = `process.env.ZKRAFT_KERNEL = 'avx2';
+it('the drop-in proves in the addon on request', { skip: NATIVE_SKIP }, async () => {
+  const program = `process.env.ZKRAFT_KERNEL = 'native';
     require('snarkjs').groth16.fullProve({ a: 6 }, 'square.wasm', 'square.zkey').then(({ publicSignals }) =>
-      console.log(...publicSignals, require('node:fs').readFileSync('/proc/self/maps', 'utf8').includes('avx2.node')));`;
-  assert.equal(await app.node(app.write('avx2.cjs', program)), '36 true');
+      console.log(...publicSignals, require('node:fs').readFileSync('/proc/self/maps', 'utf8').includes('native.node')));`;
+  assert.equal(await app.node(app.write('native.cjs', program)), '36 true');
 });
 
 it('the client neither contains the addon nor refers to it', async () => {
@@ -148,7 +148,7 @@ it('the client neither contains the addon nor refers to it', async () => {
   const dist = app.path('node_modules/@zkraft/client/dist');
   const modules = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((path) => /\.[cm]?js$/.test(path));
   assert.deepEqual(
-    modules.filter((path) => /avx2\.node|dlopen/.test(readFileSync(join(dist, path), 'utf8'))),
+    modules.filter((path) => /native\.node|dlopen/.test(readFileSync(join(dist, path), 'utf8'))),
     [],
   );
 });

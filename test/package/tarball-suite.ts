@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 import { type BuildOptions, buildSync } from 'esbuild';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP } from '../support/kernels.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { Application } from './application.ts';
 
@@ -211,12 +211,15 @@ export function tarballSuite(install: (application: Application) => Promise<unkn
     assert.equal(await app.node(app.write('prove.mjs', PROVER_ESM)), '36');
   });
 
-  it("the command's bundle and the library's find the addon", { skip: AVX2_SKIP }, async () => {
-    const files = ['--zkey=square.zkey', '--wasm=square.wasm', '--input=input.json', '--out=avx2', '--data-dir=data'];
+  it("the command's bundle and the library's find the addon", { skip: NATIVE_SKIP }, async () => {
+    const files = ['--zkey=square.zkey', '--wasm=square.wasm', '--input=input.json', '--out=native', '--data-dir=data'];
     const command = [process.execPath, 'node_modules/zkraft/dist/src/cli/main.js', 'prove', ...files];
-    await app.run('env', ['ZKRAFT_ZKP_KERNEL=avx2', ...command]);
-    assert.deepEqual(JSON.parse(readFileSync(app.path('avx2/public.json'), 'utf8')), ['36']);
-    assert.equal(await app.node(app.write('avx2.mjs', PROVER_ESM.replace('threads: 2', "$&, kernel: 'avx2'"))), '36');
+    await app.run('env', ['ZKRAFT_ZKP_KERNEL=native', ...command]);
+    assert.deepEqual(JSON.parse(readFileSync(app.path('native/public.json'), 'utf8')), ['36']);
+    assert.equal(
+      await app.node(app.write('native.mjs', PROVER_ESM.replace('threads: 2', "$&, kernel: 'native'"))),
+      '36',
+    );
   });
 
   for (const [file, load] of [

@@ -26,7 +26,7 @@ import { withB2Component, withDamagedB1 } from '../support/altered-points.ts';
 import { chainCircuit } from '../support/chain-circuit.ts';
 import { cachedCompile, cachedSetup } from '../support/compiled-circuits.ts';
 import { proverWithFakeGpu } from '../support/fake-accelerator.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import { pointOfOrder } from '../support/mutated-proofs.ts';
 import { SEED, scaled } from '../support/scale.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
@@ -44,9 +44,9 @@ const {
 const standardKey = writeZkey({ header, sections: standardSections });
 
 const directory = temporaryDirectory('corrupt-keys');
-/** A prover that keeps a key's points in memory, and one that streams them, in the default tier and then in `avx2`. */
+/** A prover that keeps a key's points in memory, and one that streams them, in the default tier and then in each native one. */
 const provers = await Promise.all(
-  (AVX2_SKIP ? (['auto'] as const) : (['auto', 'avx2'] as const)).flatMap((kernel) => [
+  (['auto', ...NATIVE_TIER_NAMES] as const).flatMap((kernel) => [
     createProver({ kernel, threads: 0 }),
     createProver({ kernel, threads: 0, tableBytesMax: 0 }),
   ]),

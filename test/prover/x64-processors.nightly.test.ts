@@ -10,7 +10,7 @@ import { before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { debianSources, unpackPackages } from '../../scripts/setup/debian-packages.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_SKIP } from '../support/kernels.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -30,17 +30,21 @@ function download(): void {
   }
 }
 
-/** Returns the public signals of a proof. The command fails unless it has verified the proof. */
-async function prove(cpu: string, kernel: string): Promise<string[]> {
+/** Returns the kernel tier that the command reports, and the proof's external hash. The command fails unless it has verified the proof. */
+async function prove(cpu: string, kernel: string): Promise<[string, string]> {
   const out = temporaryDirectory('proof');
   const args = ['prove', '--leaves=examples/leaves.json', '--index=3', '--depth=4', '--external-hash=7'];
-  args.push(`--data-dir=${dataDir}`, `--out=${out}`);
+  args.push(`--data-dir=${dataDir}`, `--out=${out}`, '--json');
   const options = { cwd: PACKAGE_ROOT, env: { ZKRAFT_ZKP_KERNEL: kernel } };
-  await promisify(execFile)(QEMU, ['-cpu', cpu, process.execPath, 'dist/src/cli/main.js', ...args], options);
-  return JSON.parse(readFileSync(join(out, 'public.json'), 'utf8'));
+  const { stdout } = await promisify(execFile)(
+    QEMU,
+    ['-cpu', cpu, process.execPath, 'dist/src/cli/main.js', ...args],
+    options,
+  );
+  return [JSON.parse(stdout).kernel, JSON.parse(readFileSync(join(out, 'public.json'), 'utf8'))[1]];
 }
 
-const skip = AVX2_SKIP || (!hasDebianTools && 'needs apt-get, to download QEMU');
+const skip = NATIVE_SKIP || (!hasDebianTools && 'needs apt-get, to download QEMU');
 
 describe('on emulated x64 processors', { skip }, () => {
   before(async () => {
@@ -51,16 +55,24 @@ describe('on emulated x64 processors', { skip }, () => {
   // The last model has AVX2, but its operating system does not save the registers.
   const models = { Nehalem: 'AVX2', SandyBridge: 'AVX2', 'Haswell,-fma': 'FMA', 'Haswell,-xsave': 'AVX2' };
   for (const [cpu, missing] of Object.entries(models)) {
-    it(`${cpu} rejects a request for avx2 with the reason, and proves with the default kernels`, async () => {
-      await assert.rejects(prove(cpu, 'avx2'), {
+    it(`${cpu} rejects a request for native with the reason, and proves with the default kernels`, async () => {
+      await assert.rejects(prove(cpu, 'native'), {
         signal: null,
-        stderr: new RegExp(`the CPU does not support ${missing}`),
+        stdout: new RegExp(`the CPU does not support ${missing}; use auto`),
       });
       assert.equal((await prove(cpu, 'auto'))[1], '7');
     });
   }
 
-  it('Haswell, the first processor with AVX2, has every instruction of the addon', async () => {
-    assert.equal((await prove('Haswell', 'avx2'))[1], '7');
+  it('on Haswell, the first processor with AVX2, native proves with avx2', async () => {
+    assert.deepEqual(await prove('Haswell', 'native'), ['avx2', '7']);
+  });
+
+  it('Haswell rejects a request for avx512 with the reason and a remedy', async () => {
+    await assert.rejects(prove('Haswell', 'avx512'), {
+      signal: null,
+      stdout:
+        /kernel avx512 cannot run here: the CPU does not support AVX-512 \(F, DQ and VL\); use native, which selects avx2 here/,
+    });
   });
 });

@@ -38,7 +38,7 @@ write(
   });`,
 );
 write(
-  'kernels/avx2/build.ts',
+  'kernels/native/build.ts',
   `import { execFileSync } from 'node:child_process';
   import { mkdirSync, writeFileSync } from 'node:fs';
   import { dirname } from 'node:path';
@@ -95,7 +95,7 @@ it('a failed build leaves nothing behind when the edit is undone', () => {
 });
 
 describe('the addon', { skip: process.platform !== 'linux' || process.arch !== 'x64' }, () => {
-  const ADDON = 'dist/src/prover/kernels/binaries/avx2.node';
+  const ADDON = 'dist/src/prover/kernels/binaries/native.node';
 
   it('without a compiler, the build removes an outdated addon and says so once, and a retry adds it', () => {
     assert.equal(read(ADDON), '1');

@@ -1,4 +1,5 @@
 /** Test instances of every kernel tier that this machine and the running JavaScript engine support. */
+import { readFileSync } from 'node:fs';
 import { readInteger, writeInteger } from '../../src/common/index.ts';
 import {
   createKernelMemory,
@@ -7,12 +8,15 @@ import {
   type KernelTier,
   RESERVED_BYTES,
 } from '../../src/prover/kernels/index.ts';
-import { addonPath } from '../../src/prover/node/avx2.ts';
+import { addonPath } from '../../src/prover/node/addon.ts';
 import {
-  canUseAvx2,
+  canUseAddon,
+  isNativeKernel,
   type KernelChoice,
   loadAddon,
   loadKernelModule,
+  NATIVE_TIERS,
+  type NativeTier,
   type SelectedKernels,
   selectKernels,
   withAddon,
@@ -31,8 +35,23 @@ const { reasons } = await selectKernels('auto');
  */
 export const IS_FUSED = reasons.includes('multiply-add: fused');
 
-/** The reason to skip the tests of the `avx2` tier on this machine, or false. */
-export const AVX2_SKIP = !canUseAvx2() && 'the avx2 tier needs linux-x64, a CPU with AVX2 and FMA, and a C compiler';
+/** The reason to skip the tests of the native tiers on this machine, or false. */
+export const NATIVE_SKIP = !canUseAddon() && 'they need linux-x64, a CPU with AVX2 and FMA, and a C compiler';
+
+/** Asks Linux and not the addon, so that a fault in the addon's own check fails the tests instead of skipping them. */
+function hasAvx512(): boolean {
+  const flags = readFileSync('/proc/cpuinfo', 'latin1').split(/\s/);
+  return ['avx512f', 'avx512dq', 'avx512vl'].every((flag) => flags.includes(flag));
+}
+
+/** The reason to skip the tests of the `avx512` tier on this machine, or false. */
+export const AVX512_SKIP = NATIVE_SKIP || (!hasAvx512() && 'they need a CPU with AVX-512 F, DQ and VL');
+
+/** The reason to skip the tests of each native tier, or false. */
+export const TIER_SKIPS: Readonly<Record<NativeTier, string | false>> = { avx512: AVX512_SKIP, avx2: NATIVE_SKIP };
+
+/** The native tiers that can run on this machine. The first is the one that `native` selects. */
+export const NATIVE_TIER_NAMES = NATIVE_TIERS.filter((tier) => !TIER_SKIPS[tier]);
 
 /** The kernel modules that this engine can run. */
 export const KERNEL_NAMES: readonly KernelTier[] = IS_FUSED ? ['fma2', 'int2'] : ['int2'];
@@ -40,11 +59,11 @@ export const KERNEL_NAMES: readonly KernelTier[] = IS_FUSED ? ['fma2', 'int2'] :
 export type TierName = SelectedKernels['tier'];
 
 /** The tiers with which this machine can prove. */
-export const TIER_NAMES: readonly TierName[] = AVX2_SKIP ? KERNEL_NAMES : [...KERNEL_NAMES, 'avx2'];
+export const TIER_NAMES: readonly TierName[] = [...KERNEL_NAMES, ...NATIVE_TIER_NAMES];
 
 /** Loads a tier without its known-answer tests, so that a faulty kernel fails the test that uses it. */
 export async function loadTier(tier: TierName): Promise<SelectedKernels> {
-  if (tier === 'avx2') return { ...(await loadTier('fma2')), tier, addon: addonPath() };
+  if (isNativeKernel(tier)) return { ...(await loadTier('fma2')), tier, addon: { path: addonPath(), tier } };
   return { tier, kernel: await loadKernelModule(tier), reasons: [] };
 }
 
@@ -52,7 +71,7 @@ export async function loadTier(tier: TierName): Promise<SelectedKernels> {
 export async function testKernels(name: TierName, bytes: number): Promise<Kernels> {
   const { kernel, addon } = await loadTier(name);
   const kernels = await instantiateKernels(kernel, createKernelMemory(Math.ceil(bytes / 65_536)));
-  return addon === undefined ? kernels : withAddon(kernels, loadAddon(addon));
+  return addon === undefined ? kernels : withAddon(kernels, loadAddon(addon.path, addon.tier).addon);
 }
 
 export async function allKernels(names: readonly TierName[] = KERNEL_NAMES): Promise<readonly Kernels[]> {

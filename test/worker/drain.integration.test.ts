@@ -200,11 +200,11 @@ describe('worker HTTP endpoints', () => {
   });
 
   it('an idle worker tells the leader of its notes, and that it stops', async () => {
-    const started = await worker({ hasUnusedAvx2: true });
+    const started = await worker({ hasUnusedNative: true });
     await started.ready;
     await started.close();
     const last = leader.heartbeats.at(-1);
-    assert.deepEqual([last?.draining, last?.usage?.notes.at(-1)], [true, 'unused_avx2']);
+    assert.deepEqual([last?.draining, last?.usage?.notes.at(-1)], [true, 'unused_native']);
   });
 
   it('/ready returns 503 as soon as the worker starts draining, while /health still returns 200', async () => {
@@ -242,7 +242,7 @@ describe('worker HTTP endpoints', () => {
       'worker_slots 2',
       `worker_info{backend="snarkjs",kernel="",version="${started.state().version}"} 1`,
       `worker_memory_offered_bytes ${started.state().memory_bytes}`,
-      'worker_note{note="unused_avx2"} 0',
+      'worker_note{note="unused_native"} 0',
       'worker_state{state="active"} 1',
       'worker_reports_pending 0',
     ]) {

@@ -68,9 +68,9 @@ test('a disconnection is logged only if it lasts', () => {
 
 test('a note is logged when it appears', () => {
   const { log, run } = monitored();
-  run(5, { notes: ['unused_avx2'] });
-  run(5, { notes: ['short_of_cpu', 'unused_avx2'] });
-  assert.deepEqual(log.slice(1), ['tuning note: AVX2 unused', 'tuning note: short of CPU']);
+  run(5, { notes: ['unused_native'] });
+  run(5, { notes: ['short_of_cpu', 'unused_native'] });
+  assert.deepEqual(log.slice(1), ['tuning note: native kernels unused', 'tuning note: short of CPU']);
 });
 
 test('connection faults are explained in plain words, whichever coordinator was tried last', () => {

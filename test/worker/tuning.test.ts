@@ -14,7 +14,7 @@ function simulated(threads = 4) {
   let load = LOADED;
   const now = { atMs: 0, busyMs: 0, cpuMs: 0, runnableThreads: 0 };
   const tuning = new Tuning(
-    { threads, offeredBytes: 100, hasUnusedAvx2: false, readCpuUse: () => ({ ...now }) },
+    { threads, offeredBytes: 100, hasUnusedNative: false, readCpuUse: () => ({ ...now }) },
     { allowedThreads: () => load.allowedCpus, availableParallelism: () => 4 },
   );
   return (seconds: number, changes: Partial<typeof LOADED> = {}): string[] => {

@@ -20,11 +20,12 @@ app.kubernetes.io/component: {{ . }}
 {{- $pool := mergeOverwrite (deepCopy $.Values.poolDefaults) (deepCopy $given) }}
 {{- /* A pod must not start with a token for other owners, so the entry's name depends on them. */}}
 {{- $_ := set $pool "tokenKey" (printf "token-%s" (toJson $pool.owners | sha256sum | trunc 12)) }}
-{{- /* On any other architecture, a worker that requests avx2 would fail at every start. */}}
-{{- if eq (get (include "zkraft.settings" (list $ $pool.settings) | fromJson) "zkp.kernel" | toString) "avx2" }}
+{{- /* On any other architecture, a worker that requests native kernels would fail at every start. */}}
+{{- $kernel := get (include "zkraft.settings" (list $ $pool.settings) | fromJson) "zkp.kernel" | toString }}
+{{- if has $kernel (list "native" "avx512" "avx2") }}
 {{- $_ := set $pool "nodeSelector" (merge (dict) $pool.nodeSelector (dict "kubernetes.io/arch" "amd64")) }}
 {{- if ne (get $pool.nodeSelector "kubernetes.io/arch") "amd64" }}
-{{- fail (printf "pools.%s.nodeSelector excludes amd64, which the kernel avx2 requires; set the pool's settings.zkp.kernel to auto" $name) }}
+{{- fail (printf "pools.%s.nodeSelector excludes amd64, which the kernel %s requires; set the pool's settings.zkp.kernel to auto" $name $kernel) }}
 {{- end }}
 {{- end }}
 {{- $_ := set $pools $name $pool }}

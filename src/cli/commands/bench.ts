@@ -32,7 +32,7 @@ export const bench: CommandModule = {
       .demandCommand(1, `name a benchmark: ${BENCHMARKS.map(({ name }) => name).join(', ')}`)
       .example(
         '$0 bench worker',
-        'Find what a million Merkle proofs cost, how many hosts they need, and whether AVX2 pays',
+        'Find what a million Merkle proofs cost, how many hosts they need, and which kernels are fastest',
       )
       .example(
         '$0 bench circuits --zkey c.zkey --wasm c.wasm --input input.json',

@@ -186,7 +186,7 @@ const up = defineService(
         ...stringOption('Raft heartbeat timeout and election timeout, such as 500ms or 1s'),
         default: '1s',
       })
-      .option('zkp-kernel', stringOption("The workers' kernel tier, such as avx2 [default: auto]"))
+      .option('zkp-kernel', stringOption("The workers' kernel tier, such as native [default: auto]"))
       .example('$0 cluster up', 'Start three coordinators and two workers')
       .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
       .epilogue(ROOT_DATABASE_NOTE),

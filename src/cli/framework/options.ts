@@ -57,7 +57,7 @@ export const PAGE_OPTIONS = {
 const SUMMARIES: Partial<Record<SettingKey, string>> = {
   'worker.memory_mb': 'Memory in MiB for proving keys and running proofs, at least 64; 0 means the maximum.',
   'zkp.backend': 'Prove on the CPU (wasm, which auto selects), also on a GPU (webgpu), or with snarkjs or a command.',
-  'zkp.kernel': 'Field arithmetic: auto, fma2, int2, or avx2 (a faster native addon for Linux on x64).',
+  'zkp.kernel': 'Field arithmetic: auto (WebAssembly), or native (faster; for Linux on x64 with AVX2 or AVX-512).',
 };
 
 /**

@@ -155,7 +155,7 @@ function withCopyableExamples(parser: Argv, width: number): Argv {
 
 /** Suggests `--zkp-kernel` for a kernel tier that was given to `--kernel` or `--backend`, if the command has that flag. */
 function kernelAdvice({ parsed }: Argv, argv: readonly string[]): string {
-  const tier = /--(?:kernel|backend)[= ](avx2|fma2|int2)\b/.exec(argv.join(' '))?.[1];
+  const tier = /--(?:kernel|backend)[= ](native|avx512|avx2|fma2|int2)\b/.exec(argv.join(' '))?.[1];
   return tier && parsed && 'zkp-kernel' in parsed.aliases ? `; did you mean --zkp-kernel ${tier}?` : '';
 }
 

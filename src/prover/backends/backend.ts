@@ -89,9 +89,10 @@ export interface ProverSettings {
   readonly circuitsMax?: number;
   /**
    * The kernel tier. The default, `auto`, selects `fma2` if it is supported and passes its self-test, and otherwise
-   * `int2`. Both are WebAssembly. With `avx2`, the threads of the `wasm` and `webgpu` backends prove in a native addon,
-   * which needs Linux and an x64 CPU with AVX2; if it cannot run, `createProver` rejects with `backend_unavailable`.
-   * Verification, trees and the other backends treat `avx2` as `auto`.
+   * `int2`. Both are WebAssembly. With `native`, the threads of the `wasm` and `webgpu` backends prove in a faster
+   * addon, which needs Linux and an x64 CPU with AVX2. It selects `avx512` if the CPU supports it, and otherwise `avx2`.
+   * If the requested tier cannot run, `createProver` rejects with `backend_unavailable`. Verification, trees and the
+   * other backends treat `native`, `avx512` and `avx2` as `auto`.
    */
   readonly kernel?: KernelChoice;
   /** Whether to replace the field routines of recognized witness calculators with faster ones. Default: true. */

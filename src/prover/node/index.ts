@@ -1,5 +1,5 @@
 /** What the formats and the kernels need from Node.js: files on disk, and the kernel modules with their V8 flag. */
-export { canUseAvx2, loadAddon, withAddon } from './avx2.ts';
+export { canUseAddon, isNativeKernel, loadAddon, NATIVE_TIERS, type NativeTier, withAddon } from './addon.ts';
 export { openFile } from './disk-files.ts';
 export {
   type KernelChoice,

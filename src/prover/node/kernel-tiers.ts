@@ -4,11 +4,12 @@
  *   fma2   Two f64 lanes. Requires relaxed SIMD (enabled by a run-time flag on Node 20) with a fused multiply-add.
  *   int2   Two integer lanes. Requires only standard SIMD.
  *
- * These two are WebAssembly modules. The third tier runs only on request, and only in a prover's threads:
+ * These two are WebAssembly modules. The native tiers run only on request, and only in a prover's threads:
  *
- *   avx2   `fma2`, with its busiest kernels replaced by a native addon with four lanes (see avx2.ts).
+ *   avx2   `fma2`, with its busiest kernels replaced by a native addon with four lanes (see addon.ts).
+ *   avx512 The same with eight lanes.
  *
- * The selected tier has passed the known-answer tests.
+ * The choice `native` selects the widest of these that can run. The selected tier has passed the known-answer tests.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -24,17 +25,26 @@ import {
   type KernelTier,
   requireKnownAnswers,
 } from '../kernels/core.ts';
-import { addonPath, avx2Unavailable, findFailingNativeKernel, loadAddon, withAddon } from './avx2.ts';
+import {
+  addonPath,
+  findFailingNativeKernel,
+  isNativeKernel,
+  loadAddon,
+  type NativeChoice,
+  type NativeTier,
+  nativeUnavailable,
+  withAddon,
+} from './addon.ts';
 
-const KERNEL_CHOICES = ['auto', 'fma2', 'int2', 'avx2'] as const;
+const KERNEL_CHOICES = ['auto', 'native', 'avx512', 'avx2', 'fma2', 'int2'] as const;
 export type KernelChoice = (typeof KERNEL_CHOICES)[number];
 
 export interface SelectedKernels {
-  readonly tier: Exclude<KernelChoice, 'auto'>;
-  /** The WebAssembly module, which is `fma2` in the `avx2` tier. */
+  readonly tier: KernelTier | NativeTier;
+  /** The WebAssembly module, which is `fma2` in a native tier. */
   readonly kernel: KernelModule;
-  /** The path of the addon that the proving threads load in the `avx2` tier. */
-  readonly addon?: string;
+  /** What the proving threads load in a native tier. */
+  readonly addon?: { readonly path: string; readonly tier: NativeTier };
   /** Human-readable log of the selection steps. */
   readonly reasons: readonly string[];
 }
@@ -42,18 +52,18 @@ export interface SelectedKernels {
 const selections = new Map<KernelChoice, Promise<SelectedKernels>>();
 
 /**
- * Selects and compiles a WebAssembly module, for any work other than proving. Treats `avx2` as `auto`, and never loads
- * the addon. Rejects as `selectProvingKernels` does.
+ * Selects and compiles a WebAssembly module, for any work other than proving. Treats a native choice as `auto`, and
+ * never loads the addon. Rejects as `selectProvingKernels` does.
  */
 export const selectKernels = (choice: KernelChoice = 'auto'): Promise<SelectedKernels> =>
-  selectOnce(choice === 'avx2' ? 'auto' : choice, select);
+  selectOnce(isNativeKernel(choice) ? 'auto' : choice, select);
 
 /**
  * Selects the tier of a prover, and caches the result for each `choice`. Rejects with `config_invalid` for an unknown
  * choice, and with `backend_unavailable` if the tier is unsupported or fails its known-answer tests.
  */
 export const selectProvingKernels = (choice: KernelChoice = 'auto'): Promise<SelectedKernels> =>
-  choice === 'avx2' ? selectOnce(choice, () => selectAvx2(addonPath())) : selectKernels(choice);
+  isNativeKernel(choice) ? selectOnce(choice, () => selectNative(addonPath(), choice)) : selectKernels(choice);
 
 /** Validates `choice` and caches its selection. `make` is an argument so that the verifier's bundle omits the addon's loader. */
 async function selectOnce(choice: KernelChoice, make: typeof select): Promise<SelectedKernels> {
@@ -69,15 +79,16 @@ async function selectOnce(choice: KernelChoice, make: typeof select): Promise<Se
   return await selection;
 }
 
-/** Selects the `avx2` tier with the addon at `path`. */
-export async function selectAvx2(path: string): Promise<SelectedKernels> {
-  const addon = loadAddon(path);
+/** Selects a tier of the addon at `path`. */
+export async function selectNative(path: string, choice: NativeChoice): Promise<SelectedKernels> {
+  const { tier, addon } = loadAddon(path, choice);
   const { kernel, reasons } = await selectKernels();
-  if (kernel.name !== 'fma2') throw avx2Unavailable(`it needs fma2: ${reasons.join('; ')}`);
+  if (kernel.name !== 'fma2') throw nativeUnavailable(choice, `it needs fma2: ${reasons.join('; ')}`);
   const wasm = await instantiateKernels(kernel, createKernelMemory());
   const failing = findFailingNativeKernel(withAddon(wasm, addon), wasm);
-  if (failing !== undefined) throw avx2Unavailable(`the addon returned a wrong result for ${failing}`);
-  return { tier: 'avx2', kernel, addon: path, reasons: [...reasons, 'avx2: known-answer tests passed'] };
+  if (failing !== undefined)
+    throw nativeUnavailable(choice, `the addon's ${tier} code returned a wrong result for ${failing}`);
+  return { tier, kernel, addon: { path, tier }, reasons: [...reasons, `${tier}: known-answer tests passed`] };
 }
 
 async function select(choice: KernelChoice): Promise<SelectedKernels> {

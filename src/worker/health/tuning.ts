@@ -19,7 +19,7 @@ const SYSTEM = { allowedThreads, availableParallelism };
 export interface TuningOptions {
   readonly threads: number;
   readonly offeredBytes: number;
-  readonly hasUnusedAvx2: boolean;
+  readonly hasUnusedNative: boolean;
   readonly readCpuUse: (() => CpuUse | undefined) | undefined;
 }
 
@@ -49,13 +49,13 @@ export class Tuning {
   }
 
   get figures(): Pick<WorkerFigures, 'cpus' | 'cpu_percent' | 'notes'> {
-    const { threads, offeredBytes, hasUnusedAvx2 } = this.#options;
+    const { threads, offeredBytes, hasUnusedNative } = this.#options;
     const percents = this.#results.flatMap(({ cpuPercent }) => cpuPercent ?? []);
     const applies: Record<TuningNote, boolean> = {
       excess_threads: threads > this.#cpus,
       short_of_cpu: percents.some((percent) => percent < CPU_PERCENT_MIN),
       memory_near_offer: this.#results.some(({ provingBytes }) => provingBytes > MEMORY_FRACTION_MAX * offeredBytes),
-      unused_avx2: hasUnusedAvx2,
+      unused_native: hasUnusedNative,
     };
     return {
       cpus: this.#cpus,

@@ -60,10 +60,13 @@ interface Call {
 }
 
 const PACK_BYTES = 80;
-const [PACKS, TWIDDLES] = [19, 6];
+const [PACKS, TWIDDLES] = [43, 14];
 const X = RESERVED_BYTES;
 const W = X + PACKS * PACK_BYTES;
 const WORK = W + TWIDDLES * TWIDDLE_BYTES;
+
+/** The native tiers take two or four packs, tiles or blocks at a time. This many leave a remainder in both. */
+const COUNT = 7;
 
 const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i);
 
@@ -71,19 +74,21 @@ const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i);
 const inLanes = (x: number, y: number, twiddle: number): Call['butterflies'] =>
   range(2).map((lane) => [[x, lane], [y, lane], twiddle]);
 
-/** Returns calls of every kernel. The counts are odd, because the `avx2` tier takes two packs or blocks at a time. */
+/** Returns calls of every kernel. */
 function callsOf(form: 'loose' | 'tight'): Call[] {
-  const y = X + 3 * PACK_BYTES;
-  const row = range(3).flatMap((i) => inLanes(i, 3 + i, 0));
-  const stage = range(9).flatMap((i) => inLanes(i + 3 * Math.floor(i / 3), i + 3 * Math.floor(i / 3) + 3, i % 3));
-  const cross = range(6).map((i) => [[i, 0], [i, 1], i] as const);
+  const y = X + COUNT * PACK_BYTES;
+  const row = range(COUNT).flatMap((i) => inLanes(i, COUNT + i, 0));
+  const stage = range(3 * COUNT).flatMap((i) =>
+    inLanes(i + 3 * Math.floor(i / 3), i + 3 * Math.floor(i / 3) + 3, i % 3),
+  );
+  const cross = range(2 * COUNT).map((i) => [[i, 0], [i, 1], i] as const);
   return [
-    { name: `fr_ntt_sum_row_${form}`, args: [X, y, 3], butterflies: row },
+    { name: `fr_ntt_sum_row_${form}`, args: [X, y, COUNT], butterflies: row },
     ...(['dif', 'dit'] as const).flatMap((kind): Call[] => [
-      { name: `fr_ntt_${kind}_row_${form}`, args: [X, y, W, 3], butterflies: row },
-      { name: `fr_ntt_${kind}_stage_${form}`, args: [X, W, 3, 3], butterflies: stage },
+      { name: `fr_ntt_${kind}_row_${form}`, args: [X, y, W, COUNT], butterflies: row },
+      { name: `fr_ntt_${kind}_stage_${form}`, args: [X, W, 3, COUNT], butterflies: stage },
       ...(form === 'tight'
-        ? [{ name: `fr_ntt_${kind}_cross` as const, args: [X, W, 3, WORK], butterflies: cross }]
+        ? [{ name: `fr_ntt_${kind}_cross` as const, args: [X, W, COUNT, WORK], butterflies: cross }]
         : []),
     ]),
   ];

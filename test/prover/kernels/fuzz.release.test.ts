@@ -4,9 +4,10 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { isNativeKernel, loadAddon } from '../../../src/prover/node/index.ts';
 import { TIER_NAMES, testKernels } from '../../support/kernels.ts';
 import { SEED, scaled } from '../../support/scale.ts';
-import { fuzzAddon, loadWithProbes } from './avx2-probes.ts';
+import { buildWithProbes, fuzzAddon } from './addon-probes.ts';
 import { fuzzKernels } from './harness.ts';
 
 const CASES = scaled(100_000, 1_000_000);
@@ -17,7 +18,7 @@ describe(`field kernel fuzzing (seed ${SEED})`, () => {
   for (const name of TIER_NAMES) {
     it(`every ${name} field kernel matches BigInt on ${CASES} operands with extreme limbs`, async () => {
       const kernels = await testKernels(name, 1 << 20);
-      const fuzz = name === 'avx2' ? fuzzAddon.bind(null, loadWithProbes()) : fuzzKernels;
+      const fuzz = isNativeKernel(name) ? fuzzAddon.bind(null, loadAddon(buildWithProbes(), name).addon) : fuzzKernels;
       for (let done = 0; done < CASES; done += SLICE) {
         const { failures } = fuzz(kernels, Math.min(SLICE, CASES - done), SEED + done);
         assert.equal(failures.length, 0, `${failures.slice(0, 3).join('; ')}; replay with --seed ${SEED + done}`);

@@ -75,7 +75,7 @@ for (const tier of tiers) {
       });
 
       it('a batch is refused and no point changes if any one addition has equal or opposite points', () => {
-        const n = 14;
+        const n = 22;
         for (let i = 0; i < 2 * n; i++) {
           const { limbs, pointLimbs, accumulate } = batchOf(kernels, group, n);
           const target = 2 * (i % n) * pointLimbs;

@@ -1,13 +1,14 @@
 /**
- * Usage: hostile-calls.js ADDON CALLS. Calls the functions of the `avx2` addon with hostile addresses and lengths, while
- * another thread changes the lists of points. Prints, as JSON, how many calls of each function completed and were refused.
+ * Usage: hostile-calls.js ADDON TIER CALLS. Calls the functions of a native tier with hostile addresses and lengths,
+ * while another thread changes the lists of points. Prints, as JSON, how many calls of each function completed and were
+ * refused.
  *
  * V8 reserves at least 8 GiB of inaccessible pages after a WebAssembly memory, and does not handle a fault in native
  * code. An access to even one byte after the memory therefore kills this process with SIGSEGV.
  */
 import { once } from 'node:events';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
-import { loadAddon } from '../../../src/prover/node/index.ts';
+import { loadAddon, type NativeTier } from '../../../src/prover/node/index.ts';
 import { mulberry32 } from '../kernels/harness.ts';
 
 const BYTES = 65_536;
@@ -26,11 +27,11 @@ const hostileCount = (): number =>
   pick(random(2048), random(2 ** 32), 2 ** (26 + random(6)) + random(3), 2 ** 32 - 1 - random(8), Number.NaN);
 
 if (isMainThread) {
-  const [path = '', calls] = process.argv.slice(2);
+  const [path = '', tier, calls] = process.argv.slice(2);
   const memory = new WebAssembly.Memory({ initial: 1, maximum: 65_536, shared: true });
   const bytes = new Uint8Array(memory.buffer);
   await once(new Worker(new URL(import.meta.url), { workerData: memory }), 'message');
-  const functions = Object.entries(loadAddon(path)).map(([name, native]) => {
+  const functions = Object.entries(loadAddon(path, tier as NativeTier).addon).map(([name, native]) => {
     const counts = /_stage_/.test(name) ? [2, 3] : /^g|_sum_|_cross/.test(name) ? [2] : [3];
     return { name, native, counts, completed: 0, refused: 0 };
   });
@@ -39,7 +40,7 @@ if (isMainThread) {
     const chosen = functions[call % functions.length] as (typeof functions)[number];
     const args = [0, 1, 2, 3].map((i) => {
       const isHostile = random(4) === 0;
-      if (chosen.counts.includes(i)) return isHostile ? hostileCount() : random(chosen.counts.length > 1 ? 5 : LIST);
+      if (chosen.counts.includes(i)) return isHostile ? hostileCount() : random(chosen.counts.length > 1 ? 8 : LIST);
       if (isHostile) return hostileAddress();
       return chosen.name.startsWith('g') && i < 2 ? 4 * LIST * i : insideAddress();
     });

@@ -6,7 +6,7 @@
  */
 import { invariant } from '../../../common/core/index.ts';
 import type { Region } from '../../kernels/memory-regions.ts';
-import { canUseAvx2, selectKernels, selectProvingKernels } from '../../node/index.ts';
+import { canUseAddon, isNativeKernel, selectKernels, selectProvingKernels } from '../../node/index.ts';
 import { runUntilReleased, unlessAborted } from '../../threads/executor.ts';
 import type { BatchItem, BatchOptions, ProveResult, WarmOptions } from '../../types.ts';
 import {
@@ -41,7 +41,7 @@ export const provesWithKernels = true;
 
 export async function describe(settings: ProverSettings) {
   const { tier, reasons } = await selectProvingKernels(settings.kernel);
-  const hint = tier !== 'avx2' && canUseAvx2() ? ['avx2: faster, on request (zkp.kernel)'] : [];
+  const hint = !isNativeKernel(tier) && canUseAddon() ? ['native: faster, on request (zkp.kernel)'] : [];
   return { detail: `kernels ${tier}: ${[...reasons, ...hint].join('; ')}` };
 }
 

@@ -67,11 +67,11 @@ export class WasmThread extends ProofFinisher {
     return new WasmThread(data, data.memory, await Verifier.create(data.kernel));
   }
 
-  /** The addon of the `avx2` tier only computes proofs. WebAssembly verifies them, and validates keys. */
+  /** The native addon only computes proofs. WebAssembly verifies them, and validates keys. */
   constructor({ kernel, addon }: WasmThreadData, memory: WebAssembly.Memory, verifier: Verifier) {
     super(verifier);
     const kernels = instantiateKernelsSync(kernel, memory);
-    this.kernels = addon === undefined ? kernels : withAddon(kernels, loadAddon(addon));
+    this.kernels = addon === undefined ? kernels : withAddon(kernels, loadAddon(addon.path, addon.tier).addon);
     this.prepareCalls = prepareCalls(kernels, verifier);
   }
 

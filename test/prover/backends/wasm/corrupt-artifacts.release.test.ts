@@ -21,7 +21,7 @@ import { type CircuitArtifacts, createProver, type ProveResult, type Prover } fr
 import { WitnessCalculator } from '../../../../src/prover/witness/index.ts';
 import { cachedCompile, cachedSetup } from '../../../support/compiled-circuits.ts';
 import { withoutFolded } from '../../../support/folded-points.ts';
-import { AVX2_SKIP } from '../../../support/kernels.ts';
+import { NATIVE_TIER_NAMES } from '../../../support/kernels.ts';
 import { SEED } from '../../../support/scale.ts';
 import { SeededRandom } from '../../../support/seeded-random.ts';
 import { uncheckedProver } from '../../../support/unchecked-prover.ts';
@@ -128,8 +128,8 @@ describe('corrupt circuit artifacts', () => {
     return [...rows.values()].every(([a, b, c]) => Fr.mul(a, b) === c);
   };
 
-  for (const kernel of ['auto', 'avx2'] as const) {
-    describe(`the wasm backend with the kernel ${kernel}`, { skip: kernel === 'avx2' && AVX2_SKIP }, () => {
+  for (const kernel of ['auto', ...NATIVE_TIER_NAMES] as const) {
+    describe(`the wasm backend with the kernel ${kernel}`, () => {
       let prover: Prover;
       before(async () => {
         prover = await createProver({ kernel, threads: 1, circuitsMax: 2 });

@@ -168,7 +168,10 @@ describe('proofs of a witness with repeated values', () => {
   });
 
   for (const [m, name] of TIER_NAMES.entries()) {
-    for (const tables of scaled<readonly TableKind[]>(TABLE_KINDS.slice(m, m + 1), TABLE_KINDS)) {
+    for (const tables of scaled<readonly TableKind[]>(
+      [TABLE_KINDS[m % TABLE_KINDS.length] as TableKind],
+      TABLE_KINDS,
+    )) {
       it(`with ${name} kernels and ${tables} tables, the proof is byte-identical to that of snarkjs, for either kind of key and 1, 2 or 8 threads`, async () => {
         for (const { zkey, wtns } of [folded, withStandardPoints(folded)]) {
           const harness = await ProofHarness.create(name, zkey, wtns, tables);

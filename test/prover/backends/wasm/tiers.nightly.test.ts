@@ -1,5 +1,5 @@
 /**
- * Checks that the `avx2` tier gives the same proofs as `fma2` on the benchmark's circuits. TIER_CIRCUITS lists other
+ * Checks that the native tiers give the same proofs as `fma2` on the benchmark's circuits. TIER_CIRCUITS lists other
  * circuits. The keys of `email` and `dense-20` take several minutes each.
  */
 import assert from 'node:assert/strict';
@@ -9,7 +9,7 @@ import { type CircuitName, compileBuiltIn } from '../../../../bench/circuits/fix
 import { R } from '../../../../src/common/index.ts';
 import { singlePartySetup } from '../../../../src/prover/internal.ts';
 import { benchCircuit } from '../../../support/bench-circuits.ts';
-import { AVX2_SKIP } from '../../../support/kernels.ts';
+import { NATIVE_SKIP, NATIVE_TIER_NAMES } from '../../../support/kernels.ts';
 import { verificationKeyFromZkey } from '../../../support/key-request.ts';
 import { closeSnarkjs, snarkjsVerify } from '../../../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../../../support/temporary-directory.ts';
@@ -21,8 +21,8 @@ const BLINDING = { r: R / 3n, s: R / 7n };
 after(closeSnarkjs);
 
 for (const name of NAMES) {
-  it(`both tiers give the same valid proof of ${name}, also at addresses above 2 GiB`, {
-    skip: AVX2_SKIP,
+  it(`all tiers give the same valid proof of ${name}, also at addresses above 2 GiB`, {
+    skip: NATIVE_SKIP,
   }, async (t) => {
     const paths = await benchCircuit(name);
     const wtns = readFileSync(paths.wtns);
@@ -37,11 +37,13 @@ for (const name of NAMES) {
       assert.equal(wasm.circuit.key.isFolded, kind === 'folded');
       const expected = wasm.prove(BLINDING);
       assert.ok(await snarkjsVerify(verificationKeyFromZkey(zkey), wasm.publicSignals, expected));
-      const low = await ProofHarness.create('avx2', zkey, wtns, 'precomputed');
-      assert.deepEqual(low.prove(BLINDING), expected, kind);
-      const high = await ProofHarness.create('avx2', zkey, wtns, 'plain', 2 ** 31);
-      assert.ok(high.circuit.tables.h.indicesAt > 2 ** 31);
-      assert.deepEqual(high.proveInParts(BLINDING, 3), expected, `${kind}, above 2 GiB`);
+      for (const tier of NATIVE_TIER_NAMES) {
+        const low = await ProofHarness.create(tier, zkey, wtns, 'precomputed');
+        assert.deepEqual(low.prove(BLINDING), expected, `${tier}, ${kind}`);
+        const high = await ProofHarness.create(tier, zkey, wtns, 'plain', 2 ** 31);
+        assert.ok(high.circuit.tables.h.indicesAt > 2 ** 31);
+        assert.deepEqual(high.proveInParts(BLINDING, 3), expected, `${tier}, ${kind}, above 2 GiB`);
+      }
     }
   });
 }

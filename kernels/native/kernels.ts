@@ -1,18 +1,20 @@
 /**
- * Generates the arithmetic of the `avx2` tier: the formulas of the `fma2` module, on four lanes. The representation and
- * its bounds are the same, so both tiers can work on the same data. addon.c has the loops that call these kernels.
+ * Generates the arithmetic of the native tiers: the formulas of the `fma2` module, on four or eight lanes. The
+ * representation and its bounds are the same, so these tiers can work on the same data. addon.c has the loops that call
+ * these kernels.
  */
 import { Q, R } from '../../src/common/core/index.ts';
 import { POINT_SCRATCH_PACKS, TWIDDLE_BYTES } from '../../src/prover/kernels/layout-constants.ts';
+import type { NativeTier } from '../../src/prover/node/addon.ts';
 import type { Size } from '../arithmetic.ts';
 import { type Element, FmaArithmetic, fmaRepresentation } from '../fma-arithmetic.ts';
 import { type Float, type Instruction, IrBuilder, operandsOf } from '../ir.ts';
 import { difButterfly, ditButterfly, FORMS, sumButterfly } from '../ntt-kernels.ts';
-import { Assembly } from './assembly.ts';
+import { Assembly, INSTRUCTION_SETS } from './assembly.ts';
 
 const { packBytes, montgomeryR, pattern } = fmaRepresentation();
 
-class QuadIrBuilder extends IrBuilder {
+class NativeIrBuilder extends IrBuilder {
   /** The caller gathers twiddle factors that differ between lanes, so that each limb is one vector. */
   override loadStrided(pointer: string, offset: number, _stride: number, max: bigint): Float {
     return this.load(pointer, 2 * offset, max);
@@ -20,7 +22,7 @@ class QuadIrBuilder extends IrBuilder {
 }
 
 /**
- * Turns a kernel on quads into one on octets, which have two vectors per limb. The instructions for the two vectors
+ * Turns a kernel with one vector per limb into one with two (a `Group` in addon.c). The instructions for the two vectors
  * alternate, because the end of a single product is a chain of dependent instructions that leaves the CPU partly idle.
  */
 function interleaved(instructions: readonly Instruction[]): Instruction[] {
@@ -33,27 +35,32 @@ function interleaved(instructions: readonly Instruction[]): Instruction[] {
   );
 }
 
-type Kernel = (name: string, parameters: readonly string[], body: (F: FmaArithmetic) => void) => void;
+/** Generates a kernel. `Assembly.add` describes `pointers` and `toPacks`. */
+type Kernel = (name: string, pointers: string[], toPacks: string[], body: (F: FmaArithmetic) => void) => void;
 
 /** Returns the contents of the assembly file and of the C header. Throws InexactError if a bound does not hold. */
-export function generateAvx2(): { readonly assembly: string; readonly header: string } {
-  const assembly = new Assembly();
+export function generateNative(tier: NativeTier): { readonly assembly: string; readonly header: string } {
+  const assembly = new Assembly(tier);
   const over =
     (modulus: bigint, transform = (instructions: Instruction[]) => instructions): Kernel =>
-    (name, parameters, body) => {
-      const ir = new QuadIrBuilder();
+    (name, pointers, toPacks, body) => {
+      const ir = new NativeIrBuilder();
       body(new FmaArithmetic(ir, modulus));
-      assembly.add(name, parameters, transform(ir.instructions));
+      assembly.add(name, pointers, toPacks, transform(ir.instructions));
     };
   pointKernels(over(Q, interleaved));
   nttKernels(over(R));
   const constants = {
+    TIER: `"${tier}"`,
+    EXPORT_TIER: `export_${tier}`,
+    LANES: INSTRUCTION_SETS[tier].lanes,
     PACK_BYTES: packBytes,
     TWIDDLE_BYTES,
     POINT_SCRATCH_PACKS,
     KERNEL_STACK_BYTES: assembly.stackBytes,
   };
   const header = [
+    '#include <stdint.h>',
     ...Object.entries(constants).map(([name, value]) => `#define ${name} ${value}`),
     `#define FQ_ONE ${pattern(montgomeryR, Q).map((bits) => `0x${bits.toString(16)}`)}`,
     '#pragma GCC visibility push(hidden)',
@@ -83,7 +90,7 @@ function mulSub<Name>(
 
 /**
  * Generates the steps of the affine addition (x3, y3) = (x1, y1) + (x2, y2), as in point-addition-batches.ts. Every parameter
- * addresses one octet, or in Fq2 two consecutive octets. Each Fq2 kernel computes one component of its result.
+ * addresses one `Group`, or in Fq2 two consecutive ones. Each Fq2 kernel computes one component of its result.
  */
 function pointKernels(kernel: Kernel): void {
   /** Generates `name(z, ...inputs)`, which sets z to `formula` of the inputs. */
@@ -93,7 +100,7 @@ function pointKernels(kernel: Kernel): void {
     size: Size,
     body: (F: FmaArithmetic, at: Loader<Name>) => Element,
   ): void =>
-    kernel(name, ['z', ...Object.keys(inputs)], (F) => {
+    kernel(name, ['z', ...Object.keys(inputs)], [], (F) => {
       const result = body(F, (input, part = 0) => F.load(input, inputs[input], part * packBytes));
       F.store('z', size === 'reduced' ? F.reduce(result) : result, size);
     });
@@ -129,23 +136,26 @@ function pointKernels(kernel: Kernel): void {
 }
 
 function nttKernels(kernel: Kernel): void {
-  const butterfly = ['x0', 'x1', 'y0', 'y1', 'w'];
+  const butterfly: [string[], string[]] = [
+    ['x', 'y', 'w'],
+    ['x', 'y'],
+  ];
   for (const form of FORMS) {
-    kernel(`sum_${form}`, butterfly, (F) => sumButterfly(F, form));
+    kernel(`sum_${form}`, ...butterfly, (F) => sumButterfly(F, form));
     for (const [suffix, twiddle] of [
       ['', 'shared'],
       ['_per_lane', 'perLane'],
     ] as const) {
-      kernel(`dif_${form}${suffix}`, butterfly, (F) => difButterfly(F, form, twiddle));
-      kernel(`dit_${form}${suffix}`, butterfly, (F) => ditButterfly(F, form, twiddle));
+      kernel(`dif_${form}${suffix}`, ...butterfly, (F) => difButterfly(F, form, twiddle));
+      kernel(`dit_${form}${suffix}`, ...butterfly, (F) => ditButterfly(F, form, twiddle));
     }
   }
-  kernel('fr_mul', ['z0', 'z1', 'x0', 'x1', 'y0', 'y1'], (F) =>
+  kernel('fr_mul', ['z', 'x', 'y'], ['z', 'x', 'y'], (F) =>
     F.store('z', F.mul(F.load('x', 'stored'), F.load('y', 'stored')), 'stored'),
   );
   // The steps of `fr_ntt_scale_row`: x = x * t for the term t of a geometric progression, and z = t * r.
-  kernel('fr_scale', ['x0', 'x1', 't'], (F) => F.store('x', F.mul(F.load('x', 'wide'), F.load('t', 'stored')), 'wide'));
-  kernel('fr_step', ['z', 't', 'r'], (F) =>
+  kernel('fr_scale', ['x', 't'], ['x'], (F) => F.store('x', F.mul(F.load('x', 'wide'), F.load('t', 'stored')), 'wide'));
+  kernel('fr_step', ['z', 't', 'r'], [], (F) =>
     F.store('z', F.mul(F.load('t', 'stored'), F.load('r', 'stored')), 'stored'),
   );
 }

@@ -1,6 +1,7 @@
 /**
- * The `avx2` tier: a Node-API addon that replaces the busiest kernels of an `fma2` instance with four-lane versions. It
- * works on the instance's memory. kernels/avx2 has its sources, and docs/design/kernels.md explains the design.
+ * The native tiers: a Node-API addon that replaces the busiest kernels of an `fma2` instance with versions that have four
+ * lanes (`avx2`) or eight (`avx512`). It works on the instance's memory. kernels/native has its sources, and
+ * docs/design/kernels.md explains the design.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,19 +9,29 @@ import { fileURLToPath } from 'node:url';
 import { messageOf, ZkraftError } from '../../common/core/index.ts';
 import { findFailingKernel, type KernelExports, type Kernels, RESERVED_BYTES } from '../kernels/index.ts';
 
+/** The tiers of the addon, the widest first. */
+export const NATIVE_TIERS = ['avx512', 'avx2'] as const;
+export type NativeTier = (typeof NATIVE_TIERS)[number];
+
+/** A tier of the addon, or `native` for the widest one that the CPU and the operating system support. */
+export type NativeChoice = NativeTier | 'native';
+
+export const isNativeKernel = (name: string | undefined): name is NativeChoice =>
+  name === 'native' || NATIVE_TIERS.some((tier) => tier === name);
+
 /** A function of the addon. It throws a RangeError if it would access anything outside `memory`. */
 type Native = (memory: Uint8Array, ...args: number[]) => void;
 
-/** The exports of the addon by name. */
+/** The functions of one tier of the addon, by name. */
 export type Addon = Readonly<Record<string, Native>>;
 
 const IS_SUPPORTED_PLATFORM = process.platform === 'linux' && process.arch === 'x64';
 
 /** Returns the addon's path. It is not written as a relative URL, which bundlers resolve although the file may be absent. */
-export const addonPath = (): string => join(fileURLToPath(import.meta.url), '../../kernels/binaries/avx2.node');
+export const addonPath = (): string => join(fileURLToPath(import.meta.url), '../../kernels/binaries/native.node');
 
-/** Returns whether the platform, the CPU and the installation have what the tier needs. Loads no native code. */
-export function canUseAvx2(): boolean {
+/** Returns whether the platform, the CPU and the installation have what `native` needs. Loads no native code. */
+export function canUseAddon(): boolean {
   try {
     if (!IS_SUPPORTED_PLATFORM || !existsSync(addonPath())) return false;
     const flags = /^flags\s*:(.*)/m.exec(readFileSync('/proc/cpuinfo', 'latin1'))?.[1]?.split(' ') ?? [];
@@ -30,24 +41,40 @@ export function canUseAvx2(): boolean {
   }
 }
 
-export const avx2Unavailable = (reason: string, remedy = 'use auto'): ZkraftError =>
-  new ZkraftError('backend_unavailable', `kernel avx2 cannot run here: ${reason}`, { field: 'kernel', remedy });
+export const nativeUnavailable = (choice: NativeChoice, reason: string, remedy = 'use auto'): ZkraftError =>
+  new ZkraftError('backend_unavailable', `kernel ${choice} cannot run here: ${reason}`, { field: 'kernel', remedy });
 
-const loaded = new Map<string, Addon>();
+/** For each tier, its functions or the name of a feature that it needs and the CPU lacks. */
+type AddonExports = Readonly<Record<NativeTier, Addon | string>>;
 
-/** Loads the addon once on this thread. Throws `backend_unavailable` if the platform, the file or the CPU is unsuitable. */
-export function loadAddon(path: string): Addon {
-  const known = loaded.get(path);
-  if (known !== undefined) return known;
+const loaded = new Map<string, AddonExports>();
+
+/**
+ * Returns the tier that `choice` selects, and its functions. Loads the addon at `path` once on this thread. Throws
+ * `backend_unavailable` if the platform, the file or the CPU is unsuitable.
+ */
+export function loadAddon(path: string, choice: NativeChoice): { readonly tier: NativeTier; readonly addon: Addon } {
+  const exports = loaded.get(path) ?? openAddon(path, choice);
+  loaded.set(path, exports);
+  const widest = NATIVE_TIERS.find((tier) => typeof exports[tier] !== 'string');
+  const tier = choice === 'native' ? (widest ?? 'avx2') : choice;
+  const addon = exports[tier];
+  if (typeof addon !== 'string') return { tier, addon };
+  const remedy = widest === undefined ? 'use auto' : `use native, which selects ${widest} here`;
+  throw nativeUnavailable(choice, `the CPU does not support ${addon}`, remedy);
+}
+
+function openAddon(path: string, choice: NativeChoice): AddonExports {
   if (!IS_SUPPORTED_PLATFORM)
-    throw avx2Unavailable(`it needs linux-x64, and this is ${process.platform}-${process.arch}`);
+    throw nativeUnavailable(choice, `it needs linux-x64, and this is ${process.platform}-${process.arch}`);
   if (!existsSync(path)) {
-    throw avx2Unavailable(
+    throw nativeUnavailable(
+      choice,
       `the addon ${path} is missing`,
       'use auto, or install a C compiler and run `npm run build` in a clone, or `npm pack` for a new tarball',
     );
   }
-  const module = { exports: {} as Addon & { missing?: string } };
+  const module = { exports: {} as AddonExports };
   try {
     // The dynamic linker maps a truncated file, and the process then dies of SIGBUS. An ELF file ends with its section
     // headers, and its own header has their offset, size and number.
@@ -56,10 +83,12 @@ export function loadAddon(path: string): Addon {
       throw new Error(`${path} is incomplete`);
     process.dlopen(module, path);
   } catch (error) {
-    throw avx2Unavailable(`the addon failed to load: ${messageOf(error)}`, 'use auto, or install zkraft again');
+    throw nativeUnavailable(
+      choice,
+      `the addon failed to load: ${messageOf(error)}`,
+      'use auto, or install zkraft again',
+    );
   }
-  if (module.exports.missing !== undefined) throw avx2Unavailable(`the CPU does not support ${module.exports.missing}`);
-  loaded.set(path, module.exports);
   return module.exports;
 }
 
@@ -102,15 +131,17 @@ export function withAddon(kernels: Kernels, addon: Addon): Kernels {
 export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string | undefined {
   const { memory, packBytes, cellBytes, exports: reference } = wasm;
   const pack = (i: number): number => RESERVED_BYTES + i * packBytes;
-  // This many additions fill two steps of the addon and a part of a third.
-  const n = 18;
+  // This many additions fill two steps of the widest tier and a part of a third.
+  const n = 34;
+  // This many packs, tiles or blocks fill one step and a part of a second.
+  const count = 7;
   const x = pack(0);
   const y = pack(2 * n);
   const w = pack(4 * n);
-  const targets = pack(96);
-  const operands = pack(97);
-  const result = pack(98);
-  const work = pack(100);
+  const targets = pack(4 * n + 40);
+  const operands = pack(4 * n + 42);
+  const result = pack(4 * n + 44);
+  const work = pack(4 * n + 46);
   // Any small limbs form field elements and twiddle factors. The addition formulas do not need points on a curve.
   const limbs = Float64Array.from({ length: (targets - x) / 8 }, (_, i) =>
     Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n)),
@@ -138,16 +169,17 @@ export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string 
   const calls: (readonly [keyof KernelExports, ...number[]])[] = [
     ['g1_accumulate', targets, operands, n, work],
     ['g2_accumulate', targets, operands, n, work],
-    ['fr_mul_n', x, x, y, 3],
-    ['fr_ntt_scale_row', x, y, w, 3],
-    ['fr_ntt_dif_cross', x, w, 3, work],
-    ['fr_ntt_dit_cross', x, w, 3, work],
+    ['fr_mul_n', x, x, y, count],
+    ['fr_ntt_scale_row', x, y, w, count],
+    ['fr_ntt_dif_cross', x, w, count, work],
+    ['fr_ntt_dit_cross', x, w, count, work],
     ...(['loose', 'tight'] as const).flatMap((form): typeof calls => [
-      [`fr_ntt_sum_row_${form}`, x, y, 3],
-      [`fr_ntt_dif_row_${form}`, x, y, w, 3],
-      [`fr_ntt_dit_row_${form}`, x, y, w, 3],
-      [`fr_ntt_dif_stage_${form}`, x, w, 3, 2],
-      [`fr_ntt_dit_stage_${form}`, x, w, 3, 3],
+      [`fr_ntt_sum_row_${form}`, x, y, count],
+      [`fr_ntt_dif_row_${form}`, x, y, w, count],
+      [`fr_ntt_dit_row_${form}`, x, y, w, count],
+      // A DIF stage may assume that its first factor is 1. With whole steps, all tiers do.
+      [`fr_ntt_dif_stage_${form}`, x, w, 3, 4],
+      [`fr_ntt_dit_stage_${form}`, x, w, 5, count],
     ]),
   ];
   const failing = calls.find(([name, ...args]) => resultOf(native, name, args) !== resultOf(wasm, name, args));
