@@ -5,7 +5,14 @@
 import { homedir } from 'node:os';
 import { messageOf, PACKAGE_ROOT, plural, ZkraftError } from '../../src/common/index.ts';
 import { flagOf } from '../../src/config/index.ts';
-import { describeBackends, type KernelChoice, selectProvingKernels } from '../../src/prover/internal.ts';
+import {
+  describeBackends,
+  isNativeKernel,
+  type KernelChoice,
+  NATIVE_TIERS,
+  type NativeTier,
+  selectProvingKernels,
+} from '../../src/prover/internal.ts';
 import { readBudget } from '../../src/worker/index.ts';
 import { selectCircuits } from '../circuits/selection.ts';
 import type { BenchContext } from '../harness/benchmark.ts';
@@ -20,6 +27,7 @@ import { prepareTasks } from './workloads.ts';
 
 /** The time for the rounds of one circuit. With the preparation, a default run stays below two minutes. */
 const BUDGET_MS = 80_000;
+const TIER_TITLES: Readonly<Record<NativeTier, string>> = { avx512: 'AVX-512', avx2: 'AVX2' };
 const UNFINISHED: Findings = { answers: [{ subject: 'unfinished run', figure: 'no result' }], results: [], notes: [] };
 
 export async function worker(options: Options<'worker'>, context: BenchContext): Promise<Findings> {
@@ -30,13 +38,13 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const [warnings, failures] = [new Set<string>(), new Set<string>()];
   const onWarning = (message: string): void => void warnings.add(message);
   const described = await describeBackends({ gpuAdapter, onWarning, command: config.get('zkp.command') });
-  const withoutAvx2 = await whyNotAvx2(config.get('zkp.kernel'));
-  const plan = planSetups(described, options, concurrency, withoutAvx2 === undefined);
+  const native = await findNativeTiers(config.get('zkp.kernel'));
+  const plan = planSetups(described, options, concurrency, native.tiers);
   const [standard] = plan.setups;
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
-  // Only the setups select the native tier, so that the others measure WebAssembly.
-  if (config.get('zkp.kernel') === 'avx2') flags['zkp-kernel'] = 'auto';
+  // Only the setups select a native tier, so that the others measure WebAssembly.
+  if (isNativeKernel(config.get('zkp.kernel'))) flags['zkp-kernel'] = 'auto';
   // The program's paths can be private, so they stay out of the report.
   const { 'zkp-command': _, ...publicFlags } = flags;
 
@@ -53,7 +61,9 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     const shown = (texts: Iterable<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
     return {
       ...found,
-      answers: withoutAvx2 ? [...found.answers, { subject: 'AVX2', figure: withoutAvx2 }] : found.answers,
+      answers: native.whyNone
+        ? [...found.answers, { subject: 'native kernels', figure: native.whyNone }]
+        : found.answers,
       gpu,
       notes: [...found.notes, ...plan.notes],
       warnings: [...(found.warnings ?? []), ...shown(warnings)],
@@ -135,35 +145,36 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
 }
 
 /**
- * Returns the reason why the native tier is not measured, or undefined if it is. Rejects with `backend_unavailable` if
- * `choice` is that tier, and it cannot run.
+ * Returns the native tiers to measure, the widest first, or the reason why there are none. Rejects with
+ * `backend_unavailable` if `choice` requests native kernels that cannot run.
  */
-async function whyNotAvx2(choice: KernelChoice): Promise<string | undefined> {
-  if (choice !== 'auto' && choice !== 'avx2') return `not measured, because zkp.kernel is ${choice}`;
+async function findNativeTiers(choice: KernelChoice): Promise<{ tiers: NativeTier[]; whyNone?: string }> {
+  if (isNativeKernel(choice)) await selectProvingKernels(choice);
+  else if (choice !== 'auto') return { tiers: [], whyNone: `not measured, because zkp.kernel is ${choice}` };
   try {
-    await selectProvingKernels('avx2');
-    return undefined;
+    const { tier: widest } = await selectProvingKernels('native');
+    return { tiers: NATIVE_TIERS.slice(NATIVE_TIERS.indexOf(widest as NativeTier)) };
   } catch (error) {
-    if (choice === 'avx2') throw error;
-    return `not measured: ${withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT])}`;
+    return { tiers: [], whyNone: `not measured: ${withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT])}` };
   }
 }
 
 /**
  * Returns the setups to measure, notes that say what is left out, and the GPU's name if a setup uses it. The first setup
- * is a worker's default, with `threads` threads, and each other changes one setting. Throws `usage` or
- * `backend_unavailable` if a backend in `--backends` is unknown or cannot run.
+ * is a worker's default, with `threads` threads, and each other changes one setting. The last argument lists the native
+ * tiers to measure. Throws `usage` or `backend_unavailable` if a backend in `--backends` is unknown or cannot run.
  */
 export function planSetups(
   described: Awaited<ReturnType<typeof describeBackends>>,
   options: Partial<Pick<Options<'worker'>, 'backends' | 'threads'>>,
   threads: number,
-  hasAvx2: boolean,
+  [widest, ...narrower]: readonly NativeTier[],
 ): { setups: [Setup, ...Setup[]]; notes: string[]; device: string | undefined; isGpuEmulated: boolean } {
   const standard = { name: 'the default', backend: 'wasm', threads };
-  const native = hasAvx2 && ({ kernel: 'avx2' } as const);
+  const native = widest && ({ kernel: 'native' } as const);
   const setups: [Setup, ...Setup[]] = [standard];
-  if (native) setups.push({ ...standard, ...native, name: 'AVX2' });
+  if (native) setups.push({ ...standard, ...native, name: TIER_TITLES[widest] });
+  for (const kernel of narrower) setups.push({ ...standard, kernel, name: TIER_TITLES[kernel] });
   // Two hardware threads often share a core, so half of them may prove as fast as all.
   for (const count of options.threads ?? [Math.ceil(threads / 2)]) {
     if (count !== threads) setups.push({ ...standard, name: plural(count, 'thread'), threads: count });
@@ -194,6 +205,7 @@ export function planSetups(
       isGpuEmulated = isSoftware;
       const shared = { ...standard, ...native, backend, name: 'GPU and CPU' };
       setups.push({ ...shared, name: 'GPU alone', forceGpu: true }, shared);
+      if (widest) notes.push(`The threads of the setups with a GPU use ${TIER_TITLES[widest]}.`);
     }
   }
   return { setups, notes, device, isGpuEmulated };

@@ -10,7 +10,7 @@ import type { Report } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { AVX2_SKIP } from '../support/kernels.ts';
+import { NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
@@ -81,7 +81,7 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     assertAbove(rowsOf(report, /this host/), 'core_hours_per_million', 0);
     const rows = rowsOf(report, /worker that proves circuit/);
     for (const key of ['tasks_per_s', 'peak_rss_mb']) assertAbove(rows, key, 0);
-    assert.equal(rows[1]?.name === 'AVX2', !AVX2_SKIP);
+    assert.equal(rows.filter(({ name }) => name.startsWith('AVX')).length, NATIVE_TIER_NAMES.length);
     assert.equal(report.command, 'zkraft worker');
   });
 

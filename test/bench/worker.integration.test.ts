@@ -7,7 +7,12 @@ import { planSetups } from '../../bench/worker/index.ts';
 import type { Turn } from '../../bench/worker/prover-process.ts';
 import { type Conditions, type Setup, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
 
-function plan(gpu: string, options: Parameters<typeof planSetups>[1] = {}, threads = 8) {
+function plan(
+  gpu: string,
+  options: Parameters<typeof planSetups>[1] = {},
+  threads = 8,
+  tiers: Parameters<typeof planSetups>[3] = ['avx2'],
+) {
   const described = [
     { name: 'wasm', available: true, detail: '' },
     gpu.includes('died')
@@ -16,10 +21,10 @@ function plan(gpu: string, options: Parameters<typeof planSetups>[1] = {}, threa
     { name: 'snarkjs', available: true, detail: '' },
     { name: 'command', available: false, detail: 'set zkp.command' },
   ] as const;
-  return planSetups(described, options, threads, true).setups;
+  return planSetups(described, options, threads, tiers).setups;
 }
 
-it('the default is compared with AVX2, half of the threads and a hardware GPU', () => {
+it('the default is compared with each native tier, half of the threads and a hardware GPU', () => {
   const names = (...args: Parameters<typeof plan>) =>
     plan(...args)
       .map(({ name }) => name)
@@ -28,6 +33,7 @@ it('the default is compared with AVX2, half of the threads and a hardware GPU', 
     assert.equal(names(gpu), 'the default; AVX2; 4 threads; GPU alone; GPU and CPU');
   const software = 'llvmpipe';
   assert.equal(names(software, {}, 1), 'the default; AVX2');
+  assert.equal(names(software, {}, 1, ['avx512', 'avx2']), 'the default; AVX-512; AVX2');
   assert.equal(
     names(software, { backends: 'wasm,webgpu,snarkjs', threads: [2, 8, 16] }),
     'the default; AVX2; 2 threads; 16 threads; GPU alone; GPU and CPU; backend snarkjs',
@@ -54,7 +60,7 @@ it('chunks count with all their proofs, from the start of the first to the end o
 type Rates = Record<string, number[]>;
 
 function findingsOf(circuits: Rates[], conditions: Partial<Conditions> = {}, otherLoadPercent = 0) {
-  const [standard, ...others] = plan('Radeon');
+  const [standard, ...others] = plan('Radeon', {}, 8, circuits[0]?.['AVX-512'] ? ['avx512', 'avx2'] : ['avx2']);
   const setups = [standard, ...others.filter(({ name }) => circuits[0]?.[name])] as const;
   const turnOf = (rate: number, round: number): Turn => ({
     ...{ proofsPerSecond: rate, gpuSharePercent: 60, peakRssMb: 200 },
@@ -82,8 +88,25 @@ it('the recommendation departs from the default only if the whole interval shows
   assert.equal(commandOf([{ 'the default': [10], '4 threads': [30] }]), 'zkraft worker');
   assert.equal(commandOf([{ ...DEFAULT, '4 threads': [11, 11.2, 10.8] }]), 'zkraft worker --threads=4');
   const both = { ...DEFAULT, AVX2: [15, 15, 15], '4 threads': [11, 11.2, 10.8] };
-  assert.equal(commandOf([both]), 'zkraft worker --zkp-kernel=avx2');
+  assert.equal(commandOf([both]), 'zkraft worker --zkp-kernel=native');
   assert.equal(commandOf([both, { ...both, AVX2: [5, 5, 5] }]), 'zkraft worker --threads=4');
+});
+
+it('where both native tiers run, they are compared, and avx2 is recommended only if it is clearly faster', () => {
+  const withAvx512 = (rate: number) => [{ ...DEFAULT, 'AVX-512': [rate, rate, rate], AVX2: [15, 15, 15] }];
+  assert.deepEqual(
+    [18, 14.5, 14, 10].map((rate) => commandOf(withAvx512(rate))?.split('=')[1]),
+    ['native', 'native', 'avx2', 'avx2'],
+  );
+  const { answers } = findingsOf(withAvx512(18));
+  assert.deepEqual(
+    answers.slice(2).map(({ subject, figure }) => `${subject}: ${figure}`.replace(/ \(.*?\)/, '')),
+    [
+      'AVX-512: 1.80 times as fast as the default',
+      'AVX-512: 1.20 times as fast as AVX2',
+      'AVX2: 1.50 times as fast as the default',
+    ],
+  );
 });
 
 it('after one disturbed round, the recommendation is the default, with the settings of the run', () => {
@@ -110,7 +133,7 @@ it('other load in a single turn disturbs the run only if it reaches 15% of the w
   };
   assert.deepEqual(
     [28, 30].map((load) => findingsWith(load).command),
-    ['zkraft worker --zkp-kernel=avx2', 'zkraft worker'],
+    ['zkraft worker --zkp-kernel=native', 'zkraft worker'],
   );
 });
 
@@ -130,9 +153,9 @@ it('a GPU is recommended only if it is hardware, and gains 10% over the best set
   const withGpu = (rate: number) => [
     { ...DEFAULT, AVX2: [20, 20, 20], 'GPU alone': [90, 90, 90], 'GPU and CPU': [rate, rate, rate] },
   ];
-  assert.equal(commandOf(withGpu(22.2)), 'zkraft worker --backend=webgpu --zkp-kernel=avx2');
-  assert.equal(commandOf(withGpu(21.8)), 'zkraft worker --zkp-kernel=avx2');
-  assert.equal(commandOf(withGpu(40), { isGpuEmulated: true }), 'zkraft worker --zkp-kernel=avx2');
+  assert.equal(commandOf(withGpu(22.2)), 'zkraft worker --backend=webgpu --zkp-kernel=native');
+  assert.equal(commandOf(withGpu(21.8)), 'zkraft worker --zkp-kernel=native');
+  assert.equal(commandOf(withGpu(40), { isGpuEmulated: true }), 'zkraft worker --zkp-kernel=native');
 });
 
 it('the default output gives the cost of a million proofs, the comparisons and the command', () => {
@@ -144,7 +167,7 @@ it('the default output gives the cost of a million proofs, the comparisons and t
     'Adjacent leaves of merkle-20: 20.0 (19.0 to 21.1) proofs/s; a million a day need 1 such host',
     'AVX2: 1.50 (1.42 to 1.58) times as fast as the default',
     '4 threads: 2.00 (1.90 to 2.11) times as slow as the default',
-    'Recommended: zkraft worker --zkp-kernel=avx2',
+    'Recommended: zkraft worker --zkp-kernel=native',
     '',
     'This host, by default with 8 threads of WebAssembly',
     '                                    Proofs/s  Core-hours per million    Hours per million',

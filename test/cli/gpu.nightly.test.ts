@@ -37,7 +37,7 @@ describe('zkraft info', () => {
       process.stdout.write(JSON.stringify(await describeBackends()));`;
     const env = { ...process.env, ...adapter.env };
     const described = execFileSync(process.execPath, ['--input-type=module', '-e', script], { env, encoding: 'utf8' });
-    const { setups } = planSetups(JSON.parse(described), {}, 1, false);
+    const { setups } = planSetups(JSON.parse(described), {}, 1, []);
     assert.equal(
       setups.some(({ backend }) => backend === 'webgpu'),
       !chosen.software,
