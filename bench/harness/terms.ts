@@ -8,10 +8,7 @@ const TERMS: readonly (readonly [RegExp, string])[] = [
     /\((fma|int)\d/,
     'fma2, int2: the WebAssembly arithmetic that zkraft used: fused multiply-add, or portable integers. A suffix names a variant.',
   ],
-  [
-    /\(avx\d/,
-    'avx2, avx512: zkraft proved with these instructions in its optional native addon, and verified with WebAssembly.',
-  ],
+  [/\(avx\d/, 'avx2, avx512: zkraft proved with its optional native addon, and verified with WebAssembly.'],
   [/rewritten\)/, "rewritten: zkraft replaced the witness calculator's field routines with faster ones."],
   [/^original calculator$/, 'original calculator: the .wasm file as circom compiled it.'],
   [/^cpu_ms$/, 'CPU time: the sum over all threads. Other times are elapsed times.'],

@@ -9,7 +9,6 @@ import {
   describeBackends,
   isNativeKernel,
   type KernelChoice,
-  NATIVE_TIERS,
   type NativeTier,
   selectProvingKernels,
 } from '../../src/prover/internal.ts';
@@ -38,8 +37,8 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const [warnings, failures] = [new Set<string>(), new Set<string>()];
   const onWarning = (message: string): void => void warnings.add(message);
   const described = await describeBackends({ gpuAdapter, onWarning, command: config.get('zkp.command') });
-  const native = await findNativeTiers(config.get('zkp.kernel'));
-  const plan = planSetups(described, options, concurrency, native.tiers);
+  const native = await findNativeKernels(config.get('zkp.kernel'));
+  const plan = planSetups(described, options, concurrency, native.kernels);
   const [standard] = plan.setups;
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
@@ -61,9 +60,7 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
     const shown = (texts: Iterable<string>): string[] => [...texts].map((text) => withoutPaths(text, known));
     return {
       ...found,
-      answers: native.whyNone
-        ? [...found.answers, { subject: 'native kernels', figure: native.whyNone }]
-        : found.answers,
+      answers: native.whyNot ? [...found.answers, { subject: 'native kernels', figure: native.whyNot }] : found.answers,
       gpu,
       notes: [...found.notes, ...plan.notes],
       warnings: [...(found.warnings ?? []), ...shown(warnings)],
@@ -144,19 +141,29 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   return findings();
 }
 
+/** A value of `zkp.kernel` that uses the addon, and the tier that it selects on this host. */
+type NativeKernel = { readonly kernel: NonNullable<Setup['kernel']>; readonly tier: NativeTier };
+
 /**
- * Returns the native tiers to measure, the widest first, or the reason why there are none. Rejects with
+ * Returns the native tiers to measure, the widest first, and the reason if `native` is not measured. Rejects with
  * `backend_unavailable` if `choice` requests native kernels that cannot run.
  */
-async function findNativeTiers(choice: KernelChoice): Promise<{ tiers: NativeTier[]; whyNone?: string }> {
+async function findNativeKernels(
+  choice: KernelChoice,
+): Promise<{ kernels: NativeKernel[]; whyNot?: string | undefined }> {
   if (isNativeKernel(choice)) await selectProvingKernels(choice);
-  else if (choice !== 'auto') return { tiers: [], whyNone: `not measured, because zkp.kernel is ${choice}` };
-  try {
-    const { tier: widest } = await selectProvingKernels('native');
-    return { tiers: NATIVE_TIERS.slice(NATIVE_TIERS.indexOf(widest as NativeTier)) };
-  } catch (error) {
-    return { tiers: [], whyNone: `not measured: ${withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT])}` };
+  else if (choice !== 'auto') return { kernels: [], whyNot: `not measured, because zkp.kernel is ${choice}` };
+  const kernels: NativeKernel[] = [];
+  let whyNot: string | undefined;
+  for (const kernel of ['native', 'avx2'] as const) {
+    try {
+      const { addon } = await selectProvingKernels(kernel);
+      if (addon && addon.tier !== kernels[0]?.tier) kernels.push({ kernel, tier: addon.tier });
+    } catch (error) {
+      whyNot ??= `not measured: ${withoutPaths(ZkraftError.from(error).problem, [PACKAGE_ROOT])}`;
+    }
   }
+  return { kernels, whyNot };
 }
 
 /**
@@ -168,13 +175,11 @@ export function planSetups(
   described: Awaited<ReturnType<typeof describeBackends>>,
   options: Partial<Pick<Options<'worker'>, 'backends' | 'threads'>>,
   threads: number,
-  [widest, ...narrower]: readonly NativeTier[],
+  native: readonly NativeKernel[],
 ): { setups: [Setup, ...Setup[]]; notes: string[]; device: string | undefined; isGpuEmulated: boolean } {
   const standard = { name: 'the default', backend: 'wasm', threads };
-  const native = widest && ({ kernel: 'native' } as const);
   const setups: [Setup, ...Setup[]] = [standard];
-  if (native) setups.push({ ...standard, ...native, name: TIER_TITLES[widest] });
-  for (const kernel of narrower) setups.push({ ...standard, kernel, name: TIER_TITLES[kernel] });
+  for (const { kernel, tier } of native) setups.push({ ...standard, kernel, name: TIER_TITLES[tier] });
   // Two hardware threads often share a core, so half of them may prove as fast as all.
   for (const count of options.threads ?? [Math.ceil(threads / 2)]) {
     if (count !== threads) setups.push({ ...standard, name: plural(count, 'thread'), threads: count });
@@ -203,9 +208,10 @@ export function planSetups(
     } else {
       device = adapter;
       isGpuEmulated = isSoftware;
-      const shared = { ...standard, ...native, backend, name: 'GPU and CPU' };
+      const [widest] = native;
+      const shared = { ...standard, ...(widest && { kernel: widest.kernel }), backend, name: 'GPU and CPU' };
       setups.push({ ...shared, name: 'GPU alone', forceGpu: true }, shared);
-      if (widest) notes.push(`The threads of the setups with a GPU use ${TIER_TITLES[widest]}.`);
+      if (widest) notes.push(`The threads of the setups with a GPU use ${TIER_TITLES[widest.tier]}.`);
     }
   }
   return { setups, notes, device, isGpuEmulated };

@@ -1,6 +1,5 @@
 /** Turns the samples of `zkraft bench worker` into the cost of a million proofs, comparisons and a recommendation. */
 import { plural, shellWord } from '../../src/common/index.ts';
-import type { NativeTier } from '../../src/prover/internal.ts';
 import { CORE_HOURS_NOTE, costFigures, costText } from '../harness/cost.ts';
 import { disturbanceWarnings, peakOtherLoad } from '../harness/machine.ts';
 import {
@@ -21,8 +20,8 @@ export interface Setup {
   readonly name: string;
   readonly backend: string;
   readonly threads: number;
-  /** Set if the threads prove with the addon: `native` for its widest tier on this host, or the name of a narrower one. */
-  readonly kernel?: 'native' | NativeTier;
+  /** Set if the threads prove with the addon: `native` for its widest tier on this host, or `avx2` if that is another. */
+  readonly kernel?: 'native' | 'avx2';
   /** True if the GPU proves everything. A worker has no such setting. */
   readonly forceGpu?: boolean;
 }
@@ -83,24 +82,20 @@ function speedupOf(setup: Setup, reference: Setup, circuits: readonly CircuitTur
   return ratioOf(scoresOf(setup), scoresOf(reference));
 }
 
-/** Returns the setups that only add the addon to the default: with its widest tier, and with a narrower one. */
-function nativeSetups(setups: readonly Setup[]): { widest: Setup | undefined; narrower: Setup | undefined } {
-  const [widest, narrower] = ['native', 'avx2'].map((kernel) =>
-    setups.find((setup) => setup.kernel === kernel && setup.backend === 'wasm'),
-  );
-  return { widest, narrower };
-}
+/** Returns the setup that only sets `zkp.kernel` to `kernel`. */
+const setupWith = (kernel: Setup['kernel'], setups: readonly Setup[]): Setup | undefined =>
+  setups.find((setup) => setup.kernel === kernel && setup.backend === 'wasm');
 
 /** Returns the default, unless the intervals show that another setup is faster. */
 function fastestSetup(circuits: readonly CircuitTurns[], { setups, isGpuEmulated }: Conditions): Setup {
   const [standard, ...others] = setups;
   const leastSpeedup = (setup: Setup, reference: Setup): number => speedupOf(setup, reference, circuits).low ?? 0;
   const onCpu = others.filter((setup) => setup.backend !== 'webgpu' && leastSpeedup(setup, standard) > SPEEDUP_MIN);
-  // `native` also suits other hosts, so a narrower tier has to be clearly faster to replace it.
-  const { widest, narrower } = nativeSetups(onCpu);
-  const prefersWidest = widest && narrower && leastSpeedup(narrower, widest) <= SPEEDUP_MIN;
-  const candidates = prefersWidest ? onCpu.filter((setup) => setup !== narrower) : onCpu;
-  const [best = standard] = candidates.sort((a, b) => leastSpeedup(b, standard) - leastSpeedup(a, standard));
+  const [fastest = standard] = onCpu.sort((a, b) => leastSpeedup(b, standard) - leastSpeedup(a, standard));
+  // `native` also suits other hosts, so `avx2` has to be clearly faster to replace it.
+  const native = setupWith('native', onCpu);
+  const prefersNative = native && fastest.kernel === 'avx2' && leastSpeedup(fastest, native) <= SPEEDUP_MIN;
+  const best = prefersNative ? native : fastest;
   const onGpu = others.find(({ backend, forceGpu }) => backend === 'webgpu' && !forceGpu && !isGpuEmulated);
   return onGpu && leastSpeedup(onGpu, best) >= GPU_SPEEDUP_MIN ? onGpu : best;
 }
@@ -161,14 +156,14 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
   const rows = [...new Set([standard, fastest])].flatMap(costRows);
   const summary: Result = { title, params: only?.facts ?? {}, rows };
   const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
-  const { widest, narrower } = nativeSetups(setups);
+  const [native, avx2] = [setupWith('native', setups), setupWith('avx2', setups)];
   const answers: Answer[] = [
     ...costsWith(standard).map(({ circuit, workload, figures }) => ({
       subject: `${workload} of ${circuit}`,
       figure: costText(figures, 'host'),
     })),
     ...others.flatMap((setup) => {
-      const references = setup === widest && narrower ? [standard, narrower] : [standard];
+      const references = setup === native && avx2 ? [standard, avx2] : [standard];
       return references.map((reference) => ({
         subject: setup.name,
         figure: speedupText(speedupOf(setup, reference, circuits), reference.name, SPEEDUP_MIN),

@@ -65,7 +65,10 @@ LOOP void wipe_registers(void) {
 }
 #endif
 
-/* A vector holds one limb of PACKS packs. A group has GROUP field elements, in two vectors per limb. */
+/*
+ * A vector holds one limb of PACKS packs. The point kernels work on two vectors per limb (`interleaved` in kernels.ts
+ * gives the reason), and thus on a group of GROUP field elements.
+ */
 enum { LIMBS = 5, PACKS = LANES / 2, GROUP = 2 * LANES, ARGUMENTS_MAX = 4 };
 
 typedef Vector Group[LIMBS][2];
@@ -137,7 +140,8 @@ INLINE bool open_batch(Batch *batch, Memory memory, const uint64_t *args, int pa
   RANGE(targets, args[0], 4 * additions);
   RANGE(operands, args[1], 4 * additions);
   RANGE(work, args[3], (POINT_SCRATCH_PACKS + parts * additions / 2) * PACK_BYTES);
-  // The inversion and the alignment take 8 packs, and prefix[steps] one group. An incomplete step fills up two groups.
+  // The inversion and the alignment take 8 packs, and prefix[steps] one group. Rounding up to whole steps adds less
+  // than one group to `prefix`, and as much to `norms`.
   _Static_assert(POINT_SCRATCH_PACKS >= 8 + 3 * GROUP / 2, "the products must fit in the scratch space");
   Group *prefix = (Group *)((uintptr_t)(work + 8 * PACK_BYTES) & -sizeof(Vector));
   *batch = (Batch){(uint32_t *)targets, (uint32_t *)operands, additions, steps, work, prefix, prefix + steps + 1};
@@ -276,7 +280,10 @@ typedef void Butterfly(const void *x, const void *y, const void *w, uint64_t, ui
 
 enum { TWIDDLE_LIMBS = TWIDDLE_BYTES / sizeof(double), TILE_BYTES = 2 * PACK_BYTES };
 
-/* Returns the offset of item k among items that are `stride` bytes apart. If only `count` items are left, it may be 0. */
+/*
+ * Returns the offset of item k of a call, if `count` items are left and they are `stride` bytes apart. The last call of a
+ * loop can have fewer than PACKS items. A missing item gets offset 0, so its lanes read item 0, and are discarded.
+ */
 INLINE uint64_t offset_of(uint64_t k, uint64_t count, uint64_t stride) { return k < PACKS && k < count ? k * stride : 0; }
 
 /* The last arguments of a kernel that works on packs (see assembly.ts). */
@@ -383,7 +390,10 @@ INLINE bool products(Memory memory, const uint64_t *args) {
   return true;
 }
 
-/* The exports: each has a name, a number of arguments, the size of its large local variables in vectors, and a body. */
+/*
+ * The exports. Each has a name, a number of arguments, an upper bound on its local arrays in vectors, and a body. The
+ * bound determines how much stack is wiped. A `Group` has 10 vectors, and `factors` has 26.
+ */
 #define NTT_EXPORTS(X, form)                                                                            \
   X(fr_ntt_sum_row_##form, 3, 0, row(memory, sum_##form, args[0], args[1], 0, args[2]))                 \
   X(fr_ntt_dif_row_##form, 4, 0, row(memory, dif_##form, args[0], args[1], args[2], args[3]))           \
@@ -417,8 +427,9 @@ typedef struct {
 static const Export exported[] = {EXPORTS(DESCRIBE)};
 
 /*
- * Zeroes the `bytes` bytes directly below the caller's frame. A local array would not cover the top of that range,
- * because the compiler aligns it.
+ * The frame of a loop that has returned is directly below the stack pointer. This function zeroes `bytes` bytes there.
+ * A local array would miss the top of that range, because the compiler aligns it. The caller must not be a leaf function,
+ * which may keep its own variables below the stack pointer.
  */
 static inline __attribute__((always_inline)) void wipe_stack(size_t bytes) {
   __asm__ volatile("sub %0, %%rsp; mov %%rsp, %%rdi; rep stosb; mov %%rdi, %%rsp" : "+c"(bytes) : "a"(0) : "rdi", "memory");

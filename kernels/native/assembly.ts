@@ -8,7 +8,7 @@
  * A kernel takes up to six arguments, and has no branch. A pointer normally addresses whole vectors, one for each limb.
  * The prover's memory holds packs instead, which have two lanes. A kernel that works on that memory fills each vector
  * from two or four packs. A pointer then addresses the first pack, and further arguments give the offsets of the others.
- * The first pack is stored last, so an offset of 0 leaves its lanes unused.
+ * The first pack is stored last, so it overwrites the result of any other pack whose offset is 0.
  */
 import type { NativeTier } from '../../src/prover/node/addon.ts';
 import { type Instruction, liveness, operandsOf } from '../ir.ts';

@@ -69,7 +69,7 @@ const workerFields = {
   software_version: Type.String(),
   backends: Type.Array(Type.String()),
   kernel: Type.Optional(
-    text('the kernel tier that computes the proofs, such as fma2 or avx512; absent if the worker has reported none'),
+    text('the kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none'),
   ),
   notes: Type.Array(Type.String(), {
     description: `the worker's own tuning notes, which are not faults: ${TUNING_NOTE_CODES.join(', ')}; empty unless it is connected`,

@@ -603,10 +603,7 @@ export interface ClusterWorker {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /**
-   * The kernel tier that computes the proofs, such as fma2 or avx512; absent if the worker has reported
-   * none.
-   */
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,
@@ -2440,10 +2437,7 @@ export interface WorkerDetails {
   host: string;
   software_version: string;
   backends: readonly string[];
-  /**
-   * The kernel tier that computes the proofs, such as fma2 or avx512; absent if the worker has reported
-   * none.
-   */
+  /** The kernel tier that computes the proofs, such as fma2 or avx2; absent if the worker has reported none. */
   kernel?: string;
   /**
    * The worker's own tuning notes, which are not faults: excess_threads, short_of_cpu, memory_near_offer,

@@ -50,7 +50,6 @@ export {
   canUseAddon,
   isNativeKernel,
   type KernelChoice,
-  NATIVE_TIERS,
   type NativeTier,
   openFile,
   selectKernels,

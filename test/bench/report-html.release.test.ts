@@ -39,6 +39,8 @@ const FULL_REPORTS = [
     answers: [
       costAnswer('random leaves (merkle-20)', 7.8),
       costAnswer('adjacent leaves (merkle-20)', 14),
+      { subject: 'AVX-512', figure: '2.1 (1.9 to 2.3) times as fast as the default' },
+      { subject: 'AVX-512', figure: '1.4 (1.3 to 1.5) times as fast as AVX2' },
       { subject: 'AVX2', figure: '1.5 (1.3 to 1.7) times as fast as the default' },
       { subject: '1 thread', figure: '1.9 (1.8 to 2.1) times as slow as the default' },
     ],

@@ -7,11 +7,17 @@ import { planSetups } from '../../bench/worker/index.ts';
 import type { Turn } from '../../bench/worker/prover-process.ts';
 import { type Conditions, type Setup, withoutPaths, workerFindings } from '../../bench/worker/report.ts';
 
+const AVX2_HOST = [{ kernel: 'native', tier: 'avx2' }] as const;
+const AVX512_HOST = [
+  { kernel: 'native', tier: 'avx512' },
+  { kernel: 'avx2', tier: 'avx2' },
+] as const;
+
 function plan(
   gpu: string,
   options: Parameters<typeof planSetups>[1] = {},
   threads = 8,
-  tiers: Parameters<typeof planSetups>[3] = ['avx2'],
+  tiers: Parameters<typeof planSetups>[3] = AVX2_HOST,
 ) {
   const described = [
     { name: 'wasm', available: true, detail: '' },
@@ -33,7 +39,7 @@ it('the default is compared with each native tier, half of the threads and a har
     assert.equal(names(gpu), 'the default; AVX2; 4 threads; GPU alone; GPU and CPU');
   const software = 'llvmpipe';
   assert.equal(names(software, {}, 1), 'the default; AVX2');
-  assert.equal(names(software, {}, 1, ['avx512', 'avx2']), 'the default; AVX-512; AVX2');
+  assert.equal(names(software, {}, 1, AVX512_HOST), 'the default; AVX-512; AVX2');
   assert.equal(
     names(software, { backends: 'wasm,webgpu,snarkjs', threads: [2, 8, 16] }),
     'the default; AVX2; 2 threads; 16 threads; GPU alone; GPU and CPU; backend snarkjs',
@@ -60,7 +66,7 @@ it('chunks count with all their proofs, from the start of the first to the end o
 type Rates = Record<string, number[]>;
 
 function findingsOf(circuits: Rates[], conditions: Partial<Conditions> = {}, otherLoadPercent = 0) {
-  const [standard, ...others] = plan('Radeon', {}, 8, circuits[0]?.['AVX-512'] ? ['avx512', 'avx2'] : ['avx2']);
+  const [standard, ...others] = plan('Radeon', {}, 8, circuits[0]?.['AVX-512'] ? AVX512_HOST : AVX2_HOST);
   const setups = [standard, ...others.filter(({ name }) => circuits[0]?.[name])] as const;
   const turnOf = (rate: number, round: number): Turn => ({
     ...{ proofsPerSecond: rate, gpuSharePercent: 60, peakRssMb: 200 },
@@ -98,6 +104,8 @@ it('where both native tiers run, they are compared, and avx2 is recommended only
     [18, 14.5, 14, 10].map((rate) => commandOf(withAvx512(rate))?.split('=')[1]),
     ['native', 'native', 'avx2', 'avx2'],
   );
+  const unsteady = { ...DEFAULT, 'AVX-512': [16, 13, 14], AVX2: [15, 15, 15], '4 threads': [11.5, 11.7, 11.3] };
+  assert.equal(commandOf([unsteady]), 'zkraft worker --zkp-kernel=native');
   const { answers } = findingsOf(withAvx512(18));
   assert.deepEqual(
     answers.slice(2).map(({ subject, figure }) => `${subject}: ${figure}`.replace(/ \(.*?\)/, '')),

@@ -7,7 +7,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { messageOf, ZkraftError } from '../../common/core/index.ts';
-import { findFailingKernel, type KernelExports, type Kernels, RESERVED_BYTES } from '../kernels/index.ts';
+import {
+  findFailingKernel,
+  type KernelExports,
+  type Kernels,
+  RESERVED_BYTES,
+  TWIDDLE_BYTES,
+} from '../kernels/index.ts';
 
 /** The tiers of the addon, the widest first. */
 export const NATIVE_TIERS = ['avx512', 'avx2'] as const;
@@ -137,7 +143,8 @@ export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string 
   const count = 7;
   const x = pack(0);
   const y = pack(2 * n);
-  const w = pack(4 * n);
+  const fromOne = pack(4 * n);
+  const w = fromOne + TWIDDLE_BYTES;
   const targets = pack(4 * n + 40);
   const operands = pack(4 * n + 42);
   const result = pack(4 * n + 44);
@@ -146,6 +153,10 @@ export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string 
   const limbs = Float64Array.from({ length: (targets - x) / 8 }, (_, i) =>
     Number(BigInt.asIntN(48, 0x9e37_79b9n ** 2n * BigInt(i + 1) ** 5n)),
   );
+  // A DIF stage requires its first twiddle factor to be 1. Row i of that factor is 2^(51 * (i + 1)). In the first four
+  // rows this is a 1 in limb i + 1, and in the last it is the Montgomery form of 1.
+  const one = new Float64Array(memory.buffer, wasm.element('fr_one'), packBytes / 8).filter((_, i) => i % 2 === 0);
+  limbs.set([0, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, ...one], (fromOne - x) / 8);
   const words = new Int32Array(memory.buffer);
   for (let i = 0; i < n; i++) {
     words[targets / 4 + i] = pack(2 * i) / 16;
@@ -177,8 +188,7 @@ export function findFailingNativeKernel(native: Kernels, wasm: Kernels): string 
       [`fr_ntt_sum_row_${form}`, x, y, count],
       [`fr_ntt_dif_row_${form}`, x, y, w, count],
       [`fr_ntt_dit_row_${form}`, x, y, w, count],
-      // A DIF stage may assume that its first factor is 1. With whole steps, all tiers do.
-      [`fr_ntt_dif_stage_${form}`, x, w, 3, 4],
+      [`fr_ntt_dif_stage_${form}`, x, fromOne, 5, count],
       [`fr_ntt_dit_stage_${form}`, x, w, 5, count],
     ]),
   ];

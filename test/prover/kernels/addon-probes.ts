@@ -48,7 +48,17 @@ export function fuzzAddon(addon: Addon, wasm: Kernels, cases: number, seed: numb
     return [name, (z: number) => addon.probe?.(bytes, i, z, calls++)];
   });
   const { fr_mul_n } = withAddon(wasm, addon).exports;
-  const exports = { ...Object.fromEntries(probes), fr_mul: (z: number, x: number, y: number) => fr_mul_n(z, x, y, 1) };
+  const { packBytes } = wasm;
+  const [xs, ys] = [bytes.length - 8 * packBytes, bytes.length - 4 * packBytes];
+  let products = 0;
+  const fr_mul = (z: number, x: number, y: number): void => {
+    const offset = (products++ % 4) * packBytes;
+    bytes.copyWithin(xs + offset, x, x + packBytes);
+    bytes.copyWithin(ys + offset, y, y + packBytes);
+    fr_mul_n(xs, xs, ys, 4);
+    bytes.copyWithin(z, xs + offset, xs + offset + packBytes);
+  };
+  const exports = { ...Object.fromEntries(probes), fr_mul };
   return fuzzKernels({ ...wasm, exports }, cases, seed, (name) => name in exports);
 }
 

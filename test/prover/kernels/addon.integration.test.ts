@@ -80,6 +80,9 @@ describe('the selection of a native tier', { skip: NATIVE_SKIP }, () => {
     const error = { code: 'backend_unavailable', field: 'kernel' };
     const message = new RegExp(`${NATIVE_TIER_NAMES[0]} code returned a wrong result for g1_accumulate`);
     await assert.rejects(selectNative(wrong, 'native'), { ...error, message });
+    // Only the last blocks of a stage use this kernel.
+    const wrongStage = buildChanged(['dif_##form##_per_lane))', 'dit_##form##_per_lane))']);
+    await assert.rejects(selectNative(wrongStage, 'native'), { ...error, message: /fr_ntt_dif_stage_loose/ });
     const [damaged, bytes] = [join(temporaryDirectory('damaged-addon'), 'native.node'), readFileSync(addonPath())];
     for (const contents of [Buffer.alloc(4096), bytes.subarray(0, 10), bytes.subarray(0, bytes.length >> 1)]) {
       writeFileSync(damaged, contents);
@@ -110,7 +113,8 @@ for (const tier of NATIVE_TIERS) {
 
     for (const [title, text, replacement] of scaled(WEAKENINGS.slice(-2, -1), WEAKENINGS)) {
       it(`without ${title} the hostile calls hit a guard page`, () => {
-        assert.equal(hostileCalls(buildChanged([text, replacement]), tier, HOSTILE_CALLS).signal, 'SIGSEGV');
+        // The first fault ends the calls. On a busy machine, a race can take millions of them.
+        assert.equal(hostileCalls(buildChanged([text, replacement]), tier, 30 * HOSTILE_CALLS).signal, 'SIGSEGV');
       });
     }
 

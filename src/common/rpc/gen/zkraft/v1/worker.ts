@@ -86,7 +86,7 @@ export interface WorkerUsage {
   proofsFailed: bigint;
   proofsPerMinute: number;
   uptimeSeconds: number;
-  /** kernel tier that computes the proofs, such as fma2 or avx512 */
+  /** kernel tier that computes the proofs, such as fma2 or avx2 */
   kernel?:
     | string
     | undefined;
