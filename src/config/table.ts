@@ -462,7 +462,7 @@ export const SETTINGS = {
   'zkp.kernel': setting(
     oneOf('auto', 'native', 'avx512', 'avx2', 'fma2', 'int2'),
     'auto',
-    'Implementation of field arithmetic. The value auto selects WebAssembly: fma2 (with fused multiply-add) if it works on this machine, and int2 otherwise. The value native selects a faster addon for Linux on x64: avx512 if the CPU supports it, and avx2 otherwise. Only proofs of the wasm and webgpu backends use the addon, and fail if it cannot run; everything else, including gateways and coordinators, treats these three values as auto.',
+    'Implementation of field arithmetic. The value auto selects WebAssembly: fma2 (with fused multiply-add) if it works on this machine, and int2 otherwise. The value native selects a faster addon for Linux on x64: avx512 if the CPU supports it, and avx2 otherwise. A tier can also be selected by its name. Only proofs of the wasm and webgpu backends use the addon, and fail if it cannot run; everything else, including gateways and coordinators, treats native, avx512 and avx2 as auto.',
   ),
   'zkp.rewrite_calculators': setting(
     flag,

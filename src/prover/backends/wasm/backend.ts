@@ -41,7 +41,7 @@ export const provesWithKernels = true;
 
 export async function describe(settings: ProverSettings) {
   const { tier, reasons } = await selectProvingKernels(settings.kernel);
-  const hint = !isNativeKernel(tier) && canUseAddon() ? ['native: faster, on request (zkp.kernel)'] : [];
+  const hint = !isNativeKernel(tier) && canUseAddon() ? ['native: faster, on request (--zkp-kernel native)'] : [];
   return { detail: `kernels ${tier}: ${[...reasons, ...hint].join('; ')}` };
 }
 
