@@ -59,7 +59,7 @@ before(async () => {
 describe('the selection of a native tier', { skip: NATIVE_SKIP }, () => {
   it('a prover that requests native reports the widest tier of this machine', async () => {
     await using prover = await createProver({ kernel: 'native', threads: 1 });
-    assert.equal(prover.kernel, NATIVE_TIER_NAMES[0]);
+    assert.equal(prover.kernel, AVX512_SKIP ? 'avx2' : 'avx512');
   });
 
   it('avx512 needs F, DQ and VL, and an operating system that saves its registers', { skip: AVX512_SKIP }, () => {
