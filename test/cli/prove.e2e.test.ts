@@ -40,6 +40,11 @@ describe('zkraft prove and verify', () => {
     await files.assertWrittenProof([input.root, '0']);
   });
 
+  it('zkraft prove names the kernel tier that it used', async () => {
+    const run = await callCli([...files.proveArgs().filter((arg) => arg !== '--json'), '--zkp-kernel', 'int2']);
+    assert.match(run.stdout, /wasm \(int2\)/, run.stderr);
+  });
+
   it('zkraft prove unpacks a compressed key and calculator', async () => {
     const { zkey, wasm, input } = await areaCircuit();
     const run = await callCli(

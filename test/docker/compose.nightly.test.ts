@@ -260,7 +260,7 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     const proved = await compose(
       `${run} --env VK_LOADER_DRIVERS_DISABLE= --entrypoint sh worker-gpu -c '${script}' 2>&1`,
     );
-    assert.match(proved, /Proved and verified \(merkle-4, webgpu with /);
+    assert.match(proved, /Proved and verified \(merkle-4, webgpu \(/);
     const volume = 'containers/volumes/zkraft_worker-gpu/_data';
     await assertVerifies(`${volume}/proof`);
     assert.ok(readdirSync(join(sandbox.dir, volume)).some((name) => name.startsWith('mesa_shader_cache')));

@@ -8,6 +8,7 @@ import {
   addsNothing,
   bindLeafItems,
   checkOutputs,
+  describeBackend,
   type FileContent,
   formatMs,
   hasJson,
@@ -183,7 +184,7 @@ export const prove = defineCommand(
         timings_ms: rounded(result.timings),
       },
       [
-        `Proved and verified (${circuit.circuitId}, ${[result.backend, prover.kernel].filter(Boolean).join(' with ')}, ${time}).`,
+        `Proved and verified (${circuit.circuitId}, ${describeBackend([result.backend], prover.kernel)}, ${time}).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
         `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
