@@ -42,7 +42,7 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const [standard] = plan.setups;
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
-  // Only the setups select a native tier, so that the others measure WebAssembly.
+  // Every setup gets these flags. A native kernel among them would replace WebAssembly in the default setup too.
   if (isNativeKernel(config.get('zkp.kernel'))) flags['zkp-kernel'] = 'auto';
   // The program's paths can be private, so they stay out of the report.
   const { 'zkp-command': _, ...publicFlags } = flags;

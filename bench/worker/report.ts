@@ -20,7 +20,7 @@ export interface Setup {
   readonly name: string;
   readonly backend: string;
   readonly threads: number;
-  /** Set if the threads prove with the addon: `native` for its widest tier on this host, or `avx2` if that is another. */
+  /** The value of `zkp.kernel` if the threads prove with the addon. A setup has `avx2` only if `native` does not select it. */
   readonly kernel?: 'native' | 'avx2';
   /** True if the GPU proves everything. A worker has no such setting. */
   readonly forceGpu?: boolean;

@@ -178,7 +178,7 @@ INLINE bool load_points(Points *points, Memory memory, const Batch *batch, const
   return true;
 }
 
-/* The passes ask the CPU for the points this many steps before they use them. */
+/* The passes ask the CPU for the points 16 additions before they use them, which is this many steps. */
 enum { PREFETCH = 16 / GROUP };
 
 /* Prefetches the points of step i, if it is complete. A prefetch cannot fault, so its address needs no check. */
@@ -190,12 +190,15 @@ INLINE void prefetch(Memory memory, const Batch *batch, int64_t i, int parts) {
   }
 }
 
-/* Sets pack k of `to` to pack k ^ `distance` of `from`. */
+/* Sets pack k of `to` to pack k XOR `distance` of `from`. With a distance of 0, this is a copy. */
 INLINE void exchange_packs(Group to, Group from, int distance) {
   for (int i = 0; i < LIMBS * GROUP / 2; i++) ((__m128d *)to)[i] = ((__m128d *)from)[i ^ distance];
 }
 
-/* Sets each pack of `all` to the product of all packs of `x`, and replaces each pack of `x` with that of the others. */
+/*
+ * Sets each pack of `all` to the product of all packs of `x`, and replaces each pack of `x` with the product of the other
+ * packs. The products first cover pairs of packs, and each round doubles the number of packs that they cover.
+ */
 INLINE void multiply_packs(Group all, Group x) {
   Group partner;
   exchange_packs(partner, x, 1);

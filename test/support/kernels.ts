@@ -38,7 +38,10 @@ export const IS_FUSED = reasons.includes('multiply-add: fused');
 /** The reason to skip the tests of the native tiers on this machine, or false. */
 export const NATIVE_SKIP = !canUseAddon() && 'they need linux-x64, a CPU with AVX2 and FMA, and a C compiler';
 
-/** Asks Linux and not the addon, so that a fault in the addon's own check fails the tests instead of skipping them. */
+/**
+ * Returns whether Linux reports AVX-512. The addon has its own check, but if the tests relied on that, a bug in it
+ * would skip them instead of failing them.
+ */
 function hasAvx512(): boolean {
   const flags = readFileSync('/proc/cpuinfo', 'latin1').split(/\s/);
   return ['avx512f', 'avx512dq', 'avx512vl'].every((flag) => flags.includes(flag));

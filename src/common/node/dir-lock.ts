@@ -13,7 +13,7 @@ import { closeSync, lstatSync, openSync, readdirSync, renameSync, statSync, unli
 import { lutimes } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
-// Under jsdom, the global `setInterval` returns a number, which has no `unref`.
+// The global timers would fail in tests that run under jsdom: its `setInterval` returns a number, which has no `unref`.
 import timers from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ErrorCode } from '../core/error-table.ts';

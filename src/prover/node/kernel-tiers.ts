@@ -41,7 +41,7 @@ export type KernelChoice = (typeof KERNEL_CHOICES)[number];
 
 export interface SelectedKernels {
   readonly tier: KernelTier | NativeTier;
-  /** The WebAssembly module, which is `fma2` in a native tier. */
+  /** The WebAssembly module. A native tier uses `fma2` for the kernels that the addon does not replace. */
   readonly kernel: KernelModule;
   /** What the proving threads load in a native tier. */
   readonly addon?: { readonly path: string; readonly tier: NativeTier };

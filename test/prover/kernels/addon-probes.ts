@@ -24,7 +24,7 @@ export function buildChanged(...changes: readonly Change[]): string {
   return path;
 }
 
-/** Builds a copy of the addon that has the exports of addon-probes.c, and the further `changes`. */
+/** Like `buildChanged`, but also adds the test functions of addon-probes.c to the addon. */
 export function buildWithProbes(...changes: readonly Change[]): string {
   const probes = readFileSync(new URL('addon-probes.c', import.meta.url), 'utf8').replace(/\\\n$/, '');
   return buildChanged(

@@ -113,7 +113,8 @@ for (const tier of NATIVE_TIERS) {
 
     for (const [title, text, replacement] of scaled(WEAKENINGS.slice(-2, -1), WEAKENINGS)) {
       it(`without ${title} the hostile calls hit a guard page`, () => {
-        // The first fault ends the calls. On a busy machine, a race can take millions of them.
+        // One mutant faults only if it loses a race with the other thread, which can take millions of calls on a busy
+        // machine. The higher limit costs nothing otherwise, because the first fault ends the process.
         assert.equal(hostileCalls(buildChanged([text, replacement]), tier, 30 * HOSTILE_CALLS).signal, 'SIGSEGV');
       });
     }
