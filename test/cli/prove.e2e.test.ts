@@ -43,6 +43,7 @@ describe('zkraft prove and verify', () => {
   it('zkraft prove names the kernel tier that it used', async () => {
     const run = await callCli([...files.proveArgs().filter((arg) => arg !== '--json'), '--zkp-kernel', 'int2']);
     assert.match(run.stdout, /wasm \(int2\)/, run.stderr);
+    await files.assertWrittenProof([files.input.root, '0']);
   });
 
   it('zkraft prove unpacks a compressed key and calculator', async () => {
