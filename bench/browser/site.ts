@@ -14,6 +14,9 @@ export function timingSite(): Site {
   return {
     '.': join(PACKAGE_ROOT, 'dist/bundles/timing'),
     zkraft: join(PACKAGE_ROOT, 'dist/bundles/browser'),
+    // For the GPU's worker. The browser prover has its own copy of the kernels in its script.
+    'fma2.wasm': join(PACKAGE_ROOT, 'dist/bundles/web/fma2.wasm'),
+    'int2.wasm': join(PACKAGE_ROOT, 'dist/bundles/web/int2.wasm'),
     'snarkjs.min.js': join(snarkjs, 'build/snarkjs.min.js'),
     'snarkjs.json': join(snarkjs, 'package.json'),
     'snarkjs-licence.txt': join(snarkjs, 'COPYING'),

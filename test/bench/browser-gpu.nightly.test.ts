@@ -75,12 +75,15 @@ describe('WebGPU on the timing page', { skip: skipWithoutBrowser }, () => {
   });
 
   it('a run can be cancelled, and the next one times proofs that snarkjs accepts, and names the adapter', async (t) => {
-    const page = await start(t);
-    await page.waitForEvent('worker', (worker) => worker.url().endsWith('/gpu-worker.js'));
+    // A fast machine would finish the run before the click, so the first run never gets its shaders.
+    const fault = 'GPUDevice.prototype.createComputePipelineAsync = () => new Promise(() => {});';
+    const page = await start(t, { fault });
+    await page.getByText('compiling the shader').waitFor();
     await page.getByRole('button', { name: 'Cancel' }).click();
     await page.getByText('Cancelled.').waitFor();
     await until(() => page.workers().length === 0, 'the worker to end');
 
+    await page.unrouteAll();
     await page.getByRole('button', { name: 'Time the proofs' }).click();
     const { report, errors } = await finish(page);
     assert.equal(errors, '');

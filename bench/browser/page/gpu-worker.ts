@@ -62,7 +62,7 @@ async function load(zkey: Blob, wasm: Blob): Promise<typeof prove> {
   const advice = { field: 'page', remedy: 'serve all the files of the page' };
   const { module } = await selectKernel(
     'auto',
-    (tier) => fetchKernel(new URL(`zkraft/${tier}.wasm`, import.meta.url), advice),
+    (tier) => fetchKernel(new URL(`${tier}.wasm`, import.meta.url), advice),
     async (candidate) => requireKnownAnswers(instantiate(candidate)),
   );
   const [lead, id] = [leadCalls(workerKernels(module)), 'key'];
