@@ -1,7 +1,7 @@
 /** Request and response schemas of the routes under /api/v1/trees. */
 
-import { POSEIDON_INPUTS_MAX, TREE_LEAVES_MAX } from '../common/index.ts';
-import { APPEND_LEAVES_MAX, CURSOR_BYTES_MAX, UPDATES_MAX } from '../store/index.ts';
+import { APPEND_LEAVES_MAX, POSEIDON_INPUTS_MAX, TREE_LEAVES_MAX, UPDATES_MAX } from '../common/index.ts';
+import { CURSOR_BYTES_MAX } from '../store/index.ts';
 import {
   closed,
   decimal,

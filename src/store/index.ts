@@ -129,7 +129,6 @@ export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';
 export { memberLeaves } from './trees/members.ts';
 export {
-  APPEND_LEAVES_MAX,
   type ChainPlanner,
   type ChangeOptions,
   type ChangeRequest,
@@ -148,7 +147,6 @@ export {
   type TreeQuota,
   type TreeRetention,
   type TreeVersion,
-  UPDATES_MAX,
   type VersionedPath,
   type VersionSelector,
 } from './trees/types.ts';

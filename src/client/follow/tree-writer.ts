@@ -2,10 +2,9 @@
  * Writes a follower's changes to its tree as versions, each with a cursor, and rolls the tree back. Every write is
  * conditional on the version before it, so several followers can share a tree. The writer never calls the chain's node.
  */
-import { R, ZkraftError } from '../../common/core/index.ts';
+import { R, UPDATES_MAX, ZkraftError } from '../../common/core/index.ts';
 import { checkSynced } from '../../common/inputs/core.ts';
 import type { Tree, TreeVersion } from '../api-types.ts';
-import { CHANGE_ROWS } from '../tree-import/tree-diff.ts';
 import type { CallOptions, ChangeOptions, TreeClient } from '../types.ts';
 import { RECENT_BLOCKS, type Step, type StoredTree, VERSIONS_PER_PAGE } from './chain-reader.ts';
 import { type Cursor, digestOf, formatCursor, isIntact, type Position, parseCursor, shortHash } from './cursor.ts';
@@ -184,7 +183,7 @@ export class TreeWriter implements StoredTree {
     const last = steps.at(-1) as Step;
     const { appends, updates, entries } = merge(steps, this.tree.size);
     const isMixed = appends.length > 0 && updates.size > 0;
-    const isTooLarge = appends.length > 2 * BULK_CHANGES || updates.size + entries.size > CHANGE_ROWS;
+    const isTooLarge = appends.length > 2 * BULK_CHANGES || updates.size + entries.size > UPDATES_MAX;
     if (isTooLarge || (isMixed && (steps.length < SYNC_CHANGES_MIN || this.tree.prove_transitions))) {
       return yield* this.#writeHalves(steps);
     }

@@ -15,7 +15,15 @@
  * A sync also changes and removes what the tree has. See "Syncs" in docs/design/trees.md.
  */
 
-import { hashRowsInBigInt, parseElement, plural, TREE_LEAVES_MAX, ZkraftError } from '../../common/core/index.ts';
+import {
+  APPEND_LEAVES_MAX,
+  hashRowsInBigInt,
+  parseElement,
+  plural,
+  TREE_LEAVES_MAX,
+  UPDATES_MAX,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import {
   checkEntryCount,
   checkExportedShape,
@@ -52,17 +60,9 @@ import type {
   TreeClient,
 } from '../types.ts';
 import { checkInteger, hexOf, leafLines } from '../values.ts';
-import {
-  CHANGE_ROWS,
-  type CompareOptions,
-  type Duplicate,
-  diffEntries,
-  diffLeaves,
-  duplicateFinder,
-} from './tree-diff.ts';
+import { type CompareOptions, type Duplicate, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
 
 const APPEND_LEAVES = 2 ** 16;
-const APPEND_LEAVES_MAX = 2 ** 18;
 const DEPTH_DEFAULT = 20;
 const CHECKED_BATCH_LEAVES = 1024;
 /** Setting an entry costs about as much as downloading this many, so a larger tree is not compared with the source. */
@@ -497,9 +497,9 @@ async function syncEntries(
   const count = entries.size;
   const compare = (version: Tree, call: CompareOptions) => diffEntries(client, version, entries, false, call);
   function* steps({ missing, others }: Awaited<ReturnType<typeof compare>>): Generator<SyncStep> {
-    for (let at = 0, sent = 0; at < others.length + missing.length; at += CHANGE_ROWS) {
-      const keys = others.slice(at, at + CHANGE_ROWS);
-      const set = entriesAt(entries, missing.subarray(sent, sent + CHANGE_ROWS - keys.length));
+    for (let at = 0, sent = 0; at < others.length + missing.length; at += UPDATES_MAX) {
+      const keys = others.slice(at, at + UPDATES_MAX);
+      const set = entriesAt(entries, missing.subarray(sent, sent + UPDATES_MAX - keys.length));
       sent += set.length;
       yield {
         imported: count - missing.length + sent,
@@ -553,7 +553,7 @@ async function addEntries(
   const { merge, onCompare, onProgress, wording = FLAG_WORDING } = options;
   let tree = first;
   const call = { retriesMax: OUTAGE_RETRIES, ...callOptions(options) };
-  const isCompared = !merge || tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, CHANGE_ROWS);
+  const isCompared = !merge || tree.size <= DOWNLOADS_PER_ENTRY * Math.max(entries.size, UPDATES_MAX);
   const missing = await (merge ? missingEntries : newEntries)(
     client,
     isCompared ? tree : { ...tree, size: 0 },
@@ -569,7 +569,7 @@ async function addEntries(
   let base = tree.version;
   const size = new RequestSize();
   for (let from = 0; from < missing.length; ) {
-    const to = Math.min(missing.length, from + Math.min(CHANGE_ROWS, size.rowsMax));
+    const to = Math.min(missing.length, from + Math.min(UPDATES_MAX, size.rowsMax));
     const set = entriesAt(entries, missing.subarray(from, to));
     try {
       const resulting = to === missing.length ? { resulting_root: root } : {};

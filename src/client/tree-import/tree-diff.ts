@@ -6,13 +6,11 @@
  * affect what is stored or refused.
  */
 
-import { ZkraftError } from '../../common/core/index.ts';
+import { UPDATES_MAX, ZkraftError } from '../../common/core/index.ts';
 import { collision, type OpenLeaves, type SortedEntries } from '../../common/inputs/core.ts';
 import type { LeafUpdate, Tree } from '../api-types.ts';
 import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from '../types.ts';
 
-/** Maximum number of updates or keys in one change. */
-export const CHANGE_ROWS = 4096;
 const PLACES_MAX = 5;
 /** The largest prime below 2^53. */
 const FINGERPRINT_MODULUS = 2n ** 53n - 111n;
@@ -80,7 +78,7 @@ export async function diffLeaves(
       const isSame = leaf === page[index - end + page.length];
       after[index] = isSame ? UNCHANGED : fingerprintOf(leaf);
       if (isSame) before[index] = UNCHANGED;
-      else if (index < kept && updates.length < CHANGE_ROWS) updates.push({ leaf_index: index, leaf });
+      else if (index < kept && updates.length < UPDATES_MAX) updates.push({ leaf_index: index, leaf });
       else kept = Math.min(kept, index);
       index += 1;
     }

@@ -3,6 +3,10 @@
 export const MERKLE_DEPTH_MAX = 32;
 /** Maximum number of leaves in any tree. */
 export const TREE_LEAVES_MAX = 2 ** 24;
+/** Maximum number of leaves in one append to a stored tree. */
+export const APPEND_LEAVES_MAX = 2 ** 18;
+/** Maximum number of leaf updates, or of keys that are set or deleted, in one version of a stored tree. */
+export const UPDATES_MAX = 4_096;
 /** Height of the subtrees in which a tree is stored. */
 export const PAGE_HEIGHT = 6;
 /** Height of the subtrees in which a tree is hashed in bulk and exported. */

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { CIRCUIT_TASK_ERRORS } from '../../api/common.ts';
 import type { TransitionBody } from '../../api/submissions.ts';
-import { ELEMENT_BYTES, type ErrorCode, invariant, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, type ErrorCode, invariant, UPDATES_MAX, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import {
   checkProvableShape,
@@ -25,7 +25,6 @@ import {
   type StoredTree,
   type TreeCaller,
   type TreeHistory,
-  UPDATES_MAX,
 } from '../../store/index.ts';
 import { transitionTask } from '../../tasks/index.ts';
 import type { RequestAdmission } from '../admission.ts';

@@ -13,10 +13,12 @@ import * as schemas from '../../api/trees.ts';
 import type { Static } from '../../api/typebox.ts';
 import { extendReadTimeout, type HttpServer } from '../../common/http/index.ts';
 import {
+  APPEND_LEAVES_MAX,
   checkRowLength,
   checkTreeKind,
   type ErrorCode,
   parseElement,
+  UPDATES_MAX,
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
@@ -30,7 +32,6 @@ import {
   zeroValueOf,
 } from '../../prover/internal.ts';
 import {
-  APPEND_LEAVES_MAX,
   type ChangeOptions,
   type ChangeRequest,
   CURSOR_BYTES_MAX,
@@ -40,7 +41,6 @@ import {
   type TreeCaller,
   type TreeStore,
   type TreeVersion,
-  UPDATES_MAX,
   type VersionedPath,
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';

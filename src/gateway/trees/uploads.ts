@@ -1,8 +1,14 @@
 /** Reads the leaves or the rows of an append. */
 import type { FastifyRequest } from 'fastify';
-import { ELEMENT_BYTES, packElements, parseElement, unpackElements, ZkraftError } from '../../common/index.ts';
+import {
+  APPEND_LEAVES_MAX,
+  ELEMENT_BYTES,
+  packElements,
+  parseElement,
+  unpackElements,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { TreeHasher } from '../../prover/internal.ts';
-import { APPEND_LEAVES_MAX } from '../../store/index.ts';
 import { bodyOf, CHUNK_OVERHEAD_BYTES } from '../admission.ts';
 
 /** Maximum length of a line: up to 78 characters for the leaf, plus an allowance for white space. */

@@ -10,6 +10,7 @@ import {
   invariant,
   packElements,
   toBytesBE,
+  UPDATES_MAX,
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
@@ -74,7 +75,6 @@ import {
   type TreeVersion,
   type TreeWrite,
   type Truncation,
-  UPDATES_MAX,
   type VersionedPath,
   type VersionSelector,
   type VersionState,

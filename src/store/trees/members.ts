@@ -5,6 +5,7 @@ import {
   packElements,
   plural,
   toBytesBE,
+  UPDATES_MAX,
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
@@ -18,7 +19,7 @@ import {
 } from '../../prover/internal.ts';
 import { holds, type LookupIndex, type SearchLimits } from './lookup-index.ts';
 import type { VersionPages } from './pages.ts';
-import { type LeafChange, type MemberRequest, type StoredTree, type Truncation, UPDATES_MAX } from './types.ts';
+import type { LeafChange, MemberRequest, StoredTree, Truncation } from './types.ts';
 
 /** Number of leaves that are in memory at once while the members of a range are counted. */
 const COUNTED_LEAVES = 128 * PAGE_LEAVES;

@@ -11,10 +11,6 @@ import type {
 } from '../../prover/internal.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
-/** Maximum number of leaves in one append. */
-export const APPEND_LEAVES_MAX = 2 ** 18;
-/** Maximum number of leaf updates, or of keys that are set or deleted, in one version. */
-export const UPDATES_MAX = 4_096;
 /** Maximum length of a cursor, in bytes of UTF-8. */
 export const CURSOR_BYTES_MAX = 256;
 

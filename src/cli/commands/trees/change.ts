@@ -1,6 +1,6 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
 import type { SparseEntry, Tree } from '../../../client/index.ts';
-import { parseElement, plural, ZkraftError } from '../../../common/index.ts';
+import { parseElement, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
 import {
   parseIndex,
   parseIndices,
@@ -15,8 +15,6 @@ import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/n
 import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
 import { DUPLICATES_OPTION, LEAF_OPTION, treeArgument } from './flags.ts';
 import { printTree } from './output.ts';
-
-const UPDATES_MAX = 4096;
 
 const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
