@@ -185,8 +185,8 @@ export class ClusterFixture {
     }
   }
 
-  worker(member: ClusterNode, id: string, key?: string): FakeWorker {
-    const worker = new FakeWorker(member.coordinator.grpcPort, id, undefined, key);
+  worker(member: ClusterNode, id: string): FakeWorker {
+    const worker = new FakeWorker(member.coordinator.grpcPort, id);
     this.workers.push(worker);
     return worker;
   }

@@ -21,7 +21,7 @@ async function setUp(t: TestContext) {
   const store = await openTestStore({ connectionString });
   const gateway = await gatewayOn(store);
   t.after(() => gateway.close().then(() => store.close()));
-  const sql = (text: string, values: readonly unknown[] = []) => execute(connectionString, text, [...values]);
+  const sql = (text: string) => execute(connectionString, text);
   const fail = async (...ids: string[]): Promise<void> => {
     const cluster = await store.scheduling.claimCluster('cluster');
     const rows = ids.map((id, i) => failed(id, cluster.cursor + 1 + i));

@@ -12,7 +12,6 @@ import { addonPath } from '../../src/prover/node/addon.ts';
 import {
   canUseAddon,
   isNativeKernel,
-  type KernelChoice,
   loadAddon,
   loadKernelModule,
   NATIVE_TIERS,
@@ -119,8 +118,8 @@ export class TestMemory {
 /** The first address after the kernel constants. */
 export const FREE_AT = 65_536;
 
-/** Instantiates the kernel module selected for `choice` with `pages` 64 KiB pages of new memory. */
-export async function laneKernels(pages: number, choice: KernelChoice = 'auto'): Promise<Kernels> {
-  const { kernel } = await selectKernels(choice);
+/** Instantiates the default kernel module with `pages` 64 KiB pages of new memory. */
+export async function laneKernels(pages: number): Promise<Kernels> {
+  const { kernel } = await selectKernels('auto');
   return instantiateKernels(kernel, createKernelMemory(pages));
 }

@@ -71,8 +71,8 @@ interface KeyColumns {
 }
 
 /** Generates a key and its hash. The key is a secret and must never be logged. */
-export function newApiKey(random: (bytes: number) => Uint8Array = randomBytes): { key: string; hash: Uint8Array } {
-  const key = `zkr_${Buffer.from(random(32)).toString('base64url')}`;
+export function newApiKey(): { key: string; hash: Uint8Array } {
+  const key = `zkr_${randomBytes(32).toString('base64url')}`;
   return { key, hash: sha256(key) };
 }
 
