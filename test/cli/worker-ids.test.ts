@@ -7,7 +7,10 @@ import { ZkraftError } from '../../src/common/index.ts';
 const LONG = 'a-host-with-a-very-long-name-0123abcd';
 const IDS = ['vm-cc79f00d', 'vm-aaaa0001', 'vm-aaaa0002', 'worker-10', 'gpu-1-5be0c41d9a27', 'vm-cc79f00d12', LONG];
 
-/** Returns the ID on which a command acts. The command rejects `refused`, as `revoke` does a worker without a token. */
+/**
+ * Returns the ID that `given` selects among `ids`. For the ID `refused`, the command fails with `worker_not_found` although
+ * the worker is listed, as `revoke` does for a worker without a token.
+ */
 function select(given: string, ids = IDS, refused?: string): Promise<string> {
   const client = { workers: async () => ({ workers: ids.map((id) => ({ worker_id: id })) }) } as never;
   return withWorkerId(given, { client, signal: new AbortController().signal }, async (id) => {

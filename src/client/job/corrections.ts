@@ -62,7 +62,7 @@ export class FailedRows {
     this.#set(row, 0);
   }
 
-  /** Forgets which of the rows the gateway rejected in `pass`, because a later pass can have the same name. */
+  /** Marks the rows rejected in `pass` as failed. Otherwise a later pass with the same name would treat them as rejected. */
   endPass(pass: string | undefined): void {
     if (this.#pass !== pass) return;
     this.#pass = undefined;

@@ -28,7 +28,10 @@ const ignoring = (code: string) => (error: unknown) => {
   return undefined;
 };
 
-/** Without the read scope, a path shows the version and the zero value, if the key may read one and the tree has one. */
+/**
+ * Describes the current version of a tree. If the API key lacks the read scope, the path of leaf 0 supplies the version
+ * and the zero value. If that request fails too, the result only names the tree.
+ */
 async function snapshotOf(tree: string, { client, signal }: GatewayContext): Promise<Snapshot> {
   const described = await client.getTree(tree, { signal }).catch(ignoring('forbidden'));
   return described ?? (await client.treePath(tree, 0, { signal }).catch(() => ({ tree_id: tree })));
@@ -39,7 +42,10 @@ export function indicesText(indices: readonly number[], listedMax = LISTED_MAX):
   return `${indices.length === 1 ? 'index' : 'indices'} ${indices.slice(0, listedMax).join(', ')}${more}`;
 }
 
-/** Calls `use` with the leaf of `--leaf` or `--row`. If the tree lacks that leaf, the error says whether the flag fits the tree. */
+/**
+ * Calls `use` with the leaf that `--leaf` or `--row` names. If `use` rejects with `leaf_not_found`, adds a remedy, which
+ * recommends the other flag if the tree's row length suggests it.
+ */
 export async function withMember<T>(
   argv: Parameters<typeof readMember>[0] & { readonly tree?: string | undefined },
   context: GatewayContext,
