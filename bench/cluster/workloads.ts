@@ -46,8 +46,9 @@ export function creationSignal(signal: AbortSignal): AbortSignal {
 }
 
 /**
- * Draws the leaves of a random batch. The gateway sorts each batch, so the leaves of a small one would be further apart
- * than in a job, and share less work. A small batch is therefore drawn from an equally small part of the tree.
+ * Draws the leaves of a random batch. The gateway orders a batch so that consecutive items have the most similar paths.
+ * The leaves of a small batch would be further apart than in a job, and share less work. A small batch is therefore drawn
+ * from an equally small part of the tree.
  */
 export function randomLeaves(size: number, leaves: number): number[] {
   const span = Math.ceil((leaves * size) / BATCH.tasks);

@@ -45,7 +45,7 @@ export interface PreparedTasks {
 
 /** Proofs share the levels that their paths have in common, so a small tree would make random leaves too cheap. */
 const LEAVES = 2 ** 16;
-/** The size of a job's batch, whose leaves the gateway sorts. The tasks repeat these paths with new external hashes. */
+/** The size of a job's batch. The tasks repeat these paths with new external hashes. */
 const PATHS = 500;
 /** The length of the deadline does not affect the cost of enforcing it. */
 const WITNESS_TIMEOUT_MS = 10 * 60_000;
@@ -67,6 +67,7 @@ async function merkleTasks(depth: number, { name, cacheDir, part }: SelectedCirc
   onProgress(0, 'building the tree');
   const leaves = Array.from({ length: Math.min(LEAVES, 2 ** depth) }, (_, i) => element(`leaf ${i}`));
   const tree = await MerkleTree.build({ depth, leaves, signal });
+  // Ascending order shares as much work as the order that the gateway chooses for a batch.
   const pathsOf = (indexOf: (i: number) => number): MerklePath[] =>
     Array.from(Uint32Array.from({ length: PATHS }, (_, i) => indexOf(i) % leaves.length).sort(), (index) =>
       tree.path(index),
