@@ -15,14 +15,20 @@ import { databaseOptions, openServiceStore } from '../launch/database.ts';
 import { masterKeysOf, parseMasterKeys } from '../launch/encryption.ts';
 import { s3OptionsOf } from '../launch/s3.ts';
 import { createVerifier } from '../prover/verifier/node.ts';
-import { checkMasterKeys, masterKeyId, migrate, readSchemaVersion, sql, withConnection } from '../store/index.ts';
+import {
+  advisoryLockKey,
+  checkMasterKeys,
+  masterKeyId,
+  migrate,
+  readSchemaVersion,
+  sql,
+  withConnection,
+} from '../store/index.ts';
 import { type ChartPool, reconcileInvitations } from './invitations.ts';
 import { clusterSecrets } from './secret-store.ts';
 import { ensureSecrets, MASTER_KEY } from './secrets.ts';
 
 const BACKUPS = '/backups';
-/** Advisory lock key. The value is arbitrary. */
-const BACKUP_LOCK_KEY = 7_218_804_151_204;
 const INVITATIONS_INTERVAL_MS = 5_000;
 /** Time for which a restore waits for the database to start and for the services to stop. */
 const RESTORE_WAIT_MS = 240_000;
@@ -137,7 +143,7 @@ async function backup({ keep }: { keep: number }): Promise<void> {
   const { dir, bytes } = await withConnection(database, 'excluding other backups', async (run) => {
     // A run would take another's unfinished backup for an abandoned one. The volume may be too full for a lock file.
     await run(sql`BEGIN`);
-    await run(sql`SELECT pg_advisory_xact_lock(${BACKUP_LOCK_KEY})`);
+    await run(sql`SELECT pg_advisory_xact_lock(${advisoryLockKey('backup')})`);
     return await rotateBackups({
       dir: BACKUPS,
       keep,

@@ -29,6 +29,7 @@ export type {
 export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from './admin/owners.ts';
 export { type Pruned, prune } from './admin/prune.ts';
 export * from './admin/worker-requests.ts';
+export { advisoryLockKey } from './advisory-locks.ts';
 export type { AuditContext } from './audit.ts';
 export { S3_SOCKETS_MAX, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Client } from 'pg';
-import { type Pruned, prune, type Store } from '../../src/store/index.ts';
+import { advisoryLockKey, type Pruned, prune, runOn, type Store, sql } from '../../src/store/index.ts';
 import { completed, sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { databasePerTest } from './support.ts';
 
@@ -59,6 +59,14 @@ describe('prune', () => {
     const audited = await client.query(`SELECT detail FROM audit WHERE action = 'task.prune'`);
     assert.equal(audited.rows[0].detail.tasks, 3);
     assert.deepEqual(await pruneAfter(90), { tasks: 0, batches: 0, auditRows: 0 });
+  });
+
+  test('prune is refused during another prune, but not during a backup', async () => {
+    const run = runOn(client);
+    await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('backup')})`);
+    await pruneAfter(90);
+    await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('prune')})`);
+    await assert.rejects(pruneAfter(90), { code: 'already_running' });
   });
 
   test('prune deletes the old audit rows of owners, and keeps those of operators [mutant:tree-audit-rows-kept]', async () => {

@@ -6,6 +6,7 @@
  */
 
 import { ZkraftError } from '../../common/index.ts';
+import { advisoryLockKey } from '../advisory-locks.ts';
 import { writeAudit } from '../audit.ts';
 import { ago, cutoffTime, DatabaseClock, databaseTime } from '../clock.ts';
 import { withConnection } from '../connection.ts';
@@ -35,10 +36,6 @@ const NOTHING: Pruned = { tasks: 0, batches: 0, auditRows: 0 };
 
 /** Number of rows after which a step stops. A step that deletes batches can exceed it by less than one batch. */
 const STEP_ROWS = 100;
-/**
- * Advisory lock key, released when the connection ends. The value is arbitrary, but must be the same in all releases.
- */
-const LOCK_KEY = 7_218_804_151_204n;
 
 /**
  * Deletes the oldest batches, until they have `STEP_ROWS` items in total. A cascading foreign key deletes the items in
@@ -116,7 +113,9 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
   return withConnection(target, 'pruning old tasks', async (run) => {
     const { retentionMs, actor, requestId, signal, onProgress } = options;
     await assertSchemaCompatible(run);
-    const [lock] = await run(sql<{ acquired: boolean }>`SELECT pg_try_advisory_lock(${LOCK_KEY}) AS acquired`);
+    // The lock is released when the connection ends.
+    const key = advisoryLockKey('prune');
+    const [lock] = await run(sql<{ acquired: boolean }>`SELECT pg_try_advisory_lock(${key}) AS acquired`);
     if (!lock?.acquired)
       throw new ZkraftError('already_running', 'another prune is already running', { remedy: 'wait for it to finish' });
     await new DatabaseClock(() => databaseTime(run)).requireAgreement();

@@ -8,6 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { sha256Hex, ZkraftError } from '../../common/index.ts';
+import { advisoryLockKey } from '../advisory-locks.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
@@ -49,8 +50,6 @@ interface AppliedRow {
   readonly compatible_from: number;
 }
 
-/** Advisory lock key. The value is arbitrary, but must be the same in all releases. */
-const LOCK_KEY = 7_218_804_151_203n;
 const LOCK_WAIT_MS = 120_000;
 /**
  * Maximum wait for a table lock per attempt. The value lies between two limits:
@@ -117,7 +116,7 @@ async function runMigrations(
   to: number | undefined,
 ): Promise<void> {
   await run(sql`SET lock_timeout = ${raw(LOCK_WAIT_MS)}`);
-  await run(sql`SELECT pg_advisory_lock(${raw(String(LOCK_KEY))})`);
+  await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('migration')})`);
   await run(sql`SET lock_timeout = ${raw(TABLE_LOCK_MS)}`);
   await createSchema(run);
   await run(TABLE);
