@@ -8,7 +8,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
 import { unescape as decode } from 'node:querystring';
-import { isWildcard, parseDurationMs, ZkraftError } from '../common/index.ts';
+import { isWildcard, parseDurationMs, SOCKET_STAT, ZkraftError } from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
 import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
 import { findViolation } from './schema.ts';
@@ -181,7 +181,10 @@ function splitList(part: string): unknown[] {
 
 function readText(path: string): string {
   try {
-    if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
+    const stats = statSync(path, SOCKET_STAT);
+    // A command can load its settings several times. A pipe would then be empty, which selects the defaults.
+    if (stats.isFIFO()) throw new Error('it is a pipe; write the settings to a file');
+    if (stats.size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
     return readFileSync(path, 'utf8');
   } catch (cause) {
     throw new ZkraftError('file_not_found', `--config ${path} cannot be read: ${(cause as Error).message}`, {

@@ -5,7 +5,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import type { TlsIdentity } from '../common/http/index.ts';
-import { ZkraftError } from '../common/index.ts';
+import { SOCKET_STAT, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
@@ -70,7 +70,7 @@ export function commonNameOf(cert: string): string | undefined {
 
 function readPem(setting: SettingKey, file: string): string {
   try {
-    if (statSync(file).size > FILE_BYTES_MAX)
+    if (statSync(file, SOCKET_STAT).size > FILE_BYTES_MAX)
       throw new Error(`the file is larger than the limit of ${FILE_BYTES_MAX} bytes`);
     return readFileSync(file, 'utf8');
   } catch (cause) {

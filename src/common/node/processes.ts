@@ -15,9 +15,10 @@ import { processStatFields, tryReadFile } from './files.ts';
 const O_PATH = 0o10000000;
 
 /**
- * The options for a synchronous `stat` of anything that can be a socket or a pipe, such as a standard stream. Node keeps
- * the last ordinary result in a shared array, and while that describes a socket or a pipe, its module loader stops
- * resolving symbolic links. Packages that pnpm has installed then fail to load.
+ * The options for a synchronous `stat` of anything that can be a socket or a pipe, such as a standard stream or a file
+ * that a setting names. Node keeps the last ordinary result in a shared array, and while that describes a socket or a pipe,
+ * its module loader stops resolving symbolic links. Packages that pnpm has installed then fail to load. The functions of
+ * `node:fs/promises` do not use that array.
  */
 export const SOCKET_STAT = { bigint: true } as const;
 
