@@ -62,6 +62,13 @@ for (const [command, flags, raft] of [
   });
 }
 
+it('cluster up reads the kernel from the environment, and ignores the variables of other settings', async () => {
+  // Without a valid port, no cluster starts even if the kernel is accepted.
+  const args = ['cluster', 'up', '--dir', temporaryDirectory('cluster'), '--first-port', '0'];
+  const { stderr } = await zkraft(args, { ZKRAFT_KERNEL: 'fast', ZKRAFT_AUTH_MODE: 'none of them' });
+  assert.match(stderr, /Ignoring (?!.*ZKRAFT_KERNEL).*ZKRAFT_AUTH_MODE.*\n.*ZKRAFT_KERNEL.*config_invalid/);
+});
+
 it('keys that another directory has are published instead of new ones', async (t) => {
   const [dir, reusedKeysDir] = [temporaryDirectory('cluster'), temporaryDirectory('reused')];
   await putMerkleKeys(reusedKeysDir, [4]);

@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
 import { plural } from '../../common/index.ts';
-import { DEFAULT_SETTINGS, settingVariables } from '../../config/index.ts';
+import { DEFAULT_SETTINGS, envOf, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
 import { defineCommand, parentCommand } from '../framework/command.ts';
@@ -186,7 +186,10 @@ const up = defineService(
         ...stringOption('Raft heartbeat timeout and election timeout, such as 500ms or 1s'),
         default: '1s',
       })
-      .option('zkp-kernel', stringOption("The workers' kernel tier, such as native [default: auto]"))
+      .option(
+        'zkp-kernel',
+        stringOption("The workers' kernel tier, such as native [default: auto] [env: ZKRAFT_KERNEL]"),
+      )
       .example('$0 cluster up', 'Start three coordinators and two workers')
       .example('$0 cluster up --coordinators 5 --first-port 20000', 'Start five coordinators on non-default ports')
       .epilogue(ROOT_DATABASE_NOTE),
@@ -195,7 +198,8 @@ const up = defineService(
       throw usageError(`--workers must be an integer from 0 to ${WORKERS_MAX}, got ${argv.workers}`, 'workers');
     }
     runAsService();
-    const ignored = settingVariables().filter((name) => process.env[name]);
+    const kernelEnv = Object.fromEntries(envOf('zkp.kernel').map((name) => [name, process.env[name]]));
+    const ignored = settingVariables().filter((name) => process.env[name] && !(name in kernelEnv));
     if (ignored.length > 0) {
       terminal.warn(
         `Ignoring ${ignored.join(', ')}: a cluster generates its own settings. zkraft dev accepts them all.`,
@@ -205,7 +209,7 @@ const up = defineService(
     const progress = terminal.stages('Starting');
     const logger = log.open({ level: 'warn', format: 'console', output: 'stderr' });
     const depths = parseDepths(argv.depths, 'depths');
-    const kernel = settingsOf({ 'zkp-kernel': argv['zkp-kernel'] }, {}).get('zkp.kernel');
+    const kernel = settingsOf({ 'zkp-kernel': argv['zkp-kernel'] }, kernelEnv).get('zkp.kernel');
     const cluster = await launchCluster({
       dir: argv.dir,
       coordinators: argv.coordinators,
