@@ -21,7 +21,6 @@ import type { Config } from '../config/index.ts';
 import {
   canUseAddon,
   createProver,
-  isNativeKernel,
   openDirectoryArtifacts,
   type Prover,
   type ProverConfig,
@@ -83,8 +82,6 @@ export async function launchWorker(
   const { device, isSoftware } = dependencies.prover;
   if (isSoftware) dependencies.logger.warn(`the adapter (${device}) only emulates a GPU, so --backend wasm is faster`);
   const kernel = config.get('zkp.kernel');
-  if (isNativeKernel(kernel) && dependencies.prover.kernel === undefined)
-    dependencies.logger.warn(`zkp.kernel is ${kernel}, which the ${dependencies.prover.backend} backend does not use`);
   const hasNetwork =
     (joined ?? dependencies.coordinatorAddresses) !== undefined ||
     NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
@@ -281,7 +278,7 @@ export async function createWorkerProver(
   }
   // Create the directory with its .gitignore before the test proof stores a file in it.
   await makePrivateDirectory(config.get('data.dir')).catch(() => {});
-  // Both provers open the same GPU, and would give the same warnings about it.
+  // Both provers have the same backend and GPU, and would give the same warnings about them.
   const testWarnings = new Set<string>();
   const onWarning = (message: string): void => {
     testWarnings.add(message);

@@ -36,7 +36,7 @@ import { BATCH_SLICE } from './claims.ts';
 import { type FileSource, isOnDisk, sharedCopy, type VerificationKey } from './formats/index.ts';
 import { admitVerificationKey } from './formats/verification-key.ts';
 import { MerkleTree } from './merkle-tree.ts';
-import { openFile, selectKernels, selectProvingKernels } from './node/index.ts';
+import { isNativeKernel, openFile, selectKernels, selectProvingKernels } from './node/index.ts';
 import { createProvingCalls, type ProvingThreadData } from './proving-thread.ts';
 import { falseWitnessError, throwIfAborted } from './threads/errors.ts';
 import { allowManyListeners, InlineExecutor } from './threads/executor.ts';
@@ -115,6 +115,8 @@ export async function createProverOn(start: typeof startThreads, config: ProverC
   const { hasSpareThread = false } = config;
   const settings = { ...config, circuitsMax, queueMax };
   const { name, module } = await loadBackend(config.backend ?? 'auto');
+  if (isNativeKernel(config.kernel) && !module.provesWithKernels)
+    config.onWarning?.(`the kernel is ${config.kernel}, which the ${name} backend does not use`);
   const select = module.provesWithKernels ? selectProvingKernels : selectKernels;
   const kernels = module.usesKernels === false ? undefined : await select(config.kernel);
   const threads = await start(

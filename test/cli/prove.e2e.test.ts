@@ -46,6 +46,12 @@ describe('zkraft prove and verify', () => {
     await files.assertWrittenProof([files.input.root, '0']);
   });
 
+  it('zkraft prove warns if its backend does not use the native kernels that were requested', async () => {
+    const run = await zkraft([...files.proveArgs(), '--backend', 'snarkjs', '--zkp-kernel', 'native']);
+    assert.match(run.stderr, /native, which the snarkjs backend does not use/);
+    await files.assertWrittenProof([files.input.root, '0']);
+  });
+
   it('zkraft prove unpacks a compressed key and calculator', async () => {
     const { zkey, wasm, input } = await areaCircuit();
     const run = await callCli(

@@ -119,7 +119,7 @@ export interface ProverSettings {
    * use it. Default: a temporary directory.
    */
   readonly cacheDir?: string;
-  /** Called for non-fatal problems with the GPU or with `cacheDir`. Proving continues. */
+  /** Called for non-fatal problems with the GPU, `kernel` or `cacheDir`. Proving continues. */
   readonly onWarning?: (message: string) => void;
   /**
    * Called instead of `onWarning` when the GPU has failed.
