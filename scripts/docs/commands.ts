@@ -23,6 +23,7 @@ A mistyped file name must not destroy a file. Every command therefore follows th
   Only a crash during that copy can damage it.
 - **Pipes and devices** work wherever a flag names a file, also as \`/dev/stdout\` or \`>(COMMAND)\`. If the output goes to standard output,
   the command prints its result on standard error. If the reader closes the pipe early, as \`head\` does, the command fails.
+  \`/dev/fd/N\` needs a redirection such as \`N> FILE\`. Only on Linux does the command check that it has one.
 - **Private output has mode 0600**, also if it replaces a file. That applies to leaves, paths, sample inputs, a job's results, tokens and secret keys.
   The file belongs to the user who ran the command. Private output does not go to another user's named pipe or device.
   Without an output flag, a file that you create with \`>\` has the mode that the shell gives it.

@@ -305,6 +305,18 @@ describe('output files', () => {
     assert.match(stdout, /^11\n22\n11\n22\nfirst\n11\n22\n11\n22\nlast\n-rw------- /, stderr);
   });
 
+  it('a descriptor is an output only if the shell has opened it for writing', {
+    skip: process.platform !== 'linux',
+  }, async () => {
+    // Without a redirection, these numbers are Node's own event queues and both ends of its own pipes.
+    const { stdout, stderr } = await inShell(
+      `"$@" /dev/fd/4 4>&1 > /dev/null | cat; "$@" /dev/fd/4 4< /dev/null; echo $?
+       for n in 3 4 5 6 7; do "$@" /dev/fd/$n; echo $?; done`,
+      [MAIN, ...wordsOf('trees export members --out')],
+    );
+    assert.equal(stdout, `11\n22\n${'2\n'.repeat(6)}`, stderr);
+  });
+
   it('/dev/stdin does not make an input file an output', async () => {
     const input = join(dir, file('input.csv', MINE));
     const { stderr } = await inShell('"$@" < input.csv', [MAIN, ...wordsOf(`trees root ${TREE} --out /dev/stdin`)]);

@@ -10,6 +10,7 @@ import {
   chmod,
   lstat,
   open,
+  readdir,
   readFile,
   readlink,
   realpath,
@@ -36,6 +37,7 @@ const LOCK_WAIT_MS = 60_000;
 const LOCK_RETRY_MS_MAX = 50;
 /** The names of this process's open files, except for standard input. */
 const DESCRIPTOR = /^\/(?:dev\/std(out|err)|(?:dev|proc\/self)\/fd\/([1-9]\d*))$/;
+const OWN_DESCRIPTORS = '/proc/self/fd';
 
 /** Whether the regular file at `path` may be replaced. A rejection means that it may not. */
 export type Replaceable = (path: string) => boolean | Promise<boolean>;
@@ -77,7 +79,13 @@ export async function checkOutput({ path, flag, isEarlier, isPrivate }: Output):
   try {
     const existing = await stat(path).catch(unlessMissing);
     const descriptor = existing && (await descriptorOf(path));
-    if (descriptor !== undefined) return { path: resolve(path), method: 'stream', existing, descriptor };
+    if (descriptor !== undefined) {
+      if (descriptor > 2 && (await isInternal(descriptor))) {
+        const remedy = `add a redirection such as ${descriptor}> FILE, or give the name of a file`;
+        throw unwritable('the shell has not opened that descriptor for writing', remedy);
+      }
+      return { path: resolve(path), method: 'stream', existing, descriptor };
+    }
     if (existing?.isFIFO() || existing?.isCharacterDevice()) {
       // In a shared directory such as /tmp, another user could have created a pipe to read the output.
       // In a user namespace, even /dev/null seems to be another user's.
@@ -128,6 +136,24 @@ async function descriptorOf(path: string): Promise<number | undefined> {
   if (number !== undefined) return Number(number);
   const next = await readlink(path).catch(() => undefined);
   return next === undefined ? undefined : await descriptorOf(resolve(await realpath(dirname(path)), next));
+}
+
+/**
+ * Returns whether a descriptor is of a kind that Node opens for itself: an event queue, a file that it only reads, or a pipe
+ * whose reading end is in this process. A write to such a pipe is lost, or crashes Node. Without /proc, returns false.
+ */
+async function isInternal(descriptor: number): Promise<boolean> {
+  const targetOf = (fd: number | string) => readlink(join(OWN_DESCRIPTORS, String(fd))).catch(() => undefined);
+  // The mode of a link in that directory is the descriptor's access mode.
+  const isReadOnly = async (fd: number | string) =>
+    ((await lstat(join(OWN_DESCRIPTORS, String(fd)))).mode & constants.S_IWUSR) === 0;
+  const target = await targetOf(descriptor);
+  if (target === undefined) return false;
+  if (!target.startsWith('pipe:')) return target.startsWith('anon_inode:') || (await isReadOnly(descriptor));
+  for (const fd of await readdir(OWN_DESCRIPTORS)) {
+    if ((await targetOf(fd)) === target && (await isReadOnly(fd))) return true;
+  }
+  return false;
 }
 
 /**
