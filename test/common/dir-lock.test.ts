@@ -109,6 +109,19 @@ it('a holder on another host loses the lock after 30 s without a refresh', async
   assert.deepEqual(readdirSync(dir), []);
 });
 
+it('a long wait for a holder on another host is announced once, and a short one is not', async (t) => {
+  const dir = temporaryDirectory('lock');
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  simulateClock(t);
+  lutimesSync(claimOfAnotherHost(dir), 0, 0);
+  (await lockDir(dir, OPTIONS)).release();
+  assert.equal(mock.callCount(), 0);
+  claimOfAnotherHost(dir);
+  (await lockDir(dir, OPTIONS)).release();
+  assert.equal(mock.callCount(), 1);
+  assert.ok(String(mock.calls[0]?.arguments[0]).includes(dir));
+});
+
 it('a holder on another host keeps the lock while it refreshes it, even if its clock is years behind', async (t) => {
   const dir = temporaryDirectory('lock');
   const path = claimOfAnotherHost(dir);

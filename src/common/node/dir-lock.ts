@@ -12,7 +12,7 @@ import { once } from 'node:events';
 import { closeSync, lstatSync, openSync, readdirSync, renameSync, statSync, unlinkSync } from 'node:fs';
 import { lutimes } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 // The global timers would fail in tests that run under jsdom: its `setInterval` returns a number, which has no `unref`.
 import timers from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -159,10 +159,14 @@ async function oldestRival(dir: string, options: DirLockOptions, ownPath?: strin
   return undefined;
 }
 
-/** Returns whether a claim is alive. If only its refreshes can show that, waits for one, or for the end of its lease. */
+/**
+ * Returns whether a claim is alive. If only its refreshes can show that, waits for one, or for the end of its lease.
+ * A long wait is announced with a process warning, because many callers have neither a terminal nor a log.
+ */
 async function watch(claim: Claim, signal: AbortSignal | undefined): Promise<boolean> {
   const startMs = performance.now();
   const refreshedMs = modifiedMs(claim.path);
+  let hasWarned = false;
   for (; !signal?.aborted; await sleep(POLL_MS)) {
     const verdict = await isAlive(claim);
     if (verdict !== undefined) return verdict;
@@ -170,6 +174,11 @@ async function watch(claim: Claim, signal: AbortSignal | undefined): Promise<boo
     if (latestMs !== refreshedMs || latestMs === undefined) return latestMs !== undefined;
     const watchedMs = performance.now() - startMs;
     if (watchedMs >= (isRecent(claim.path) ? LEASE_MS : WATCH_MS)) return false;
+    if (watchedMs >= WATCH_MS && !hasWarned) {
+      hasWarned = true;
+      const holder = `${describeHolder(claim)}, which has stopped refreshing its lock`;
+      process.emitWarning(`${dirname(claim.path)} was in use by ${holder}; waiting up to ${LEASE_MS / 1_000} s in all`);
+    }
   }
   throw new ZkraftError('cancelled', `the wait for the lock ${claim.path} was cancelled`);
 }
