@@ -112,9 +112,11 @@ describe('task cancellation, resubmission and history', () => {
       pending(id, 6, { errorCode: 'disk_full', errorMessage: 'the amounts', notBeforeMs: 1, failures: failuresOf() }),
     );
     assert.match(await reason(), /disk_full.*: the amounts/);
+    await project(pending(id, 7, { errorCode: 'artifact_corrupt', errorMessage: 'the remedy', notBeforeMs: 1 }));
+    assert.match(await reason(), /artifact_corrupt.*: the remedy/);
     await execute(connectionString, "UPDATE cluster_status SET updated_at = now() - interval '1 minute'");
     assert.match(await reason(), /no coordinator/);
-    await project(assigned(id, 7));
+    await project(assigned(id, 8));
     assert.equal(await reason(), '');
     const { workerId = '', circuitDigest } = (await store.tasks.find('alice', id)) ?? {};
     for (const [downloadedBytes, expected] of [

@@ -4,7 +4,7 @@
  */
 import { formatBytes } from '../../common/index.ts';
 import { type CircuitManifest, estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
-import { CLAIMED_FAULTS, type Fault, type TaskPayload } from '../../tasks/index.ts';
+import { CLAIMED_FAULTS, type Fault, failureRuleOf, type TaskPayload } from '../../tasks/index.ts';
 import { joinSql, raw, type Sql, sql } from '../sql.ts';
 
 /** Returns an SQL condition: `owner` has dedicated workers. */
@@ -119,7 +119,9 @@ function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Waiting)
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
   if (lastError === 'preempted')
     return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";
-  if (isCacheSpaceCode(lastError)) return `the last attempt failed with ${lastError} and is retried: ${lastMessage}`;
+  // A retry rarely helps after these errors, and their messages say what to repair.
+  const needsRepair = isCacheSpaceCode(lastError) || (lastError !== null && failureRuleOf(lastError).checksFiles);
+  if (needsRepair) return `the last attempt failed with ${lastError} and is retried: ${lastMessage}`;
   if (isDelayed)
     return `the last attempt failed with ${lastError}; the task is retried after a delay of up to a minute`;
   if (lastError !== null) return `the last attempt failed with ${lastError}; the retry is queued for a suitable worker`;
