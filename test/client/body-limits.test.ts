@@ -59,6 +59,19 @@ for (const [behaviour, refuse] of Object.entries(REFUSALS)) {
   });
 }
 
+const NOT_FOUND = { code: 'upload_not_found' };
+const replaced = () => Response.json({ success: false, error: 'e', ...NOT_FOUND }, { status: 404 });
+
+test('an upload continues if another client of the same owner has replaced it with one of smaller parts', async () => {
+  const { client, parts } = setUp(replaced);
+  await assert.rejects(client.addCircuit(CIRCUIT), UPLOADED);
+  assert.ok(Buffer.concat(parts).equals(ZKEY));
+});
+
+test('an upload that keeps disappearing fails with the error of the gateway', async () => {
+  await assert.rejects(setUp(replaced, { partBytesMin: 5 * MIB }).client.addCircuit(CIRCUIT), NOT_FOUND);
+});
+
 test('lost connections are not blamed on the size of a request if small requests fail too', async () => {
   const { client } = setUp(reset, { isUp: false });
   await assert.rejects(client.submitProof(LARGE_TASK), { code: 'gateway_unavailable' });

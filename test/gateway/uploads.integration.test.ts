@@ -127,6 +127,17 @@ function commonTests(s3: () => S3Options | undefined): void {
     assert.deepEqual(await buffer(blobs.read(body.digest, large.length - 9)), large.subarray(-9));
   });
 
+  test('a request for smaller parts gets them, even if a simultaneous request for larger ones is first', async (t) => {
+    const { uploads } = await open(t, s3());
+    const smallBytes = 5 * 2 ** 20;
+    for (let round = 0; round < 5; round++) {
+      const large = { digest: sha256Hex(String(round)), bytes: UPLOAD_PART_BYTES + 5 };
+      const start = (partBytes: number) => uploads.start('alice', large, 2 ** 30, partBytes);
+      const [, second] = await Promise.all([start(UPLOAD_PART_BYTES), start(smallBytes)]);
+      assert.equal(second.partBytes, smallBytes);
+    }
+  });
+
   test('an upload with smaller parts replaces an unfinished one within the quota, and keeps their size', async (t) => {
     const { uploads, blobs, count, serve } = await open(t, s3());
     const large = randomBytes(UPLOAD_PART_BYTES + 5);

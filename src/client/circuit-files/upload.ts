@@ -98,10 +98,14 @@ export async function upload(
       return await sendMissingParts(transport, source, current, options, onProgress);
     } catch (thrown) {
       const { code, problem, details } = ZkraftError.from(thrown);
-      if (details.refused_bytes === undefined) throw thrown;
+      // Another client that sends the same file replaces the upload if a proxy refuses its parts. Asking for the same
+      // smaller size makes both clients share one upload.
+      const isReplaced = code === 'upload_not_found';
+      if (details.refused_bytes === undefined && !isReplaced) throw thrown;
       const largestBytes = Math.min(current.partBytes, source.bytes);
       current = await beginUpload(transport, digest, source.bytes, options, Math.ceil(largestBytes / 2));
       if (current.partBytes < largestBytes || current.missingParts.length === 0) continue;
+      if (isReplaced) throw thrown;
       const message = `${problem}. The gateway cannot store this file in smaller parts`;
       throw new ZkraftError(code, message, { remedy: proxyLimitRemedy(current.partBytes), details });
     }

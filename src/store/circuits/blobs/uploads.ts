@@ -86,8 +86,9 @@ export class UploadStore {
   ): Promise<Upload> {
     const partBytes = partBytesOf(file.bytes, preferredPartBytes, this.#objects.usesS3);
     const earlier = await touch(this.#run, owner, 'digest', fromHex(file.digest));
-    const hasLargerParts = earlier?.bytes === file.bytes && earlier.partBytes > partBytes;
-    if (hasLargerParts && (await this.#partsOf(earlier)).missing.length > 0) {
+    const mustReplace = async (other: UploadObject): Promise<boolean> =>
+      other.bytes === file.bytes && other.partBytes > partBytes && (await this.#partsOf(other)).missing.length > 0;
+    if (earlier && (await mustReplace(earlier))) {
       await this.#discard(earlier.id);
       await this.#removeObject(earlier.id);
     }
@@ -95,6 +96,8 @@ export class UploadStore {
     const upload = await this.#database.transaction('starting an upload', (run) =>
       this.#findOrCreate(run, owner, file, partBytes, ownerBytesMax),
     );
+    // A simultaneous request of the same owner has created it. Each repetition needs another such request.
+    if (await mustReplace(upload)) return await this.start(owner, file, ownerBytesMax, preferredPartBytes);
     if (upload.bytes !== file.bytes) {
       throw new ZkraftError('invalid_request', `upload ${upload.id} has the same digest but ${upload.bytes} bytes`, {
         field: 'bytes',
