@@ -80,7 +80,7 @@ export function checkEnd(mark: EndMark, head: LogHead, links: readonly BatchLink
   if (head.sequence < mark.sequence) {
     throw new ZkraftError(
       'log_corrupt',
-      `the log is truncated: batch ${mark.sequence} was acknowledged, but the log ends with batch ${head.sequence}, ` +
+      `the end of the log is missing or unreadable: batch ${mark.sequence} was acknowledged, but the log ends with batch ${head.sequence}, ` +
         `at entry ${head.lastIndex}`,
     );
   }

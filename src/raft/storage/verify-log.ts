@@ -35,7 +35,7 @@ export const isEnvironmentError = (error: unknown): boolean =>
 
 /** The remedy for a node whose log is damaged, or lacks entries that it once acknowledged. */
 export const REPLACE_NODE =
-  'if other nodes have a majority, move its Raft directory aside, and run zkraft admin raft remove-peer NAME. ' +
+  'if other nodes have a majority, move its Raft directory aside, and run the remove-peer command that zkraft status prints. ' +
   'Otherwise, see docs/guides/recover.md';
 
 /** Converts a read failure into an operator-facing error that includes the location and the recovery steps. */

@@ -202,7 +202,7 @@ describe('durable log crash recovery', () => {
       for (let again = 0; again < 2; again += 1) {
         await assert.rejects(
           openLog(disk),
-          isCodedError('log_corrupt', new RegExp(`the log is truncated: batch 11 .* ends with batch ${11 - lost}`)),
+          isCodedError('log_corrupt', new RegExp(`missing or unreadable: batch 11 .* ends with batch ${11 - lost}`)),
         );
       }
     }

@@ -201,7 +201,10 @@ describe('LevelDB directory damage', () => {
     const { size } = await stat(path);
     await change(path, (bytes) => bytes.subarray(0, size - 5));
     // The end.mark file, which records the last durable batch, shows that the truncated batch was acknowledged.
-    await assert.rejects(boot(directory.dir), isCodedError('log_corrupt', /the log is truncated/));
+    await assert.rejects(
+      boot(directory.dir),
+      isCodedError('log_corrupt', /the end of the log is missing or unreadable/),
+    );
 
     const other = await createRaftDirectory(false);
     const walFiles = (await filesOf(join(other.dir, 'log'))).filter(({ name }) => name.endsWith('.log'));
