@@ -42,10 +42,10 @@ export async function worker(options: Options<'worker'>, context: BenchContext):
   const [standard] = plan.setups;
   const changed = WORKER_SETTINGS.filter((key) => config.sourceOf(key) !== 'default');
   const flags = Object.fromEntries(changed.map((key) => [flagOf(key), config.get(key)]));
-  // Every setup gets these flags. A native kernel among them would replace WebAssembly in the default setup too.
-  if (isNativeKernel(config.get('zkp.kernel'))) flags['zkp-kernel'] = 'auto';
-  // The program's paths can be private, so they stay out of the report.
+  // The recommendation keeps the run's settings, except for the program's paths, which can be private.
   const { 'zkp-command': _, ...publicFlags } = flags;
+  // Every setup gets the flags. A native kernel among them would replace WebAssembly in the default setup too.
+  if (isNativeKernel(config.get('zkp.kernel'))) flags['zkp-kernel'] = 'auto';
 
   const circuits: CircuitTurns[] = [];
   /** The setups that have failed. They take no further turn, and their earlier turns are discarded. */

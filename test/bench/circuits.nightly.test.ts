@@ -10,7 +10,7 @@ import type { Report } from '../../bench/index.ts';
 import { OPTIONS } from '../../bench/options.ts';
 import { zkraft } from '../support/cli.ts';
 import { cachedCompile, cachedSetup, SQUARE_CIRCUIT } from '../support/compiled-circuits.ts';
-import { NATIVE_TIER_NAMES } from '../support/kernels.ts';
+import { NATIVE_SKIP, NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import { closeSnarkjs, snarkjsProve } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
@@ -83,6 +83,12 @@ describe('bench circuits and bench worker', { skip: process.platform === 'win32'
     for (const key of ['tasks_per_s', 'peak_rss_mb']) assertAbove(rows, key, 0);
     assert.equal(rows.filter(({ name }) => name.startsWith('AVX')).length, NATIVE_TIER_NAMES.length);
     assert.equal(report.command, 'zkraft worker');
+  });
+
+  it('bench worker keeps the kernel of the run if it shows no faster setup', { skip: NATIVE_SKIP }, async () => {
+    // One round gives no interval.
+    const { command } = await benchReport(...worker, '--threads', '1', '--zkp-kernel', 'native');
+    assert.equal(command, 'zkraft worker --zkp-kernel=native');
   });
 
   it('bench worker proves Merkle tasks for random and for adjacent leaves', async () => {
