@@ -1,29 +1,75 @@
 /**
- * Runs the commands of docker/README.md on the unedited Compose file, with docker-compose and Podman in a sandbox. The
- * tests share one cluster, and run in order.
+ * Runs the commands of docker/README.md on the unedited Compose file, in a sandbox with each container engine. The tests
+ * of an engine share one cluster, and run in order.
  */
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
 import { MAIN } from '../support/cli.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { COMPOSE } from './compose.ts';
-import { buildImages, configurePodman, IMAGE_PROGRAMS, TARGETS } from './images.ts';
+import { buildImages, configurePodman, IMAGE_PROGRAMS, NODE_IMAGE, POSTGRES_IMAGE, TARGETS } from './images.ts';
 import { SANDBOX_ADDRESS, Sandbox, withoutSandbox } from './sandbox.ts';
 
-const PROGRAMS = [
-  ...IMAGE_PROGRAMS,
-  'curl',
-  'docker-compose',
-  'iptables',
-  '/usr/lib/podman/netavark',
-  '/usr/lib/podman/aardvark-dns',
-];
+interface Engine {
+  readonly name: string;
+  readonly programs: readonly string[];
+  /** The targets that Podman builds in advance. */
+  readonly prebuilt: readonly string[];
+  /** Starts the engine in the sandbox, and provides the commands `docker` and `docker compose`. */
+  start(): Promise<void>;
+  /** Stops and starts the daemon, and with it every container. Podman has no such daemon. */
+  restart?(): Promise<void>;
+}
+
+const DOCKER: Engine = {
+  name: 'Docker Engine',
+  programs: ['docker', 'docker-buildx', 'dockerd', 'slirp4netns'],
+  prebuilt: [],
+  async start() {
+    // The documented commands build every image, which needs the package registries.
+    await sandbox.addUplink();
+    // Compose asks Docker Hub for an image before it builds it, and a test must not send that request.
+    await shell('echo 127.0.0.1 registry-1.docker.io >>/etc/hosts');
+    addProgram('.docker/cli-plugins/docker-compose', 'exec docker-compose "$@"');
+    // conda-forge's Buildx reports the version 0.0.0, which Compose rejects.
+    addProgram(
+      '.docker/cli-plugins/docker-buildx',
+      `[ "$1" = docker-cli-plugin-metadata ] || exec docker-buildx "$@"; docker-buildx "$@" | sed s/v0.0.0/v0.17.0/`,
+    );
+    // As under systemd, the daemon starts again after it has stopped.
+    sandbox.serve('while dockerd --data-root ~/docker-data; do :; done');
+    await sandbox.until('docker info');
+    await shell(`podman save --quiet --multi-image-archive ${NODE_IMAGE} ${POSTGRES_IMAGE} | docker load`);
+  },
+  async restart() {
+    await shell('pid=$(</run/docker.pid); kill $pid; tail --pid $pid --follow /dev/null');
+    await sandbox.until('docker info');
+  },
+};
+
+const PODMAN: Engine = {
+  name: 'Podman',
+  programs: ['/usr/lib/podman/netavark', '/usr/lib/podman/aardvark-dns'],
+  // This sandbox reaches no registry, so the builds of the documented commands need these layers.
+  prebuilt: [...TARGETS, 'worker-gpu'],
+  async start() {
+    addProgram('bin/docker', 'if [ "$1" = compose ]; then shift; exec docker-compose "$@"; fi; exec podman "$@"');
+    const exports = documented('podman.socket').join('\n');
+    for (const [, name = '', value = ''] of exports.matchAll(/(\w+)=(\S+)/g)) sandbox.env[name] = value;
+    sandbox.serve('mkdir /run/podman; exec podman system service --time 0 $DOCKER_HOST');
+    // Podman leaves the timing of health checks to systemd, which the sandbox lacks.
+    sandbox.serve('while sleep 5; do for id in $(podman ps --quiet); do podman healthcheck run $id & done; wait; done');
+  },
+};
+
 const COORDINATORS = ['coordinator-1', 'coordinator-2', 'coordinator-3'];
 const SERVICES = [...COORDINATORS, 'gateway', 'worker-1', 'worker-2'];
 const DATA = '/var/lib/zkp/data';
+const JOB_ROWS = 3_000;
+const JOB_TIMEOUT_MS = 20 * 60_000;
 const ZKRAFT = 'node dist/src/cli/main.js';
 /** The sandbox's default router, where a server stands in for the Internet. */
 const OUTSIDE = '10.200.0.2:443';
@@ -43,7 +89,7 @@ const shell = (script: string): Promise<string> => sandbox.run(script, { cwd: sa
 const compose = (args: string): Promise<string> => shell(`docker compose --file ${COMPOSE} ${args}`);
 const read = (...path: string[]): string => readFileSync(join(sandbox.dir, ...path), 'utf8');
 const container = (service: string): string => `zkraft-${service}-1`;
-const inspect = async (name: string) => JSON.parse(await shell(`podman inspect ${name}`))[0];
+const inspect = async (name: string) => JSON.parse(await shell(`docker inspect ${name}`))[0];
 const addressOf = async (service: string, network: string): Promise<string> =>
   (await inspect(container(service))).NetworkSettings.Networks[`zkraft_${network}`].IPAddress;
 
@@ -80,14 +126,18 @@ async function leaders(): Promise<string[]> {
 
 async function reachable(service: string, targets: readonly string[]): Promise<string[]> {
   const open = (
-    await sandbox.run(['podman', 'exec', container(service), 'bash', '-c', CONNECT, '-', ...targets])
+    await sandbox.run(['docker', 'exec', container(service), 'bash', '-c', CONNECT, '-', ...targets])
   ).split('\n');
   return targets.filter((target) => open.includes(target));
 }
 
-async function setUp(): Promise<void> {
-  // The sandbox reaches no registry, so the builds of the documented commands need these layers.
-  await buildImages([...TARGETS, 'worker-gpu']);
+function addProgram(path: string, script: string): void {
+  mkdirSync(join(sandbox.dir, dirname(path)), { recursive: true });
+  writeFileSync(join(sandbox.dir, path), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+}
+
+async function setUp(engine: Engine): Promise<void> {
+  await buildImages(engine.prebuilt);
   sandbox = await Sandbox.start();
   await configurePodman(sandbox);
   const isSource = (path: string): boolean => !path.endsWith('docker/secrets');
@@ -95,32 +145,19 @@ async function setUp(): Promise<void> {
   for (const path of ['docker', '.dockerignore', ...context]) {
     cpSync(join(PACKAGE_ROOT, path), join(sandbox.dir, path), { recursive: true, filter: isSource });
   }
-  const bin = join(sandbox.dir, 'bin');
-  mkdirSync(bin);
-  const programs = {
-    docker: 'if [ "$1" = compose ]; then shift; exec docker-compose "$@"; fi; exec podman "$@"',
-    zkraft: `exec ${process.execPath} ${MAIN} "$@"`,
-  };
-  for (const [name, script] of Object.entries(programs))
-    writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
-  sandbox.env.PATH = `${bin}:${sandbox.env.PATH}`;
-  for (const [, name = '', value = ''] of documented('podman.socket')
-    .join('\n')
-    .matchAll(/(\w+)=(\S+)/g))
-    sandbox.env[name] = value;
-  sandbox.serve('mkdir /run/podman; exec podman system service --time 0 $DOCKER_HOST');
-  // Podman leaves the timing of health checks to systemd, which the sandbox lacks.
-  sandbox.serve('while sleep 5; do for id in $(podman ps --quiet); do podman healthcheck run $id & done; wait; done');
+  sandbox.env.PATH = `${join(sandbox.dir, 'bin')}:${sandbox.env.PATH}`;
+  addProgram('bin/zkraft', `exec ${process.execPath} ${MAIN} "$@"`);
+  await engine.start();
   await shell(`ip netns add outside; ip link set nowhere netns outside; ip -n outside link set nowhere up
     ip -n outside address add ${OUTSIDE.split(':')[0]}/24 dev nowhere`);
   const listen = (port: number) => [process.execPath, '--eval', `http.createServer().listen(${port})`];
   sandbox.serve(['ip', 'netns', 'exec', 'outside', ...listen(443)]);
   sandbox.serve(listen(2222));
-  await sandbox.until('docker-compose ls');
+  await sandbox.until('docker compose ls');
 }
 
-describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, () => {
-  before(setUp);
+function describeCluster(engine: Engine): void {
+  before(() => setUp(engine));
   after(async () => {
     await closeSnarkjs();
     await sandbox?.close();
@@ -211,6 +248,29 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     await compose('up --detach --wait');
   });
 
+  const { restart } = engine;
+  it('a job gets one proof for each row, although the engine restarts', { skip: restart === undefined }, async (t) => {
+    await shell(`seq ${JOB_ROWS} >members.txt; (echo leaf_index,external_hash; seq -f %g,1 0 ${JOB_ROWS - 1}) >items.csv
+      zkraft trees import members --leaves members.txt --depth 20`);
+    const job = sandbox.start('zkraft submit --tree members --items items.csv --out job', { cwd: sandbox.dir });
+    const completed = async (): Promise<number> => {
+      const query = "SELECT count(*) FROM zkraft.tasks WHERE circuit_id = 'merkle-20' AND status = 'completed'";
+      return Number(await compose(`exec -T postgres psql --username zkp_user zkp_network --tuples-only -c "${query}"`));
+    };
+    await sandbox.until(async () => job.hasExited || (await completed()) > 0);
+    assert.ok(!job.hasExited, job.stderr);
+    await restart?.();
+    await sandbox.until(async () => (await completed().catch(() => 0)) > 0);
+    const count = await completed();
+    t.diagnostic(`${count} of ${JOB_ROWS} rows were proved when the engine had restarted`);
+    assert.ok(count < JOB_ROWS, 'the job ended before the restart');
+
+    assert.equal(await job.waitForExit(JOB_TIMEOUT_MS), 0, job.stderr);
+    assert.match(await shell('zkraft verify job'), /^Verified 3,?000 proofs\./);
+    assert.equal(await completed(), JOB_ROWS);
+    await compose('up --detach --wait');
+  });
+
   it('a restore brings back the tasks of the backup and no later ones, and the cluster proves again', async () => {
     const [backup = '', ...restore] = documented('admin restore --from /backups/monday');
     const kept = await prove();
@@ -229,6 +289,17 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     await sandbox.until(async () => (await peers()).match(/\bvoter\b/g)?.length === 3);
   });
 
+  it('the documented commands list the peers, restart a coordinator, take the cluster down and migrate', async () => {
+    const [peers = '', restart = '', down = ''] = documented('admin raft list-peers');
+    assert.equal((await shell(peers)).match(/\bvoter\b/g)?.length, 3);
+    await shell(restart);
+    await prove();
+    await follow('admin migrate up');
+    await shell(down);
+    await compose('up --detach --wait');
+    await prove();
+  });
+
   it('the CAs can be replaced, and the cluster proves again', async () => {
     const ca = () => compose('exec -T coordinator-1 cat /run/secrets/raft-ca.crt');
     const earlier = await ca();
@@ -237,20 +308,12 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     await prove();
   });
 
-  it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", async () => {
-    const run = (script: string) =>
-      shell(`podman run --rm --network none --entrypoint sh zkraft-worker-gpu:${VERSION} -c '${script}'`);
-    assert.equal(await run('ls node_modules/webgpu/dist'), `linux-${process.arch}`);
-    const libraries = await run('/sbin/ldconfig --print-cache');
-    for (const name of ['libEGL.so.1', 'libXext.so.6', 'libX11.so.6']) assert.ok(libraries.includes(name), name);
-  });
-
   it('the GPU worker fails without a GPU, and proves on the software adapter if that is not hidden', async () => {
     writeFileSync(
       join(sandbox.dir, 'gpu.yaml'),
       'services:\n  worker-gpu:\n    devices: !reset []\n    group_add: !reset []\n',
     );
-    // With --rm, Podman would lose the exit code.
+    // This command builds the image if it is missing. With --rm, Podman would lose the exit code.
     const run = '--file gpu.yaml run --no-deps -T';
     await assert.rejects(
       compose(`${run} worker-gpu`),
@@ -261,20 +324,28 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
       `${run} --env VK_LOADER_DRIVERS_DISABLE= --entrypoint sh worker-gpu -c '${script}' 2>&1`,
     );
     assert.match(proved, /Proved and verified \(merkle-4, webgpu \(/);
-    const volume = 'containers/volumes/zkraft_worker-gpu/_data';
-    await assertVerifies(`${volume}/proof`);
-    assert.ok(readdirSync(join(sandbox.dir, volume)).some((name) => name.startsWith('mesa_shader_cache')));
+    const volume = await shell('docker volume inspect --format {{.Mountpoint}} zkraft_worker-gpu');
+    await assertVerifies(relative(sandbox.dir, `${volume}/proof`));
+    assert.ok(readdirSync(volume).some((name) => name.startsWith('mesa_shader_cache')));
+  });
+
+  it("the worker-gpu image has one of webgpu's binaries, and the libraries that NVIDIA's driver loads", async () => {
+    const run = (script: string) =>
+      shell(`docker run --rm --network none --entrypoint sh zkraft-worker-gpu:${VERSION} -c '${script}'`);
+    assert.equal(await run('ls node_modules/webgpu/dist'), `linux-${process.arch}`);
+    const libraries = await run('/sbin/ldconfig --print-cache');
+    for (const name of ['libEGL.so.1', 'libXext.so.6', 'libX11.so.6']) assert.ok(libraries.includes(name), name);
   });
 
   it('a GPU worker joins with an invitation, through addresses that no certificate lists, and completes tasks', async () => {
     await compose('stop worker-1 worker-2');
     const addresses = '127.0.0.1:9090,127.0.0.1:9091,127.0.0.1:9092';
     const { token } = JSON.parse(await shell(`zkraft admin workers invite --addresses ${addresses} --json`));
-    await shell(`podman run --detach --name joined --init --network host --volume joined:${DATA} \\
+    await shell(`docker run --detach --name joined --init --network host --volume joined:${DATA} \\
       --env ZKRAFT_WORKER_TOKEN=${token} zkraft-worker-gpu:${VERSION}`);
     await prove();
-    assert.match(await shell('podman logs joined 2>&1'), /webgpu.*llvmpipe.*software.*registered with the leader/);
-    await shell('podman stop --time 60 joined');
+    assert.match(await shell('docker logs joined 2>&1'), /webgpu.*llvmpipe.*software.*registered with the leader/);
+    await shell('docker stop --time 60 joined');
     assert.equal((await inspect('joined')).State.ExitCode, 0);
   });
 
@@ -288,4 +359,9 @@ describe('docker/compose.yaml on Podman', { skip: withoutSandbox(PROGRAMS) }, ()
     assert.ok((await shell('zkraft tasks ls --json')).includes(taskId));
     await prove();
   });
-});
+}
+
+for (const engine of [DOCKER, PODMAN]) {
+  const skip = withoutSandbox([...IMAGE_PROGRAMS, 'curl', 'docker-compose', 'iptables', ...engine.programs]);
+  describe(`docker/compose.yaml on ${engine.name}`, { skip }, () => describeCluster(engine));
+}

@@ -12,8 +12,8 @@ import { Sandbox } from './sandbox.ts';
 
 const STORE = join(PACKAGE_ROOT, '.cache/images');
 const IS_OFFICIAL = process.env.ZKRAFT_TEST_BASE_IMAGES === 'official';
-const NODE_IMAGE = `docker.io/library/${imageOf('worker').base}`;
 
+export const NODE_IMAGE = `docker.io/library/${imageOf('worker').base}`;
 export const POSTGRES_IMAGE = `docker.io/library/${imageOf('backup').base}`;
 export const PAUSE_IMAGE = 'localhost/pause:1';
 /** The targets that a deployment without GPUs uses. */
@@ -52,7 +52,7 @@ export async function configurePodman(sandbox: Sandbox, { isBuilder = false } = 
   await sandbox.run(['mount', '--mkdir', '--bind', STORE, '/run/images']);
 }
 
-/** Builds the targets from the working tree, and provides POSTGRES_IMAGE and PAUSE_IMAGE. Needs the package registries. */
+/** Builds the targets from the working tree, and provides the base images and PAUSE_IMAGE. Needs the package registries. */
 export async function buildImages(targets: readonly string[] = TARGETS): Promise<void> {
   const sandbox = await Sandbox.start({ hasHostNetwork: true });
   try {

@@ -45,7 +45,7 @@ remove() {
 
 cover_files() {
   resolver=$(cat /etc/resolv.conf)
-  for path in /etc /var/lib /var/log /var/cache; do
+  for path in /etc /opt /var/lib /var/log /var/cache; do
     mkdir -p "$dir/upper$path" "$dir/work$path"
     mount --no-mtab -t overlay overlay -o "lowerdir=$path,upperdir=$dir/upper$path,workdir=$dir/work$path" "$path"
   done

@@ -2,13 +2,13 @@
  * A sandbox in which container engines run as root without changing the host: child cgroups, and new mount, network,
  * PID, IPC, UTS and cgroup namespaces. It protects against accidents, not against hostile programs.
  *
- * Changes to /etc, /run, /var/cache, /var/lib and /var/log are private, and the kernel's global settings are read-only.
+ * Changes to /etc, /opt, /run, /var/cache, /var/lib and /var/log are private, and the kernel's global settings are read-only.
  * All other files, such as the checkout and /tmp, are shared with the host.
  */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,20 +24,20 @@ const COMMAND_TIMEOUT_MS = 20 * 60_000;
 const TAIL_CHARS = 8_000;
 const WAIT_MS = 5 * 60_000;
 
-/** The settings that the kubelet, kube-proxy, the CNI plugins and netavark change where they can. */
+/** The settings that the kubelet, kube-proxy, the CNI plugins, netavark and Docker change where they can. */
 const SYSCTLS = `vm.overcommit_memory vm.panic_on_oom kernel.panic kernel.panic_on_oops kernel.keys kernel.hostname
   net.ipv4.ip_forward net.ipv4.conf.all net.ipv6.conf.all.forwarding net.bridge net.netfilter.nf_conntrack_max
   net.netfilter.nf_conntrack_buckets net.netfilter.nf_conntrack_tcp_timeout_established`.replaceAll(/\s+/g, ' ');
-const ENGINE_PATHS = `/etc/{cni,containerd,containers,kubernetes,hosts,resolv.conf} /opt/{cni,containerd}
-  /run/{containerd,containers,libpod,netns,podman,runc} /usr/libexec/kubernetes /var/log/{containers,pods}
-  /var/lib/{cni,containerd,containers,kubelet} /dev/shm/libpod_lock`.replaceAll(/\s+/g, ' ');
+const ENGINE_PATHS = `/etc/{cni,containerd,containers,docker,kubernetes,hosts,resolv.conf} /opt/{cni,containerd}
+  /run/{containerd,containers,docker,libpod,netns,podman,runc} /usr/libexec/kubernetes /var/log/{containers,pods}
+  /var/lib/{cni,containerd,containers,docker,kubelet} /dev/shm/libpod_lock`.replaceAll(/\s+/g, ' ');
 
 /** Describes the parts of the host that container engines change, and what is left of the sandbox in `dir`. */
 function hostState(dir: string): string[] {
   const script = `ip -brief address; ip route; nft --stateless list ruleset; cat /proc/net/ip_tables_names
     sysctl ${SYSCTLS}; cat /proc/self/mounts; find ${ENGINE_PATHS} -maxdepth 2 -printf '%p %T@\\n' | sort
     find /sys/fs/cgroup -name ${basename(dir)} -print -prune -o -name 'zkraft-sandbox-*' -prune \\
-      -o '(' -name 'kubepods*' -o -name 'libpod*' -o -name k8s.io ')' -print -prune`;
+      -o '(' -name 'kubepods*' -o -name 'libpod*' -o -name k8s.io -o -name docker ')' -print -prune`;
   return spawnSync('bash', ['-c', script], { env: { PATH }, encoding: 'utf8' }).stdout.split('\n');
 }
 
@@ -90,9 +90,10 @@ export class Sandbox {
   readonly prefix = ['bash', SCRIPT, 'enter', this.dir];
   readonly #hostBefore = hostState(this.dir);
   readonly #servers: TestProcess[] = [];
+  #uplink: TestProcess | undefined;
   #remove: () => Promise<unknown> = async () => {};
 
-  /** Creates a sandbox. It cannot reach any other network, unless it shares the host's. */
+  /** Creates a sandbox. It cannot reach any other network, unless it shares the host's or gets an uplink. */
   static async start({ hasHostNetwork = false } = {}): Promise<Sandbox> {
     const sandbox = new Sandbox();
     chmodSync(sandbox.dir, 0o755);
@@ -111,6 +112,21 @@ export class Sandbox {
       return closed;
     };
     return sandbox;
+  }
+
+  /**
+   * Lets the sandbox connect to the machines that the host reaches, such as package registries. slirp4netns forwards
+   * the connections in user space, so the host's network does not change. The host's loopback stays unreachable.
+   */
+  async addUplink(): Promise<void> {
+    const pid = readFileSync(join(this.dir, 'pid'), 'utf8').trim();
+    const args = ['--disable-host-loopback', '--mtu=65520', pid, 'uplink'];
+    this.#uplink = new TestProcess('slirp4netns', args, { command: 'slirp4netns', env: { PATH } });
+    this.#servers.push(this.#uplink);
+    await this.until('ip link set uplink up mtu 65520');
+    await this.run('ip address add 10.0.2.100/24 dev uplink; ip route replace default via 10.0.2.2');
+    // The host's name server may be on its loopback. slirp4netns forwards to it from this address.
+    await this.run('echo nameserver 10.0.2.3 >/etc/resolv.conf');
   }
 
   /** Starts a command in the background. Any signal to the returned process reaches the command as SIGTERM. */
@@ -162,6 +178,7 @@ export class Sandbox {
 
   /** Kills every process in the sandbox, removes it, and asserts that the host is as it was. */
   async close(): Promise<void> {
+    await this.#uplink?.kill();
     await this.#remove();
     // Only the lines that differ are compared, because a failure would otherwise print hundreds.
     const [before, after] = [this.#hostBefore, hostState(this.dir)];
