@@ -33,6 +33,7 @@ import { SeededRandom } from '../support/seeded-random.ts';
 import { closeSnarkjs, snarkjsVerify } from '../support/snarkjs-oracle.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { writeWtns } from '../support/wtns.ts';
+import { declaresBls12381 } from '../support/zkey-curve.ts';
 
 const chain = chainCircuit(10);
 const witness = chain.witness(3n, 5n);
@@ -203,8 +204,12 @@ for (const [id, range] of locateSections(foldedKey, ZKEY_FORMAT)) {
     for (let run = 0; run < scaled(5, 30 * provers.length); run++) {
       const damage = DAMAGES[run % DAMAGES.length] ?? assert.fail();
       const prover = provers[random.below(provers.length)] ?? assert.fail();
-      const outcome = await outcomeOf(corrupt(key, range, itemBytes, damage, random), prover);
-      assert.match(outcome, /^(valid|zkey_invalid|key_refused|wtns_invalid)$/, `run ${run}, ${damage}: ${outcome}`);
+      const damaged = corrupt(key, range, itemBytes, damage, random);
+      const expected = declaresBls12381(key, damaged)
+        ? /^zkey_curve_unsupported$/
+        : /^(valid|zkey_invalid|key_refused|wtns_invalid)$/;
+      const outcome = await outcomeOf(damaged, prover);
+      assert.match(outcome, expected, `run ${run}, ${damage}: ${outcome}`);
     }
   });
 }

@@ -24,6 +24,7 @@ import { verificationKeyFromZkey } from '../../support/key-request.ts';
 import { SEED, scaled } from '../../support/scale.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
 import { writeWtns } from '../../support/wtns.ts';
+import { declaresBls12381 } from '../../support/zkey-curve.ts';
 
 const circuit = chainCircuit(4);
 const r1cs = circuit.r1cs;
@@ -123,9 +124,11 @@ describe('the iden3 file parsers', () => {
 
   it('each parser either accepts a randomly mutated file or throws the error code for its file format', () => {
     const random = new SeededRandom(SEED);
-    const mutations = scaled(25, 100);
-    const rejectionCounts = new Map<string, number>();
+    const rejectedShares = new Map<string, number>();
     for (const [name, bytes, parse, code] of kinds()) {
+      // With these counts, each share is at least five standard deviations above its minimum at full size.
+      const mutations = bytes === zkey ? scaled(25, 120) : 1_000;
+      let rejections = 0;
       for (let i = 0; i < mutations; i++) {
         const bad = changed(bytes, (copy) => {
           const where = random.below(copy.length);
@@ -134,14 +137,15 @@ describe('the iden3 file parsers', () => {
           else copy[where] = (copy[where] ?? 0) ^ (1 << random.below(8));
         });
         const errorCode = thrownCode(() => parse(bad));
-        if (errorCode === undefined) continue;
-        assert.equal(errorCode, code);
-        rejectionCounts.set(name, (rejectionCounts.get(name) ?? 0) + 1);
+        if (bytes === zkey && declaresBls12381(zkey, bad)) assert.equal(errorCode, 'zkey_curve_unsupported');
+        else if (errorCode === undefined) continue;
+        else assert.equal(errorCode, code);
+        rejections += 1;
       }
+      rejectedShares.set(name, rejections / mutations);
     }
-    assert.ok((rejectionCounts.get('zkey') ?? 0) > 0.6 * mutations, `zkey: ${rejectionCounts.get('zkey')}`);
-    assert.ok((rejectionCounts.get('r1cs') ?? 0) > 0.3 * mutations, `r1cs: ${rejectionCounts.get('r1cs')}`);
-    assert.ok((rejectionCounts.get('wtns') ?? 0) > 0.2 * mutations, `wtns: ${rejectionCounts.get('wtns')}`);
+    for (const [name, shareMin] of Object.entries({ zkey: 0.6, r1cs: 0.3, wtns: 0.2 }))
+      assert.ok((rejectedShares.get(name) ?? 0) > shareMin, `${name}: ${rejectedShares.get(name)}`);
   });
 
   it('the r1cs, wtns and zkey parsers reject a wrong magic string or version, and duplicate, unknown or missing sections', () => {
