@@ -94,7 +94,8 @@ export const MUTATIONS: Readonly<Record<string, Mutation>> = {
     return withProof(c, { pi_b: [[x0, flip(x1, random)], y, z] });
   },
   'a bit flipped in C': (c, random) => withProof(c, { pi_c: [c.proof.pi_c[0], flip(c.proof.pi_c[1], random), '1'] }),
-  'a bit flipped in a signal': (c, random) => signalAt(c, random, (s) => flip(s, random)),
+  // The reduction keeps the signal well-formed. The next mutation gives one that is out of range.
+  'a bit flipped in a signal': (c, random) => signalAt(c, random, (s) => `${Fr.create(BigInt(flip(s, random)))}`),
   'a signal + r': (c, random) => signalAt(c, random, (s) => plus(s, Fr.modulus)),
   'a signal that is an unsafe number': (c, random) => signalAt(c, random, (s) => Number(s) + 2 ** 53),
   'a missing signal': (c) => ({ proof: c.proof, publicSignals: c.publicSignals.slice(1) }),

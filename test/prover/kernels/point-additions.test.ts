@@ -24,7 +24,8 @@ function batchOf(kernels: Kernels, group: 'g1' | 'g2', n: number) {
   const parts = group === 'g1' ? 1 : 2;
   const [pointLimbs, inverseR] = [10 * parts, inverseOfR(kernels, Q)];
   const limbs = new BigUint64Array(kernels.memory.buffer, POINTS, 2 * n * pointLimbs);
-  for (let i = 0; i < limbs.length; i += 5) limbs.set(adversarialLimbs(kernels, Q, 'reduced', random).patterns, i);
+  const draw = (cell: number) => limbs.set(adversarialLimbs(kernels, Q, 'reduced', random).patterns, 5 * cell);
+  for (let cell = 0; cell < limbs.length / 5; cell++) draw(cell);
   const list = (address: number) => new Int32Array(kernels.memory.buffer, address, n);
   const isNegated = Array.from({ length: n }, () => random(2) === 1);
   for (let i = 0; i < n; i++) {
@@ -39,6 +40,11 @@ function batchOf(kernels: Kernels, group: 'g1' | 'g2', n: number) {
   /** Returns a coordinate as an element of Fq2, which contains Fq. */
   const coordinate = (i: number) => ({ c0: component(parts * i), c1: parts === 2 ? component(2 * i + 1) : 0n });
   const point = (i: number) => ({ x: coordinate(2 * i), y: coordinate(2 * i + 1) });
+  // Extreme limbs have few values, so two points can have the same x. The kernel would refuse such a batch.
+  for (let target = 0; target < 2 * n; target += 2) {
+    const [targetX, operandX] = [2 * parts * target, 2 * parts * (target + 1)];
+    while (component(operandX) === component(targetX)) draw(operandX);
+  }
   const workEnd = WORK + (POINT_SCRATCH_PACKS + parts * (n / 2 + 1)) * kernels.packBytes;
   const accumulate = (): number => {
     const bytes = Buffer.from(kernels.memory.buffer, WORK - 64, workEnd - WORK + 4096).fill(GARBAGE);
