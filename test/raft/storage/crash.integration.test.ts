@@ -133,7 +133,7 @@ describe('durable log crash recovery', () => {
           }
         }
       }),
-      { numRuns: 300 },
+      { numRuns: 450 },
     );
     // Check that the generated histories included enough crashes, log overwrites, unacknowledged writes that survived a
     // crash, and compactions.

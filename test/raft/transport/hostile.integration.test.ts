@@ -97,6 +97,9 @@ describe('hostile clients on the Raft port', () => {
     const b = await peer(t);
     const caller = new RawClient(t, b);
     const valid = frameOf(batch(wireHeartbeat(1n, 2n), wireHeartbeat(1n, 2n)));
+    // Few random changes hit a node ID, so one example changes the sender from 1 to 3.
+    const forged = frameOf(batch(wireHeartbeat(3n, 2n), wireHeartbeat(1n, 2n)));
+    const senderAt = valid.findIndex((byte, at) => byte !== forged[at]);
     const codes = new Set<string>();
     await fc.assert(
       fc.asyncProperty(fc.nat(), fc.nat(), fc.integer({ min: 1, max: 255 }), async (cut, at, mask) => {
@@ -108,7 +111,7 @@ describe('hostile clients on the Raft port', () => {
           if (code !== 'ended') assert.notEqual(message, '');
         }
       }),
-      { numRuns: 80 },
+      { numRuns: 81, examples: [[0, senderAt, 1 ^ 3]] },
     );
     assert.ok(codes.has('invalid_request') && codes.has('peer_refused'), [...codes].join());
     for (const { from, to } of b.received) assert.deepEqual([from, to], [1, 2]);
