@@ -49,9 +49,13 @@ export class KillableGpu implements MsmDevice {
   readonly computeMsms: MsmDevice['computeMsms'] = async (...work) => {
     const over = new AbortController();
     if (this.kills > 0) void this.#kill(work[2], over.signal);
-    return await deviceOf(this.#gpu)
+    const result = await deviceOf(this.#gpu)
       .computeMsms(...work)
       .finally(() => over.abort());
+    if (this.kills === 0 || result === undefined) return result;
+    // On a fast machine, a call can end before its kill. Repeat it, with a kill that comes sooner.
+    this.killWithinMs = Math.ceil(this.killWithinMs / 2);
+    return await this.computeMsms(...work);
   };
 
   close(): Promise<void> {
