@@ -19,7 +19,7 @@ const COLUMNS: readonly { heading: string; note: string; measure: Measure; basel
 
 /** zkraft's bars. `row` matches the names of the report's rows, which end with the kernel tier. */
 const TIERS = [
-  { style: 'avx2', label: 'zkraft AVX2', row: /\(avx2\)$/ },
+  { style: 'native', label: 'zkraft native', row: /\((avx512|avx2)\)$/ },
   { style: 'wasm', label: 'zkraft Wasm', row: /\((fma2|int2)\)$/ },
 ];
 
@@ -37,7 +37,7 @@ const WIDTH = LABEL_WIDTH + COLUMNS.length * COLUMN_WIDTH;
 const STYLE = `<style>
 text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
 .bold { font-weight: 700 } .note { fill: #59636e } .background { fill: #fff } .rule { fill: #8884 }
-.avx2 { fill: #0d9488 } .wasm { fill: #6366f1 } .baseline { fill: #8b949e } .interval { fill: #1f2328 }
+.native { fill: #0d9488 } .wasm { fill: #6366f1 } .baseline { fill: #8b949e } .interval { fill: #1f2328 }
 @media (prefers-color-scheme: dark) { text, .interval { fill: #e6edf3 } .note { fill: #9ea7b1 } .background { fill: #0d1117 } }
 </style>`;
 
@@ -77,9 +77,10 @@ export function circuitsChart(report: Report, circuits: readonly string[]): stri
   if (report.simulated !== undefined) throw new Error('the README must not show simulated figures');
   const tasks = circuits.map((circuit) => resultsOf(circuit).find(({ params }) => params.measure === 'task'));
   const rounds = new Set(tasks.map((task) => task?.rows[0]?.figures.runs));
+  const width = tasks[0]?.rows.some(({ name }) => name.endsWith('(avx512)')) ? 'AVX-512' : 'AVX2';
   const notes = [
     `Geometric means of ${[...rounds].join(' or ')} interleaved rounds, with 95% confidence intervals. Shorter is better, and each group has its own scale.`,
-    "Wasm (WebAssembly) is the default, and AVX2 is optional. Only zkraft's times include verification.",
+    `Wasm (WebAssembly) is the default. The native addon is optional, and used ${width}. Only zkraft's times include verification.`,
     `${machineText(report)}, ${tasks[0]?.params.threads} threads.`,
   ];
   const columnX = (i: number): number => LABEL_WIDTH + i * COLUMN_WIDTH;

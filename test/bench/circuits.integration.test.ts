@@ -151,25 +151,25 @@ describe('circuits reports', () => {
     const svg = circuitsChart(reportOf(rounds), ['a<b']);
     const headingAt = (x?: string) => new RegExp(`<text class="bold" x="${x}" y="22">(.*)<`).exec(svg)?.[1];
     const bar =
-      /"(avx2|wasm|baseline)" x="(\d+)".* width="(\d+)".*\n.*"interval" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(.*)</g;
+      /"(native|wasm|baseline)" x="(\d+)".* width="(\d+)".*\n.*"interval" x="(\d+)".* width="(\d+)".*\n<text class="(\w+)".*>(.*)</g;
     const bars = [...svg.matchAll(bar)].map(([, style, x, width, intervalX, intervalWidth, weight, label]) => {
       const low = Number(intervalX) - Number(x);
       return `${headingAt(x)}: ${style} ${width} (${low} + ${intervalWidth}) ${weight} ${label}`;
     });
     assert.deepEqual(bars, [
-      'Warm task: avx2 4 (3 + 2) bold zkraft AVX2 15 ms',
+      'Warm task: native 4 (3 + 2) bold zkraft native 15 ms',
       'Warm task: wasm 8 (6 + 4) plain zkraft Wasm 30 ms',
       'Warm task: baseline 79 (62 + 38) plain snarkjs 300 ms',
-      'First call: avx2 20 (12 + 19) bold zkraft AVX2 100 ms',
+      'First call: native 20 (12 + 19) bold zkraft native 100 ms',
       'First call: wasm 39 (25 + 38) plain zkraft Wasm 200 ms',
       'First call: baseline 79 (62 + 38) plain snarkjs 400 ms',
-      'First call, given a witness: avx2 39 (31 + 19) plain zkraft AVX2 75 ms',
+      'First call, given a witness: native 39 (31 + 19) plain zkraft native 75 ms',
       'First call, given a witness: wasm 79 (62 + 38) plain zkraft Wasm 150 ms',
       'First call, given a witness: baseline 26 (21 + 13) bold rapidsnark 50 ms',
     ]);
-    assert.match(svg, />a&lt;b<.*of 3 interleaved.* 2 threads/s);
+    assert.match(svg, />a&lt;b<.*of 3 interleaved.* used AVX2\..* 2 threads/s);
     assert.throws(() => circuitsChart({ ...reportOf(rounds), simulated: 'No proving.' }, ['a<b']), /simulated/);
-    assert.throws(() => circuitsChart(report, ['a<b']), /lacks the time .* of zkraft AVX2 for task on a<b/);
+    assert.throws(() => circuitsChart(report, ['a<b']), /lacks the time .* of zkraft native for task on a<b/);
     assert.throws(() => circuitsChart(reportOf(tiers), ['a<b']), /lacks .* the interval/);
   });
 });

@@ -2,14 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import {
-  asSimulated,
-  columnsOf,
-  duration,
-  estimateIn,
-  formatEstimate,
-  type Result,
-} from '../../bench/harness/report.ts';
+import { asSimulated, columnsOf, duration, type Result } from '../../bench/harness/report.ts';
 import { geometricMean } from '../../bench/harness/statistics.ts';
 import { type Report, reportHtml, reportLines } from '../../bench/index.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
@@ -54,7 +47,7 @@ it('the text begins with the answer, and has only the first table unless the det
 });
 
 const RESULTS = join(PACKAGE_ROOT, 'bench/results');
-const SAVED = readdirSync(RESULTS).filter((file) => file.endsWith('.json'));
+const SAVED = readdirSync(RESULTS, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.json'));
 const readSaved = (file: string): Report => JSON.parse(readFileSync(join(RESULTS, file), 'utf8'));
 /** Returns the text and the HTML of a report, without the JSON that the page embeds. */
 const rendered = (of: Report): string[] => [
@@ -114,50 +107,51 @@ function warmSpeedup(file: string, circuit: string, tier: string): number | unde
   return result && baselineRatio(result, tier, 'wall_ms');
 }
 
+/** The processors of the saved reports, each with its directory and its native kernel tier. */
+const PROCESSORS = [
+  { dir: '.', native: 'avx512' },
+  { dir: 'xeon', native: 'avx2' },
+];
+
 it('the table of warm tasks in bench/results/README.md agrees with the saved reports', () => {
-  const withoutIntervals = readFileSync(join(RESULTS, 'README.md'), 'utf8').replaceAll(/ \([\d.]+ to [\d.]+\)/g, '');
+  const page = readFileSync(join(RESULTS, 'README.md'), 'utf8');
   for (const circuit of ['semaphore-20', 'rsa', 'email', 'authv2']) {
     const runs = [circuit === 'authv2' ? 'authv2.json' : 'circuits.json', 'circuits-repeat.json'];
-    const cells = ['fma2', 'avx2'].flatMap((tier) =>
-      runs.map((file) => warmSpeedup(file, circuit, tier)?.toFixed(1) ?? 'Not run'),
-    );
+    const cell = (dir: string, tier: string) =>
+      runs.flatMap((file) => warmSpeedup(join(dir, file), circuit, tier)?.toFixed(1) ?? []).join(', ');
+    const cells = PROCESSORS.flatMap(({ dir, native }) => [cell(dir, 'fma2'), cell(dir, native)]);
     const row = `| \`${circuit}\` | ${cells.join(' | ')} |`;
-    assert.ok(withoutIntervals.includes(row), `without its intervals, the table must have this row: ${row}`);
+    assert.ok(page.includes(row), `the table must have this row: ${row}`);
   }
 });
 
-it("the README's comparisons with snarkjs and rapidsnark agree with the saved reports", () => {
+it("the README's figures and its comparison with rapidsnark agree with the saved reports", () => {
   const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8').replaceAll('\n', ' ');
-  /** Returns the `baselineRatio` of each circuit. It omits `authv2`, which the README reports separately. */
+  /** Returns the `baselineRatio` of each circuit. It omits `authv2`, whose input favours zkraft. */
   const ratios = (file: string, measure: string, tier = 'fma2', figure = 'wall_ms') =>
     readSaved(file)
       .results.filter(({ params }) => params.measure === measure && params.circuit !== 'authv2')
       .map((result) => baselineRatio(result, tier, figure));
-  const range = (values: number[]) =>
-    [...new Set([Math.min(...values), Math.max(...values)].map(Math.round))].join(' to ');
-  const warmMean = (tier: string) =>
-    Math.floor(geometricMean(['circuits.json', 'circuits-repeat.json'].flatMap((file) => ratios(file, 'task', tier))));
-  /** Formats the figure `key` with its interval, as in "14 (11 to 19)". It ignores the rows that were measured with AVX2. */
-  const defaultKernelEstimate = (file: string, key: string) => {
-    const rows = readSaved(file).results.flatMap((result) => result.rows.filter(({ name }) => !name.includes('avx2')));
-    return formatEstimate(key, rows.map(({ figures }) => estimateIn(figures, key)).find(Boolean) ?? assert.fail(file));
-  };
+  const bothRuns = (dir: string, name: string) => [join(dir, `${name}.json`), join(dir, `${name}-repeat.json`)];
+  const warmMean = (dir: string, tier: string) =>
+    Math.floor(geometricMean(bothRuns(dir, 'circuits').flatMap((file) => ratios(file, 'task', tier))));
+  /** Returns the cost of random leaves with the default settings, which is the first row of a report. */
+  const coreHours = (file: string) => Number(readSaved(file).results[0]?.rows[0]?.figures.core_hours_per_million);
+  const range = (values: number[]) => `${Math.round(Math.min(...values))} to ${Math.round(Math.max(...values))}`;
   for (const claim of [
-    `**about ${warmMean('fma2')} times as fast as snarkjs**`,
-    `or about ${warmMean('avx2')} times with the optional native addon`,
-    `\`authv2\`** was ${defaultKernelEstimate('authv2.json', 'ratio_wall')} times as fast`,
-    `and ${Math.round(warmSpeedup('circuits-repeat.json', 'authv2', 'fma2') ?? 0)} times in a second run`,
-    `${defaultKernelEstimate('worker.json', 'core_hours_per_million')} core-hours`,
-    `${defaultKernelEstimate('worker-repeat.json', 'core_hours_per_million')} when the machine was slower`,
-    `A first call is ${range(ratios('circuits.json', 'first'))} times as fast`,
-    `a first proof was ${range(ratios('browser-chromium.json', 'first'))} times as fast`,
-    `later proofs ${range(ratios('browser-chromium.json', 'later'))} times`,
+    `**about ${Math.min(...PROCESSORS.map(({ dir }) => warmMean(dir, 'fma2')))} times as fast as snarkjs**`,
+    `or ${range(PROCESSORS.map(({ dir, native }) => warmMean(dir, native)))} times with the optional native addon`,
+    `${range(PROCESSORS.flatMap(({ dir }) => bothRuns(dir, 'worker').map(coreHours)))} core-hours`,
   ]) {
     assert.ok(readme.includes(claim), `the README must say: ${claim}`);
   }
-  const wins = (figure: string) => ratios('circuits.json', 'wtns', 'fma2', figure).map((ratio) => ratio < 1);
-  assert.deepEqual(wins('wall_ms'), [true, true, false], 'the README says where rapidsnark was faster');
-  assert.deepEqual(wins('peak_rss_mb'), [true, true, false], 'the README says where rapidsnark needed less memory');
+  /** Returns on how many processors rapidsnark had the smaller figure, for each circuit of the chart. */
+  const wins = (figure: string) => {
+    const runs = PROCESSORS.map(({ dir }) => ratios(join(dir, 'circuits.json'), 'wtns', 'fma2', figure));
+    return [0, 1, 2].map((circuit) => runs.filter((run) => Number(run[circuit]) < 1).length);
+  };
+  assert.deepEqual(wins('wall_ms'), [2, 1, 0], 'the README says where rapidsnark was faster');
+  assert.deepEqual(wins('peak_rss_mb'), [2, 2, 0], 'the README says where rapidsnark needed less memory');
 });
 
 it('duration() selects a unit from nanoseconds to seconds', () => {
