@@ -16,7 +16,7 @@ export function settingsPage(): string {
     'Write durations as `50ms`, `1s`, `5m` or `2h`. Lists are comma-separated in flags and environment variables, and',
     'sequences in YAML. To read a secret from a file, append `_FILE` to the name of its variable and set that variable to the path,',
     'or append `_file` to its key in YAML. In YAML, the path in a key that ends in `_file` is relative to the settings file.',
-    'In a file that holds a database URL, `sslrootcert` is relative to that file.',
+    'In a file that holds a database URL, `sslrootcert` is relative to that file. The file of a secret cannot be a pipe.',
     '',
     ...sections.flatMap((section) => [
       `## ${section}`,

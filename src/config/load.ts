@@ -121,12 +121,13 @@ export const resolveRootCert = (url: string, directory: string): string =>
 /** Reads a secret. If it is a database URL, its CA file is relative to the secret's file. */
 function readSecret(path: string, name: string): string {
   try {
-    return resolveRootCert(readFileSync(path, 'utf8').replace(/\r?\n$/, ''), dirname(path));
+    return resolveRootCert(readSettingsFile(path).replace(/\r?\n$/, ''), dirname(path));
   } catch (cause) {
-    throw new ZkraftError('config_invalid', `cannot read ${path}, the file named by ${name}`, {
+    const message = `cannot read ${path}, the file named by ${name}: ${(cause as Error).message}`;
+    throw new ZkraftError('config_invalid', message, {
       field: name.replace(/_file$/i, ''),
       cause,
-      remedy: 'check its permissions and path',
+      remedy: 'give the path of a regular file that this user can read',
     });
   }
 }
@@ -179,13 +180,18 @@ function splitList(part: string): unknown[] {
   return trimmed.split(',').map((item) => item.trim());
 }
 
+/** Reads a configuration file or the file of a secret. */
+function readSettingsFile(path: string): string {
+  const stats = statSync(path, SOCKET_STAT);
+  // A command can load its settings several times. A pipe would then be empty, which selects the defaults.
+  if (stats.isFIFO()) throw new Error('it is a pipe, which can be read only once; write its contents to a file');
+  if (stats.size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
+  return readFileSync(path, 'utf8');
+}
+
 function readText(path: string): string {
   try {
-    const stats = statSync(path, SOCKET_STAT);
-    // A command can load its settings several times. A pipe would then be empty, which selects the defaults.
-    if (stats.isFIFO()) throw new Error('it is a pipe; write the settings to a file');
-    if (stats.size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
-    return readFileSync(path, 'utf8');
+    return readSettingsFile(path);
   } catch (cause) {
     throw new ZkraftError('file_not_found', `--config ${path} cannot be read: ${(cause as Error).message}`, {
       field: 'config',

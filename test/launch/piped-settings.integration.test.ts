@@ -11,10 +11,16 @@ import { readCertificates } from '../../src/launch/tls.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const readCaFile = (file: string) => readCertificates(loadConfig({ flags: { 'tls-ca-file': file } }), 'tls.ca_file');
-const assertRefused = (file: string) => assert.throws(() => loadConfig({ file }), { field: 'config', message: /pipe/ });
+const assertRefused = (file: string) => assert.throws(() => loadConfig({ file }), { field: 'config', message: /is a pipe/ });
+const assertSecretRefused = (file: string) =>
+  assert.throws(() => loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: file } }), {
+    field: 'ZKRAFT_DATABASE_URL',
+    message: /is a pipe/,
+  });
 
 for (const [outcome, text, read] of [
   ['a configuration file is refused', 'server: { port: 1 }', assertRefused],
+  ['a secret is refused', 'postgres://127.0.0.1/other', assertSecretRefused],
   ['a certificate is read', rootCertificates[0] as string, readCaFile],
 ] as const) {
   it(`from a pipe, ${outcome}, and Node still resolves linked packages such as those of pnpm`, (t) => {
