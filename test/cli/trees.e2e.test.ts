@@ -401,6 +401,19 @@ describe('stored trees', () => {
     assert.equal((await client.lookupKey('undone', OTHER_ENTRY.key)).exists, true);
   });
 
+  it('a failed import of entries does not claim to have undone a change whose response was lost', async () => {
+    await client.importEntries({ name: 'unanswered' }, [{ key: 0n, value: 5n }]);
+    const lossy = interceptingClient(async (send, count) => {
+      const response = await send();
+      // The SDK treats repeatedly lost connections like this response.
+      return count === 1 ? new Response('', { status: 413 }) : response;
+    });
+    await assert.rejects(
+      lossy.importEntries('unanswered', ENTRIES, { merge: true, resulting_root: 7n }),
+      /entries of version 2, but the import began at version 1/,
+    );
+  });
+
   it('an import of entries tolerates another writer, but fails if a rollback removes its entries', async () => {
     const importWith = (name: string, interfere: () => Promise<unknown>) =>
       interceptingClient(async (send, count) => {

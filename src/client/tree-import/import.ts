@@ -583,9 +583,13 @@ async function addEntries(
       if (!REFUSALS.includes(code)) throw thrown;
       const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
       const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
-      const outcome = failure
-        ? `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`
-        : 'The tree has the same entries as before the import';
+      let outcome = 'The tree has the same entries as before the import';
+      if (failure) {
+        outcome = `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`;
+      } else if (base !== comparedVersion) {
+        // The versions in between are another client's, or a change of this import whose response was lost.
+        outcome = `The tree has the entries of version ${base}, but the import began at version ${comparedVersion}`;
+      }
       throw new ZkraftError(code, `${message}. ${outcome}`, { field, quotes });
     }
     if (changes === 0) base = tree.version - 1;
