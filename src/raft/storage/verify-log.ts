@@ -35,8 +35,8 @@ export const isEnvironmentError = (error: unknown): boolean =>
 
 /** The remedy for a node whose log is damaged, or lacks entries that it once acknowledged. */
 export const REPLACE_NODE =
-  'if other nodes have a majority, move its Raft directory aside, and run the remove-peer command that zkraft status prints. ' +
-  'Otherwise, see docs/guides/recover.md';
+  'if other nodes have a majority, move its Raft directory aside, and give its name to zkraft admin raft remove-peer. ' +
+  'For the steps, and for a lost majority, see docs/guides/recover.md#replace-a-coordinator';
 
 /** Converts a read failure into an operator-facing error that includes the location and the recovery steps. */
 export function toReadError(location: string, error: unknown): ZkraftError {

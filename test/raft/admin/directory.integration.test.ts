@@ -180,7 +180,7 @@ describe('lockDirectory', () => {
 });
 
 /** The error must describe both remedies: rejoining the cluster and forced recovery. */
-const REMEDIES = /move its Raft directory aside, and run the remove-peer command/;
+const REMEDIES = /move its Raft directory aside, and give its name to zkraft admin raft remove-peer/;
 
 describe('a damaged log (Raft safety rule 10)', () => {
   let fixture: DiskCluster;
