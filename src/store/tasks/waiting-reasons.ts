@@ -119,7 +119,7 @@ function queueReasonOf({ lastError, lastMessage, isDelayed, hasFault }: Waiting)
   if (lastError === 'shutting_down') return "a stopping worker returned the task; it starts again in the owner's turn";
   if (lastError === 'preempted')
     return "the task was preempted because its owner held more than its share of the workers; it starts again in the owner's turn";
-  // A retry rarely helps after these errors, and their messages say what to repair.
+  // The messages of these errors say what to repair if the retries fail too.
   const needsRepair = isCacheSpaceCode(lastError) || (lastError !== null && failureRuleOf(lastError).checksFiles);
   if (needsRepair) return `the last attempt failed with ${lastError} and is retried: ${lastMessage}`;
   if (isDelayed)
