@@ -37,20 +37,9 @@ const LARGE: readonly Row[] = [
   [[LONG], 'registered', 1_000, 1, 3, 30],
 ];
 
-/**
- * In a fleet of fewer workers than this, one preempted proof of the slowest worker can cost more than 10% of the slot
- * time. The useful time of such a fleet is therefore checked with a fixed seed, and everything else with every seed.
- */
-const STEADY_WORKERS_MIN = 100;
-const FIXED_SEED = 1;
-
-function testRows(rows: readonly Row[], seeds: readonly number[], isLimited = false): void {
-  for (const [proofsMs, circuits, workers, slots, invitations, minutes] of rows) {
-    const workload = { proofsMs, circuits, workers, slots, invitations, durationMs: minutes * MINUTE, isLimited };
-    const isSteady = workers >= STEADY_WORKERS_MIN;
-    for (const seed of isSteady ? seeds : new Set([FIXED_SEED, ...seeds]))
-      testWorkload({ ...workload, seed, mayBeUnlucky: !isSteady && seed !== FIXED_SEED });
-  }
+function testRows(rows: readonly Row[], seed: number, isLimited = false): void {
+  for (const [proofsMs, circuits, workers, slots, invitations, minutes] of rows)
+    testWorkload({ proofsMs, circuits, workers, slots, invitations, durationMs: minutes * MINUTE, seed, isLimited });
 }
 
 /** Fleets whose invitations have `--slots`, so that only preemption can make room for another owner. */
@@ -60,6 +49,6 @@ const WITHOUT_SPARE_SLOTS: readonly Row[] = [
   [[SHORT, LONG], 'mixed', 12, 4, 2, 100],
 ];
 
-testRows(SMALL, scaled([SEED], [SEED, SEED + 1, SEED + 2]));
-testRows(scaled(WITHOUT_SPARE_SLOTS.slice(0, 1), WITHOUT_SPARE_SLOTS), [SEED], true);
-testRows(scaled(LARGE.slice(0, 2), LARGE), [SEED]);
+for (let i = 0; i < scaled(1, 3); i++) testRows(SMALL, SEED + i);
+testRows(scaled(WITHOUT_SPARE_SLOTS.slice(0, 1), WITHOUT_SPARE_SLOTS), SEED, true);
+testRows(scaled(LARGE.slice(0, 2), LARGE), SEED);

@@ -11,7 +11,8 @@ import { readCertificates } from '../../src/launch/tls.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const readCaFile = (file: string) => readCertificates(loadConfig({ flags: { 'tls-ca-file': file } }), 'tls.ca_file');
-const assertRefused = (file: string) => assert.throws(() => loadConfig({ file }), { field: 'config', message: /is a pipe/ });
+const assertRefused = (file: string) =>
+  assert.throws(() => loadConfig({ file }), { field: 'config', message: /is a pipe/ });
 const assertSecretRefused = (file: string) =>
   assert.throws(() => loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: file } }), {
     field: 'ZKRAFT_DATABASE_URL',

@@ -26,12 +26,12 @@ export interface Workload {
   /** Time for which the owners keep submitting. The run continues until all their tasks have ended. */
   readonly durationMs: number;
   readonly seed: number;
-  /** Whether less than 90% of the slot time may be useful. */
-  readonly mayBeUnlucky?: boolean;
 }
 
 const SLOWDOWN_MAX = 20;
 const BAD_PERCENT = 10;
+/** The seed of every run except a nightly one. */
+const FIXED_SEED = 1;
 const USEFUL = ['proof', 'unsatisfied_constraint', 'crash'];
 
 /** Keeps a backlog for the owner of the longest proofs. The other owners submit bursts, and so claim busy slots. */
@@ -66,10 +66,16 @@ async function runFleet(network: Network, { proofsMs, workers, slots, invitation
   await network.join(...Array.from({ length: workers }, (_, i) => specOf(i, i / (workers - 1))));
   // The drain timeout suits the slowest worker's proofs, but every fourth stop comes at short notice.
   const drainMs = (i: number) => 20 * SECOND + (i % 12 === 10 ? 0 : 2 * SLOWDOWN_MAX * Math.max(...proofsMs));
+  const restarted = new Set<SimulatedWorker>();
   const churn = Array.from({ length: Math.max(3, Math.round(workers / 3)) }, (_, i) => async () => {
-    const running = network.workers.filter(({ state }) => state === 'up');
+    const isRestart = i % 3 === 0;
+    // The leader rightly ejects a worker that crashes three times in a row, so no worker is restarted twice.
+    const running = network.workers.filter((each) => each.state === 'up' && !(isRestart && restarted.has(each)));
     const worker = running[random.below(running.length)] as SimulatedWorker;
-    if (i % 3 === 0) return worker.restart();
+    if (isRestart) {
+      restarted.add(worker);
+      return worker.restart();
+    }
     if (i % 3 === 1) worker.stop(drainMs(i));
     else worker.crash();
     await network.join(specOf(i));
@@ -108,8 +114,9 @@ export function runWorkload(workload: Workload, print: (figures: string) => void
     symptoms.delete('failing_circuits');
     assert.deepEqual([...symptoms], [], 'the diagnosis reported a working network');
     assert.ok(store.backlogMs() >= 0.9 * workload.durationMs, 'the workload did not keep tasks waiting');
-    if (workload.mayBeUnlucky) return;
-    assert.ok(usefulMs >= 0.9 * totalMs, `only ${percent(usefulMs)} of the slot time was useful`);
+    // With an unlucky seed, one lost proof of the slowest worker is more than 10% of a small fleet's slot time.
+    const excusedMs = workload.seed === FIXED_SEED ? 0 : SLOWDOWN_MAX * Math.max(...workload.proofsMs);
+    assert.ok(usefulMs >= 0.9 * (totalMs - excusedMs), `only ${percent(usefulMs)} of the slot time was useful`);
   }, workload.seed);
 }
 
