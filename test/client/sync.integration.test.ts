@@ -54,7 +54,8 @@ describe('importing a changed list', () => {
   let fixture: TestGateway;
   let client: Client;
   before(async () => {
-    fixture = await testGateway();
+    // At full size, the searches create more trees than the default limit.
+    fixture = await testGateway({ treeLimits: { ownerTreesMax: 10_000 } });
     client = createClient({ url: fixture.gateway.url });
   });
   after(() => fixture.gateway.close());
