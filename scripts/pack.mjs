@@ -35,7 +35,7 @@ const ADDON_COPY = existsSync(join(ROOT, ADDON)) ? { [ADDON]: ADDON } : {};
  * - `subpaths` maps each export to the export of zkraft that it equals, or to its own conditions.
  * - `modules` lists the modules that no export imports.
  * - `vendored` lists packages of which only the needed code is included.
- * - `omitsComments` saves space in the unbundled modules, if only the package's own threads and processes load them.
+ * - `omitsComments` saves space in the modules that only the package's own threads and processes load.
  * - `copies` maps paths in the package to paths in the repository.
  */
 const PACKAGES = {
@@ -106,6 +106,12 @@ const PACKAGES = {
 const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"?]+)['"]/g;
 const SNARKJS_SPECIFIER = /(?<=\b(?:from |(?:import|require|resolve)\())['"]snarkjs['"]/g;
 
+/** The unbundled modules and the bundles of the threads. An application's bundler, which may need comments, reads neither. */
+const THREAD_MODULE = /^dist\/(src\/.*\.js|bundles\/\w+-thread\.cjs)$/;
+
+/** esbuild keeps the comments inside classes unless it minifies. The second pass restores the lines, for stack traces. */
+const withoutComments = (text) => transformSync(transformSync(text, { minifyWhitespace: true }).code).code;
+
 const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));
 
 /**
@@ -128,7 +134,7 @@ function copyModules(paths, stage, { redirects, hasSnarkjs, omitsComments }) {
     // src/common/node/package.ts resolves this specifier from its own location, also when it is in a bundle.
     text = text.replaceAll('zkraft/package.json', '../../../../package.json');
     if (hasSnarkjs) text = text.replace(SNARKJS_SPECIFIER, `'${SNARKJS_ALIAS}'`);
-    if (omitsComments && /^dist\/src\/.*\.js$/.test(path)) text = transformSync(text).code;
+    if (omitsComments && THREAD_MODULE.test(path)) text = withoutComments(text);
     mkdirSync(join(stage, dirname(path)), { recursive: true });
     writeFileSync(join(stage, path), text);
   }
