@@ -46,6 +46,8 @@ it('an import, a job, a slow export and the console share the embedded database'
   const tabs = await Promise.all(
     ['', 'tasks', 'trees'].map((path) => Tab.open(browser, `${dev.gatewayUrl}/#/${path}`)),
   );
+  // A page that has just opened has no verdict yet.
+  await Promise.all(tabs.map((tab) => tab.see('The network can prove.', tab.card('Health'))));
 
   let isBusy = true;
   const job = run(cwd, `submit --circuit claim --template ${EXAMPLE}/template.json --rows rows.csv --out claims`);
