@@ -23,7 +23,7 @@ import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inc } from 'semver';
 import { checkResults } from '../../bench/internal/cluster/simulated-job.ts';
-import type { Task } from '../../src/client/index.ts';
+import type { ClusterStatus, Task } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT, parseJoinToken, VERSION } from '../../src/common/index.ts';
 import { findBinaries } from '../../src/dev/postgres/binaries.ts';
 import type { VerificationKey } from '../../src/prover/formats/index.ts';
@@ -178,6 +178,13 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     );
   };
 
+  /** Waits until `zkraft status` can see a worker that has just connected. The leader publishes its status once a second. */
+  const untilWorkerIsPublished = () =>
+    eventually(async () => {
+      const { workers } = await api<ClusterStatus>(first(), 'cluster');
+      assert.ok(workers.some(({ liveness }) => liveness === 'active'));
+    });
+
   const post = <Body = Task>(host: Machine, path: string, body: object) =>
     api<Body>(host, path, `--header 'Content-Type: application/json' --data '${JSON.stringify(body)}'`);
 
@@ -306,6 +313,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     joinCommand = await operator.run(guide('Add workers'));
     assert.match(joinCommand, /^zkraft worker --join \S+$/);
     worker = await workerMachine.start(`exec ${joinCommand}`).untilReady();
+    await untilWorkerIsPublished();
     await operator.run(guide('Connect clients'));
     for (const host of hosts) await assertProved(host, await submit(host));
   });
@@ -567,6 +575,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
 
     await workerMachine.start(`exec ${joinCommand}`).untilReady();
     await assertProved(first(), waiting);
+    await untilWorkerIsPublished();
     // Earlier tests stored trees of depth 20, but only depth 4 has keys, so this one warning is expected.
     const { problems } = JSON.parse(await operator.run('zkraft status --json'));
     for (const { code } of problems) assert.equal(code, 'no_circuit_key');
