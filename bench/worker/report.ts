@@ -157,18 +157,22 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
   const summary: Result = { title, params: only?.facts ?? {}, rows };
   const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
   const [native, avx2] = [setupWith('native', setups), setupWith('avx2', setups)];
+  const referencesOf = (setup: Setup): Setup[] => {
+    // The threads of a setup with a GPU use the native kernels, whose gain over the default is not the GPU's.
+    if (setup.backend === 'webgpu') return [setupWith(setup.kernel, setups) ?? standard];
+    return setup === native && avx2 ? [standard, avx2] : [standard];
+  };
   const answers: Answer[] = [
     ...costsWith(standard).map(({ circuit, workload, figures }) => ({
       subject: `${workload} of ${circuit}`,
       figure: costText(figures, 'host'),
     })),
-    ...others.flatMap((setup) => {
-      const references = setup === native && avx2 ? [standard, avx2] : [standard];
-      return references.map((reference) => ({
+    ...others.flatMap((setup) =>
+      referencesOf(setup).map((reference) => ({
         subject: setup.name,
         figure: speedupText(speedupOf(setup, reference, circuits), reference.name, SPEEDUP_MIN),
-      }));
-    }),
+      })),
+    ),
   ];
   return {
     answers,

@@ -166,6 +166,16 @@ it('a GPU is recommended only if it is hardware, and gains 10% over the best set
   assert.equal(commandOf(withGpu(40), { isGpuEmulated: true }), 'zkraft worker --zkp-kernel=native');
 });
 
+it('a GPU is compared with the setup that has the same kernels, so it gets no credit for their gain', () => {
+  const { answers } = findingsOf([
+    { ...DEFAULT, AVX2: [20, 20, 20], 'GPU alone': [5, 5, 5], 'GPU and CPU': [24, 24, 24] },
+  ]);
+  assert.deepEqual(
+    answers.slice(-2).map(({ subject, figure }) => `${subject}: ${figure}`.replace(/ \(.*?\)/, '')),
+    ['GPU alone: 4.00 times as slow as AVX2', 'GPU and CPU: 1.20 times as fast as AVX2'],
+  );
+});
+
 it('the default output gives the cost of a million proofs, the comparisons and the command', () => {
   const found = findingsOf([{ ...DEFAULT, AVX2: [15, 15.6, 14.4], '4 threads': [5, 5.2, 4.8] }]);
   const machine = { cpu: 'CPU', cores: 8, memory_gb: 8, platform: 'linux-x64' };
