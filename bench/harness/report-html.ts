@@ -103,7 +103,7 @@ footer { display: grid; gap: 0.25rem; }
 /** A longer error bar is cut at this multiple of the longest bar, because it would leave the bars too short to compare. */
 const SCALE_MAX = 3;
 /** About how much fits on the first screen of a phone: the rows of the chart, and the text of all answers and rows. */
-const PHONE_SCREEN = { rows: 8, characters: 1_000 };
+const PHONE_SCREEN = { rows: 8, characters: 1_010 };
 /** The number of answers that precede the chart in a report that does not fit on that screen. */
 const FIRST_ANSWERS = 4;
 

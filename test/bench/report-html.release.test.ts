@@ -82,8 +82,8 @@ const FULL_REPORTS = [
   }),
 ];
 
-/** These saved reports exceed `PHONE_SCREEN` in report-html.ts, so only their first answers precede the chart. */
-const LONG_REPORTS = ['browser-chromium.json', 'browser-others.json', 'circuits.json', 'circuits-repeat.json'];
+/** The answers of these saved reports cannot all fit on one screen with the chart, so only the first ones must. */
+const LONG_REPORTS = ['browser-others.json', 'circuits.json', 'circuits-repeat.json'];
 
 it('the answers and the chart are on the first screen, and nothing scrolls sideways', {
   skip: skipWithoutBrowser,
