@@ -106,10 +106,16 @@ const PACKAGES = {
 const RELATIVE_IMPORT = /\b(?:from|import) ?\(?['"](\.[^'"?]+)['"]/g;
 const SNARKJS_SPECIFIER = /(?<=\b(?:from |(?:import|require|resolve)\())['"]snarkjs['"]/g;
 
-/** The unbundled modules and the bundles of the threads. An application's bundler, which may need comments, reads neither. */
+/**
+ * Matches the modules that only the package's own threads and processes load. The other modules keep their comments,
+ * because an application's bundler reads them and obeys comments such as `@__PURE__`.
+ */
 const THREAD_MODULE = /^dist\/(src\/.*\.js|bundles\/\w+-thread\.cjs)$/;
 
-/** esbuild keeps the comments inside classes unless it minifies. The second pass restores the lines, for stack traces. */
+/**
+ * Removes all comments except licence notices. esbuild does so only when it minifies, which also puts the code on one
+ * line. A second pass therefore breaks it into lines again, so that stack traces stay readable.
+ */
 const withoutComments = (text) => transformSync(transformSync(text, { minifyWhitespace: true }).code).code;
 
 const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));

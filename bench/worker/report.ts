@@ -158,7 +158,8 @@ export function workerFindings(circuits: readonly CircuitTurns[], conditions: Co
   const isDisturbed = disturbanceWarnings(otherLoadPercent ?? 0, summary).length > 0;
   const [native, avx2] = [setupWith('native', setups), setupWith('avx2', setups)];
   const referencesOf = (setup: Setup): Setup[] => {
-    // The threads of a setup with a GPU use the native kernels, whose gain over the default is not the GPU's.
+    // A setup with a GPU also uses the native CPU kernels, and the default does not. A comparison with the default
+    // would therefore credit the GPU with the speedup of those kernels.
     if (setup.backend === 'webgpu') return [setupWith(setup.kernel, setups) ?? standard];
     return setup === native && avx2 ? [standard, avx2] : [standard];
   };

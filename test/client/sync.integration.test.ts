@@ -54,7 +54,7 @@ describe('importing a changed list', () => {
   let fixture: TestGateway;
   let client: Client;
   before(async () => {
-    // At full size, the searches create more trees than the default limit.
+    // With `--size full`, the property tests below create more than the 1,000 trees that an owner may have by default.
     fixture = await testGateway({ treeLimits: { ownerTreesMax: 10_000 } });
     client = createClient({ url: fixture.gateway.url });
   });

@@ -46,7 +46,7 @@ it('an import, a job, a slow export and the console share the embedded database'
   const tabs = await Promise.all(
     ['', 'tasks', 'trees'].map((path) => Tab.open(browser, `${dev.gatewayUrl}/#/${path}`)),
   );
-  // A page that has just opened has no verdict yet.
+  // Until its first health request returns, a page shows "Checking the network…", which must not count as a fault.
   await Promise.all(tabs.map((tab) => tab.see('The network can prove.', tab.card('Health'))));
 
   let isBusy = true;
