@@ -28,7 +28,8 @@ interface SnapshotJson {
   readonly nowMs: number;
   readonly projectedIndex: number;
   readonly workers: readonly Worker[];
-  readonly ends: readonly WorkerEnd[];
+  /** Absent in the snapshots of 1.0.0-rc.3. */
+  readonly ends?: readonly WorkerEnd[];
   readonly standings: readonly (readonly [string, WorkerStanding])[];
   readonly invitations: readonly (readonly [string, Invitation])[];
   readonly joined: readonly (readonly [string, JoinedWorker])[];
@@ -71,7 +72,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
     json?.version === undefined ||
     ![
       json.workers,
-      json.ends,
+      json.ends ?? [],
       json.standings,
       json.invitations,
       json.joined,
@@ -91,7 +92,7 @@ export function decodeState(bytes: Uint8Array, supported: number = STATE_VERSION
   state.nowMs = json.nowMs;
   state.projectedIndex = json.projectedIndex;
   for (const worker of json.workers) setWorker(state, worker.id, worker);
-  for (const end of json.ends) state.ends.set(end.id, end);
+  for (const end of json.ends ?? []) state.ends.set(end.id, end);
   for (const [id, standing] of json.standings) state.standings.set(id, standing);
   for (const [hash, invitation] of json.invitations) state.invitations.set(hash, invitation);
   for (const [id, worker] of json.joined) state.joined.set(id, worker);
