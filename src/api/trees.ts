@@ -314,7 +314,10 @@ const zeroValue = Type.String({ description: 'value of a removed leaf, in decima
 const state = {
   size: Type.Integer({ description: 'number of leaves, including removed leaves, or of entries in a sparse tree' }),
   member_count: Type.Optional(
-    Type.Integer({ description: 'number of leaves that are not the zero value (fixed and lean trees only)' }),
+    Type.Integer({
+      description:
+        'number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until a gateway has counted them',
+    }),
   ),
   row_length: Type.Unsafe<number | null>({
     type: ['integer', 'null'],

@@ -1881,7 +1881,10 @@ export interface Tree {
   circuit_versions: readonly string[] | null;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  /**
+   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
+   * a gateway has counted them.
+   */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;
@@ -1980,7 +1983,10 @@ export interface TreeVersionDetails {
   success: true;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  /**
+   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
+   * a gateway has counted them.
+   */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;
@@ -2115,7 +2121,10 @@ export interface TreeVersionPage {
 export interface TreeVersion {
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /** Number of leaves that are not the zero value (fixed and lean trees only). */
+  /**
+   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
+   * a gateway has counted them.
+   */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;

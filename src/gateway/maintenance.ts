@@ -18,17 +18,19 @@ export async function runMaintenance(
   { byAge, others }: Record<'byAge' | 'others', Readonly<Record<string, MaintenanceStep>>>,
   options: {
     intervalMs: number;
+    /** Time before the first run of each operation. Default: `intervalMs`. */
+    firstDelayMs?: number;
     clock: Pick<DatabaseClock, 'requireSettled'>;
     signal: AbortSignal;
     logger: Logger;
     metrics: Pick<GatewayMetrics, 'maintenanceFailures'>;
   },
 ): Promise<void> {
-  const { intervalMs, clock, signal, logger, metrics } = options;
+  const { intervalMs, firstDelayMs = intervalMs, clock, signal, logger, metrics } = options;
   const queue = Object.entries({ ...byAge, ...others }).map(([name, step]) => ({
     name,
     step,
-    dueMs: performance.now() + intervalMs,
+    dueMs: performance.now() + firstDelayMs,
   }));
   let isPaused = false;
   for (;;) {

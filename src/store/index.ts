@@ -60,7 +60,7 @@ export {
   parseDatabaseOptions,
 } from './connection-options.ts';
 export { checkMasterKeys, generateMasterKey, masterKeyId, noMasterKey } from './encryption.ts';
-export { createSchema, migrate, readSchemaVersion } from './migrations/index.ts';
+export { type AppliedMigration, createSchema, migrate, readSchemaVersion, whyUnusable } from './migrations/index.ts';
 export {
   EVENT_TYPES,
   type EventStore,

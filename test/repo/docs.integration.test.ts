@@ -71,13 +71,14 @@ describe('documentation links', () => {
   });
 
   it('every comment of the form "`name` in src/file" points to the file that defines the name', () => {
-    const paths = [...files.map(({ path }) => path), ...filesUnder('src', '.sql')];
+    // The comments of a migration are not checked, because it never changes.
+    const paths = files.map(({ path }) => path);
     // A comment can continue on the next line before or after "in".
     const pattern = /`([\w.#]+)`[\s*/-]+in[\s*/-]+(src\/[\w/.-]+\.(?:ts|sql))/g;
     const references = paths.flatMap((path) =>
       [...read(path).matchAll(pattern)].map(([, name = '', file = '']) => ({ path, name, file })),
     );
-    assert.ok(references.some(({ path }) => path.endsWith('.sql')));
+    assert.ok(references.some(({ file }) => file.endsWith('.sql')));
     assert.deepEqual(
       references.filter(({ file, name }) => !defines(file, name)),
       [],

@@ -18,7 +18,7 @@ const NAMES = readdirSync(SQL)
   .filter((file) => file.endsWith('.up.sql'))
   .map((file) => file.replace('.up.sql', ''))
   .sort();
-const LATEST = NAMES.length;
+const LATEST = Number.parseInt(NAMES.at(-1) as string, 10);
 /** Returns the four-digit file name prefix for the migration whose version is the latest version plus `after`. */
 const number = (after: number): string => String(LATEST + after).padStart(4, '0');
 
@@ -152,12 +152,13 @@ describe('migrations', () => {
     const url = await empty();
     const dir = copyOfFiles('changed');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0001_initial_schema.up.sql'), '-- later\n');
+    const file = join(dir, `${NAMES[1]}.up.sql`);
+    appendFileSync(file, '-- later\n');
     await migrate(url, 'up', { dir });
-    appendFileSync(join(dir, '0001_initial_schema.up.sql'), 'SELECT 1;\n');
+    appendFileSync(file, 'SELECT 1;\n');
     await assert.rejects(migrate(url, 'up', { dir }), {
       code: 'migration_failed',
-      message: /0001_initial_schema\.up\.sql/,
+      message: new RegExp(`different ${NAMES[1]}`),
     });
     await assert.rejects(migrate(url, 'down', { dir }), { code: 'migration_failed' });
   });

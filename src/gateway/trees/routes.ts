@@ -756,7 +756,7 @@ function describeState(request: FastifyRequest, state: ListedTree | TreeVersion)
   const isLeaf = shape.kind === 'lean' && size === 1;
   return {
     size,
-    ...(shape.kind !== 'sparse' && { member_count: state.memberCount }),
+    ...(shape.kind !== 'sparse' && state.memberCount !== null && { member_count: state.memberCount }),
     row_length: state.rowLength,
     version,
     root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),

@@ -4,16 +4,16 @@
  * Each migration runs in one transaction, which also updates `schema_migrations`. An advisory lock serializes
  * concurrent runs. Editing an applied migration is an error, because databases with the same version would then differ.
  */
-import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
-import { sha256Hex, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import { advisoryLockKey } from '../advisory-locks.ts';
 import { withConnection } from '../connection.ts';
 import type { DatabaseOptions } from '../connection-options.ts';
 import { mapPgError } from '../pg-errors.ts';
 import { assertWritesAllowed, SCHEMA } from '../session.ts';
 import { onlyRow, type Run, raw, sql } from '../sql.ts';
+import { type Migration, readMigrations } from './files.ts';
+import { checkOrigin, isReleased, migrationsAfter, UNRELEASED } from './origin.ts';
 
 export type MigrateDirection = 'up' | 'down' | 'status';
 
@@ -42,13 +42,15 @@ export interface MigrateOptions {
   readonly dir?: string;
 }
 
-interface AppliedRow {
+/** A row of `schema_migrations`. */
+export interface AppliedMigration {
   readonly version: number;
   readonly name: string;
   readonly checksum: string;
-  readonly applied_at: Date;
   readonly compatible_from: number;
 }
+
+type AppliedRow = AppliedMigration & { readonly applied_at: Date };
 
 const LOCK_WAIT_MS = 120_000;
 /**
@@ -81,7 +83,8 @@ const TABLE = sql`CREATE TABLE IF NOT EXISTS schema_migrations (
  * `direction` is `status`, the database is not changed.
  *
  * Rejects with `migration_failed` (the failed migration is rolled back), `invalid_request` for an unknown target
- * version, `usage` if `down` would revert the first migration without a target, or `database_unavailable`.
+ * version, `usage` if `down` would revert the first migration without a target, `schema_outdated` for the database of an
+ * unreleased build, or `database_unavailable`.
  */
 export async function migrate(
   target: string | DatabaseOptions,
@@ -118,9 +121,9 @@ async function runMigrations(
   await run(sql`SET lock_timeout = ${raw(LOCK_WAIT_MS)}`);
   await run(sql`SELECT pg_advisory_lock(${advisoryLockKey('migration')})`);
   await run(sql`SET lock_timeout = ${raw(TABLE_LOCK_MS)}`);
+  const applied = await readApplied(run);
   await createSchema(run);
   await run(TABLE);
-  const applied = await readApplied(run);
   // This build cannot revert a migration that it does not have, even a compatible one.
   const conflict = findConflict(migrations, applied, { allowCompatible: direction === 'up' });
   if (conflict !== undefined) throw new ZkraftError('migration_failed', conflict);
@@ -132,7 +135,7 @@ async function runMigrations(
   }
   const current = versionOf(applied);
   const between = (after: number, last: number) =>
-    migrations.filter(({ version }) => version > after && version <= last);
+    migrationsAfter(applied[0], migrations).filter(({ version }) => version > after && version <= last);
   const steps =
     direction === 'up' ? between(current, to ?? versionOf(migrations)) : between(to ?? current - 1, current).reverse();
   for (const migration of steps) await runOne(run, migration, direction);
@@ -160,7 +163,7 @@ async function runOne(run: Run, migration: Migration, direction: 'up' | 'down'):
   const record = {
     up: sql`INSERT INTO schema_migrations (version, name, checksum, compatible_from)
       VALUES (${version}, ${name}, ${checksum}, ${compatibleFrom})`,
-    down: sql`DELETE FROM schema_migrations WHERE version = ${version}`,
+    down: sql`DELETE FROM schema_migrations WHERE version >= ${version}`,
   };
   for (const endMs = performance.now() + LOCK_WAIT_MS; ; await sleep(TABLE_LOCK_RETRY_MS)) {
     try {
@@ -191,7 +194,12 @@ export async function migrateIfEmpty(run: Run, database: DatabaseOptions): Promi
   return true;
 }
 
-let buildMigrations: readonly Migration[] | undefined;
+let cachedMigrations: readonly Migration[] | undefined;
+
+function buildMigrations(): readonly Migration[] {
+  cachedMigrations ??= readMigrations();
+  return cachedMigrations;
+}
 
 /**
  * Checks that this build can use the database, and rejects with `schema_outdated` if not. The database must have all of
@@ -199,18 +207,25 @@ let buildMigrations: readonly Migration[] | undefined;
  * that an operator can migrate before a rolling upgrade.
  */
 export async function assertSchemaCompatible(run: Run): Promise<void> {
-  buildMigrations ??= readMigrations();
+  const migrations = buildMigrations();
   const applied = await readApplied(run);
   const current = versionOf(applied);
-  const required = versionOf(buildMigrations);
+  const required = versionOf(migrations);
   const problem =
-    applied.length < buildMigrations.length
+    applied.length < migrations.length
       ? `the database schema is version ${current}, but version ${required} is required: run zkraft admin migrate up`
-      : findConflict(buildMigrations, applied, { allowCompatible: true });
+      : findConflict(migrations, applied, { allowCompatible: true });
   if (problem !== undefined) throw new ZkraftError('schema_outdated', problem);
 }
 
-/** Returns the schema version, or 0 if no schema exists. */
+/** Says why this build could neither use nor migrate a database with these migrations, if that is so. */
+export function whyUnusable(applied: readonly AppliedMigration[]): string | undefined {
+  const [first] = applied;
+  if (first === undefined || !isReleased(first, buildMigrations())) return `the database ${UNRELEASED}`;
+  return findConflict(buildMigrations(), applied, { allowCompatible: true });
+}
+
+/** Returns the schema version, or 0 if no schema exists. Rejects with `schema_outdated` for an unreleased build's. */
 export async function readSchemaVersion(run: Run): Promise<number> {
   return versionOf(await readApplied(run));
 }
@@ -218,10 +233,12 @@ export async function readSchemaVersion(run: Run): Promise<number> {
 /** Returns the schema version that `migrations` produce, which is 0 if there are none. */
 const versionOf = (migrations: readonly { readonly version: number }[]): number => migrations.at(-1)?.version ?? 0;
 
+/** Reads the applied migrations. Rejects with `schema_outdated` if an unreleased build has created the database. */
 async function readApplied(run: Run): Promise<readonly AppliedRow[]> {
   const [table] = await run(sql<{ found: boolean }>`SELECT to_regclass('schema_migrations') IS NOT NULL AS found`);
-  if (!table?.found) return [];
-  return await run(sql<AppliedRow>`SELECT * FROM schema_migrations ORDER BY version`);
+  const applied = table?.found ? await run(sql<AppliedRow>`SELECT * FROM schema_migrations ORDER BY version`) : [];
+  await checkOrigin(run, applied, buildMigrations());
+  return applied;
 }
 
 /**
@@ -230,12 +247,13 @@ async function readApplied(run: Run): Promise<readonly AppliedRow[]> {
  */
 function findConflict(
   migrations: readonly Migration[],
-  applied: readonly AppliedRow[],
+  applied: readonly AppliedMigration[],
   { allowCompatible }: { readonly allowCompatible: boolean },
 ): string | undefined {
   for (const [i, row] of applied.entries()) {
     const migration = migrations[i];
-    if (migration !== undefined && migration.checksum !== row.checksum) {
+    // `isReleased` has judged the first migration.
+    if (i > 0 && migration !== undefined && migration.checksum !== row.checksum) {
       return `the database was migrated with a different ${migration.name}.up.sql: use the zkraft version that migrated the database`;
     }
     if (migration === undefined && !(allowCompatible && row.compatible_from <= versionOf(migrations))) {
@@ -243,49 +261,4 @@ function findConflict(
     }
   }
   return undefined;
-}
-
-interface Migration {
-  readonly version: number;
-  /** File name without its suffix, such as `0001_initial_schema`. */
-  readonly name: string;
-  readonly up: string;
-  readonly down: string;
-  /** Lower-case hex SHA-256 of the up file, without `COMMENT_LINES`. */
-  readonly checksum: string;
-  /**
-   * Schema version of the oldest zkraft build that can still use the database after this migration. The value
-   * comes from the line `-- compatible from: N` in the up file, and defaults to `version`.
-   */
-  readonly compatibleFrom: number;
-}
-
-const SQL_DIR = fileURLToPath(new URL('./sql/', import.meta.url));
-const COMPATIBLE = /^-- compatible from: (\d{1,4})$/m;
-/** Unindented comments name TypeScript functions, so they must remain editable after a release. */
-const COMMENT_LINES = /^--(?! compatible from:).*\n/gm;
-const UP_FILE = /^(\d{4}_[a-z0-9_]+)\.up\.sql$/;
-
-/**
- * Reads the migration files in order. Throws `migration_failed` if there are no files, the numbering has a gap, a down
- * file is missing or a `compatible from` version is out of range.
- */
-function readMigrations(dir: string = SQL_DIR): readonly Migration[] {
-  const invalid = (problem: string, remedy?: string) =>
-    new ZkraftError('migration_failed', `invalid migration files in ${dir}: ${problem}`, { remedy });
-  const files = readdirSync(dir).sort();
-  const names = files.flatMap((file) => UP_FILE.exec(file)?.[1] ?? []);
-  if (names.length === 0) throw invalid('there are none', 'reinstall or rebuild zkraft');
-  return names.map((name, i) => {
-    const version = i + 1;
-    if (Number.parseInt(name, 10) !== version) throw invalid(`${name} must have number ${version}`);
-    if (!files.includes(`${name}.down.sql`)) throw invalid(`${name}.down.sql is missing`);
-    const up = readFileSync(`${dir}/${name}.up.sql`, 'utf8');
-    const compatibleFrom = Number(COMPATIBLE.exec(up)?.[1] ?? version);
-    if (compatibleFrom < 1 || compatibleFrom > version) {
-      throw invalid(`"compatible from" must be from 1 to ${version} for ${name}.up.sql`);
-    }
-    const down = readFileSync(`${dir}/${name}.down.sql`, 'utf8');
-    return { version, name, up, down, checksum: sha256Hex(up.replaceAll(COMMENT_LINES, '')), compatibleFrom };
-  });
 }

@@ -11,6 +11,7 @@ import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { isSameRequest } from '../repeated-requests.ts';
 import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { lockQuota } from '../storage.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
@@ -176,8 +177,8 @@ export class WebhookStore {
       await lockQuota(run, owner, 'webhooks');
       const rows = await run(sql<WebhookColumns>`SELECT * FROM webhooks WHERE owner = ${owner}`);
       const repeated = keyHash && rows.find((row) => row.creation_key_hash?.equals(keyHash));
-      if (repeated !== undefined) {
-        if (requestHash?.equals(repeated.creation_request_hash as Buffer)) return webhookOf(key, repeated);
+      if (repeated && requestHash) {
+        if (isSameRequest(repeated.creation_request_hash, requestHash)) return webhookOf(key, repeated);
         const message = 'this Idempotency-Key created a webhook with other settings';
         throw new ZkraftError('idempotency_conflict', message, { field: 'Idempotency-Key', remedy: 'use a new key' });
       }

@@ -7,6 +7,7 @@
  */
 import { ZkraftError } from '../../common/index.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { isSameRequest } from '../repeated-requests.ts';
 import { param, type Run, raw, sql } from '../sql.ts';
 
 export interface KeyClaim {
@@ -43,13 +44,15 @@ export async function claimKey(claim: KeyClaim, run: Run): Promise<string | unde
  * different request.
  */
 export async function findKey(
-  { owner, key, requestHash }: Pick<KeyClaim, 'owner' | 'key' | 'requestHash'>,
+  { owner, key, requestHash, column }: Pick<KeyClaim, 'owner' | 'key' | 'requestHash'> & Partial<KeyClaim>,
   run: Run,
 ): Promise<string | undefined> {
-  const [earlier] = await run(sql<{ body_hash: Buffer; id: string }>`
-    SELECT body_hash, coalesce(task_id, batch_id) AS id FROM idempotency_keys WHERE owner = ${owner} AND key = ${key}`);
+  const [earlier] = await run(sql<{ body_hash: Buffer | null } & Record<KeyClaim['column'], string | null>>`
+    SELECT body_hash, task_id, batch_id FROM idempotency_keys WHERE owner = ${owner} AND key = ${key}`);
   if (!earlier) return undefined;
-  if (Buffer.compare(earlier.body_hash, requestHash) === 0) return earlier.id;
+  // A batch cannot be the answer to a request for one task, or the reverse.
+  const id = column === undefined ? (earlier.task_id ?? earlier.batch_id) : earlier[column];
+  if (id !== null && isSameRequest(earlier.body_hash, requestHash)) return id;
   throw new ZkraftError('idempotency_conflict', 'this Idempotency-Key was already used with a different request body', {
     field: 'Idempotency-Key',
     remedy: 'use a new key or resend the original body',

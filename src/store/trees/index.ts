@@ -41,6 +41,7 @@ import {
 import { writeAudit } from '../audit.ts';
 import type { Database, PoolLimits } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
+import { isSameRequest } from '../repeated-requests.ts';
 import { param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBytes } from '../storage.ts';
 import { Sweep } from '../sweep.ts';
@@ -49,7 +50,8 @@ import { isUuid } from '../tasks/rows.ts';
 import { pruneVersions, purgeDeleted, VERSION_BYTES } from './cleanup.ts';
 import { lockTree, treeNotFound } from './lock.ts';
 import { LookupIndex } from './lookup-index.ts';
-import { findMembers, memberCountAfter, removalUpdates } from './members.ts';
+import { type CountingOptions, MemberCounter, memberCountAfter, removedCount } from './member-counts.ts';
+import { findMembers, removalUpdates } from './members.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import { drawReserve, reserveBytes } from './reserve.ts';
 import {
@@ -63,6 +65,7 @@ import {
   type ListedTree,
   type MemberRequest,
   type NewTree,
+  onlyRemoves,
   type PathOf,
   type PathRequest,
   type ResolvedChange,
@@ -116,7 +119,7 @@ interface VersionColumns {
   transition_id: string | null;
   needs_proof: boolean;
   sync_base: string | null;
-  member_count: number;
+  member_count: number | null;
   row_length: number | null;
   removed_count: number | null;
   changed_at: Date;
@@ -166,6 +169,7 @@ export class TreeStore {
   readonly #keyring: Keyring;
   readonly #pruning = new Sweep();
   readonly #read: Run;
+  readonly #counter: MemberCounter;
 
   /** `writer` is a separate pool with `TREE_POOL_LIMITS`. */
   constructor(database: Database, writer: Database, keyring: Keyring) {
@@ -173,6 +177,7 @@ export class TreeStore {
     this.#writer = writer;
     this.#keyring = keyring;
     this.#read = database.runner('reading a tree');
+    this.#counter = new MemberCounter(this, database, keyring);
   }
 
   /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
@@ -193,8 +198,8 @@ export class TreeStore {
     return this.#database.transaction('creating a tree', async (run) => {
       await lockQuota(run, owner, 'storage');
       const [earlier] = await run(sql<TreeVersionColumns>`${selectTrees(owner)} AND creation_key_hash = ${keyHash}`);
-      if (earlier !== undefined) {
-        if (!requestHash?.equals(earlier.creation_request_hash as Buffer)) throw idempotencyConflict();
+      if (earlier && requestHash) {
+        if (!isSameRequest(earlier.creation_request_hash, requestHash)) throw idempotencyConflict();
         const { transition: _ofCurrentVersion, syncBase: _base, ...tree } = metadataOf(earlier);
         return { tree: { ...tree, ...state, cursor: null }, created: false };
       }
@@ -255,9 +260,9 @@ export class TreeStore {
       const keyHash = idempotencyKey === undefined ? null : key.mac('idempotency key', idempotencyKey);
       const requestHash = keyHash && key.mac('tree change', canonicalHash(request));
       if (requestHash !== null) {
-        const [earlier] = await run(sql<VersionColumns & { request_hash: Buffer; removed_indices: Buffer | null }>`
+        const [earlier] = await run(sql<VersionColumns & Record<'request_hash' | 'removed_indices', Buffer | null>>`
           SELECT ${VERSION_COLUMNS}, request_hash, removed_indices FROM tree_versions WHERE key_hash = ${keyHash}`);
-        if (earlier && !requestHash.equals(earlier.request_hash)) throw idempotencyConflict();
+        if (earlier && !isSameRequest(earlier.request_hash, requestHash)) throw idempotencyConflict();
         if (earlier) return replayOf(treeOf({ ...row, ...earlier }, key), earlier.removed_indices, key);
       }
       checkChange(tree, request);
@@ -298,7 +303,7 @@ export class TreeStore {
         toVersion: type === 'rollback' ? change.toVersion : null,
         updates: type === 'update' || type === 'entries' ? key.encrypt(updatesIdentity(id, version), content) : null,
         cursor: cursor === null ? null : key.encrypt(cursorIdentity(id, version), Buffer.from(cursor)),
-        removedCount: type === 'update' && isRemoval ? tree.memberCount - state.memberCount : null,
+        removedCount: removedCount(tree, change, state.memberCount),
         removedIndices:
           keyHash && removedIndices && key.encrypt(removedIdentity(id, version), packIndices(removedIndices)),
         pages: pages.written.ids,
@@ -561,6 +566,11 @@ export class TreeStore {
     return purgeDeleted(this.#writer);
   }
 
+  /** Counts the members of one tree's versions that have no count. Returns whether more work may remain. */
+  countMembers(options: CountingOptions): Promise<boolean> {
+    return this.#counter.countNextTree(options);
+  }
+
   /** Calls `read` with the selected version, which must not be an intermediate version of a sync. */
   async #readVersion<T>(
     owner: string,
@@ -661,14 +671,6 @@ async function resolveChange(
 function replayOf(tree: StoredTree, encryptedIndices: Buffer | null, key: DataKey): TreeWrite {
   const packed = encryptedIndices && key.decrypt(removedIdentity(tree.id, tree.version), encryptedIndices);
   return { tree, created: false, removedIndices: packed ? unpackIndices(packed) : undefined };
-}
-
-/** Returns whether a change is a rollback, or removes leaves or entries and adds none. */
-function onlyRemoves(change: ResolvedChange, shape: TreeShape): boolean {
-  if (change.type === 'rollback' || change.type === 'truncate') return true;
-  if (change.type === 'append' || changeCount(change) === 0) return false;
-  if (change.type === 'entries') return change.set.length === 0;
-  return change.updates.every(({ leaf }) => leaf === zeroValueOf(shape));
 }
 
 /** Computes the new pages of a change, and writes the rows of the lookup index. A sparse tree needs no index. */

@@ -1,28 +1,8 @@
-/** The members of a tree, which are its leaves other than the zero value: finding them by leaf or by row, and counting them. */
-import {
-  checkRowLength,
-  ELEMENT_BYTES,
-  packElements,
-  plural,
-  toBytesBE,
-  UPDATES_MAX,
-  unpackElements,
-  ZkraftError,
-} from '../../common/index.ts';
-import {
-  type LeafUpdate,
-  PAGE_LEAVES,
-  type PageReader,
-  readLeaves,
-  type TreeHasher,
-  zeroValueOf,
-} from '../../prover/internal.ts';
-import { holds, type LookupIndex, type SearchLimits } from './lookup-index.ts';
-import type { VersionPages } from './pages.ts';
-import type { LeafChange, MemberRequest, StoredTree, Truncation } from './types.ts';
-
-/** Number of leaves that are in memory at once while the members of a range are counted. */
-const COUNTED_LEAVES = 128 * PAGE_LEAVES;
+/** The members of a tree, which are its leaves other than the zero value: finding them by leaf or by row. */
+import { checkRowLength, packElements, plural, UPDATES_MAX, unpackElements, ZkraftError } from '../../common/index.ts';
+import { type LeafUpdate, type TreeHasher, zeroValueOf } from '../../prover/internal.ts';
+import type { LookupIndex, SearchLimits } from './lookup-index.ts';
+import type { MemberRequest, StoredTree } from './types.ts';
 
 /** Returns the leaf that each request names. The leaf of a row is its Poseidon hash. */
 export async function memberLeaves(members: readonly MemberRequest[], hasher: TreeHasher): Promise<bigint[]> {
@@ -92,45 +72,4 @@ export async function removalUpdates(
     });
   }
   return positions.map((leafIndex) => ({ leafIndex, leaf: zeroValueOf(tree.shape) }));
-}
-
-/** Returns the number of members that `tree` has after a valid change. */
-export async function memberCountAfter(
-  tree: StoredTree,
-  change: LeafChange | Truncation,
-  { read, readOnce }: VersionPages,
-): Promise<number> {
-  const { size, memberCount } = tree;
-  const zero = zeroValueOf(tree.shape);
-  const zeroBytes = toBytesBE(zero);
-  if (change.type === 'append') return memberCount + countOthers(change.leaves, zeroBytes);
-  const membersIn = async (from: number, to: number, reader: PageReader): Promise<number> => {
-    let count = 0;
-    for (let at = from; at < to; at += COUNTED_LEAVES) {
-      count += countOthers(await readLeaves(tree, at, Math.min(to, at + COUNTED_LEAVES), reader), zeroBytes);
-    }
-    return count;
-  };
-  if (change.type === 'truncate') {
-    const kept = size - change.count;
-    const hasRemovedLeaves = memberCount < size;
-    if (!hasRemovedLeaves) return kept;
-    // Read the shorter of the two parts.
-    if (kept < change.count) return await membersIn(0, kept, readOnce);
-    return memberCount - (await membersIn(kept, size, readOnce));
-  }
-  let count = memberCount;
-  const latest = new Map(change.updates.map(({ leafIndex, leaf }) => [leafIndex, leaf]));
-  for (const [leafIndex, leaf] of latest) {
-    count -= await membersIn(leafIndex, leafIndex + 1, read);
-    if (leaf !== zero) count += 1;
-  }
-  return count;
-}
-
-/** Counts the packed leaves that differ from `value`. */
-function countOthers(leaves: Uint8Array, value: Uint8Array): number {
-  let count = 0;
-  for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (!holds(leaves, i, value)) count += 1;
-  return count;
 }

@@ -1,13 +1,14 @@
 /** The row types and limits of the tree store. */
 import { ELEMENT_BYTES } from '../../common/index.ts';
-import type {
-  EntryChanges,
-  LeafUpdate,
-  PageReader,
-  SparsePath,
-  TreePath,
-  TreeShape,
-  TreeState,
+import {
+  type EntryChanges,
+  type LeafUpdate,
+  type PageReader,
+  type SparsePath,
+  type TreePath,
+  type TreeShape,
+  type TreeState,
+  zeroValueOf,
 } from '../../prover/internal.ts';
 import type { NewBatch } from '../tasks/submission-types.ts';
 
@@ -19,8 +20,8 @@ export interface VersionState extends TreeState {
   readonly version: number;
   /** Number of leaves appended, updated or truncated since the empty tree. A rollback restores it. */
   readonly sequence: number;
-  /** Number of leaves that are not the zero value, or of entries in a sparse tree. */
-  readonly memberCount: number;
+  /** Number of leaves that are not the zero value, or of entries in a sparse tree. Null until it has been counted. */
+  readonly memberCount: number | null;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no change has declared it. */
   readonly rowLength: number | null;
   /** The owner's position in the source of the leaves, or null if no change has set one. */
@@ -172,6 +173,14 @@ export function changeCount(change: ChangeRequest): number {
   if (change.type === 'truncate') return change.count;
   if (change.type === 'entries') return change.set.length + change.delete.length;
   return change.type === 'append' ? change.leaves.length / ELEMENT_BYTES : change.updates.length;
+}
+
+/** Returns whether a change is a rollback, or removes leaves or entries and adds none. */
+export function onlyRemoves(change: ResolvedChange, shape: TreeShape): boolean {
+  if (change.type === 'rollback' || change.type === 'truncate') return true;
+  if (change.type === 'append' || changeCount(change) === 0) return false;
+  if (change.type === 'entries') return change.set.length === 0;
+  return change.updates.every(({ leaf }) => leaf === zeroValueOf(shape));
 }
 
 /** The data from which a transition chain is planned: a tree at the first version, its pages and the later changes. */

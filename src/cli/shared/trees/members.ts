@@ -94,13 +94,14 @@ export async function changeLeaves(
 
   /**
    * Whether an earlier change has the idempotency key, so that sending this one cannot change the tree. The gateway
-   * compares a request with the earlier one before it checks `expected_version`, and this probe fails either way.
+   * compares a request with the earlier one before it checks `expected_version`, so this probe changes nothing. It succeeds
+   * if the earlier request cannot be compared.
    */
   async function isKeyUsed(): Promise<boolean> {
     if (options.idempotencyKey === undefined) return false;
     const outcome = await send(UNREACHABLE_VERSION).catch((error: unknown) => ZkraftError.from(error));
     if (outcome instanceof ZkraftError && outcome.retryable) throw outcome;
-    return outcome instanceof ZkraftError && outcome.code === 'idempotency_conflict';
+    return !(outcome instanceof ZkraftError) || outcome.code === 'idempotency_conflict';
   }
 
   async function sendChecked(conflicts: number): Promise<Tree> {
