@@ -1,11 +1,13 @@
-/** Inspects, dumps and restores the database, using pg_dump and pg_restore. */
+/** Inspects, dumps and restores the database, using pg_dump, pg_restore and psql. */
 
 import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { diskFailure, ZkraftError } from '../common/index.ts';
 import {
+  type AppliedMigration,
   createSchema,
   type DatabaseOptions,
   MAINTENANCE_CONNECTION,
@@ -19,7 +21,7 @@ import {
   sql,
   withConnection,
 } from '../store/index.ts';
-import { findPgTool, libpqEnvironment, type PgToolOptions, runPgTool } from './pg-tools.ts';
+import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
 import { listS3Keys } from './s3-objects.ts';
 
 /** A description of a database and its server, used to write the backup manifest and to check a restore. */
@@ -199,10 +201,7 @@ export interface RestoreOptions {
   readonly file: string;
   /** Major version of the `pg_dump` that wrote the file. */
   readonly pgDumpMajor: number;
-  /**
-   * Whether to drop existing objects that the dump also contains. The objects are dropped in the transaction that
-   * restores the dump.
-   */
+  /** Whether to drop the schema's contents, in the transaction that restores the dump. */
   readonly replace: boolean;
   readonly env: NodeJS.ProcessEnv;
   readonly binDir?: string | undefined;
@@ -213,12 +212,49 @@ export interface RestoreOptions {
  * Finds a pg_restore that can read a dump from the given major version. Rejects with `postgres_missing` if there is
  * none.
  */
-export const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =>
+const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =>
   findPgTool('pg_restore', { majorMin: pgDumpMajor, because: `pg_dump ${pgDumpMajor} wrote the dump`, binDir });
+
+/** Matches a row of `schema_migrations` in the text format of COPY. */
+const DUMPED_MIGRATION = /^(\d+)\t(\w+)\t([0-9a-f]{64})\t.*?(\d*)$/gm;
+
+/**
+ * Returns the rows of `schema_migrations` in a dump, in order. The manifest's schema version does not identify a schema,
+ * because unreleased builds used the same numbers.
+ */
+export async function readDumpedMigrations({
+  file,
+  pgDumpMajor,
+  binDir,
+  env,
+  signal,
+}: Omit<RestoreOptions, 'database' | 'replace'>): Promise<AppliedMigration[]> {
+  const { path } = await findPgRestore(pgDumpMajor, binDir);
+  const args = ['--file=-', '--data-only', '--table=schema_migrations', file];
+  const consequence = 'nothing was restored';
+  const { child, exited } = runPgTool({ path, args, env, code: 'restore_failed', consequence, signal });
+  const script = await text(child.stdout as Readable);
+  await exited;
+  const rows = [...script.matchAll(DUMPED_MIGRATION)].map(([, version, name = '', checksum = '', from]) => ({
+    version: Number(version),
+    name,
+    checksum,
+    compatible_from: Number(from),
+  }));
+  return rows.sort((a, b) => a.version - b.version);
+}
+
+/** A psql script that drops the schema's tables and functions. It fails if an object elsewhere depends on one of them. */
+const DROP_CONTENTS = `
+SELECT 'DROP TABLE ' || string_agg(oid::regclass::text, ', ') FROM pg_class
+WHERE relnamespace = '${SCHEMA}'::regnamespace AND relkind = 'r' \\gexec
+SELECT 'DROP FUNCTION ' || string_agg(oid::regprocedure::text, ', ') FROM pg_proc
+WHERE pronamespace = '${SCHEMA}'::regnamespace \\gexec
+`;
 
 /**
  * Restores a dump in one transaction and returns a summary of the restored database. Rejects with `restore_failed` if
- * pg_restore fails, or with `cancelled` if `signal` interrupts pg_restore.
+ * pg_restore or psql fails, or with `cancelled` if `signal` interrupts them.
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
@@ -233,17 +269,33 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   const consequence = 'the restore was rolled back and the database is unchanged';
   const restore = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
   const target = ['--no-password', `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`];
-  const args = [
-    ...['--single-transaction', '--exit-on-error', '--no-owner', '--no-privileges', `--schema=${SCHEMA}`],
-    ...(replace ? ['--clean', '--if-exists'] : []),
-    file,
-  ];
-  if (tool.major >= 17 && isLimitUnknown) await restoreThroughPsql({ ...restore, args }, target);
-  else {
-    const { child, exited } = runPgTool({ ...restore, args: [...target, ...args] });
-    child.stdout?.resume();
-    await exited;
+  const selection = ['--no-owner', '--no-privileges', `--schema=${SCHEMA}`];
+  const script = runPgTool({ ...restore, args: ['--file=-', ...selection, file] });
+  const psql = runPgTool({
+    ...restore,
+    path: join(dirname(tool.path), 'psql'),
+    args: [...target, '--no-psqlrc', '--quiet', '--set=ON_ERROR_STOP=1'],
+    stdin: 'pipe',
+  });
+  psql.child.stdout?.resume();
+  async function* inTransaction(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer | string> {
+    yield `BEGIN;\n${replace ? DROP_CONTENTS : ''}`;
+    // From version 17 on, pg_restore sets `transaction_timeout`, which an older server rejects. The line is in the first
+    // chunk, because pg_restore writes its output in blocks of several kilobytes.
+    let hasUnknownLimit = isLimitUnknown;
+    for await (const chunk of chunks) {
+      yield hasUnknownLimit
+        ? Buffer.from(chunk.toString('latin1').replace('SET transaction_timeout = 0;', ''), 'latin1')
+        : chunk;
+      hasUnknownLimit = false;
+    }
+    await script.exited;
+    yield 'COMMIT;\n';
   }
+  // If either program fails, the pipe closes and ends the other. An error of psql is then the cause.
+  await pipeline(script.child.stdout as Readable, inTransaction, psql.child.stdin as Writable).catch(() => {});
+  await psql.exited;
+  await script.exited;
   return await withConnection(database, 'analyzing the restored database', async (run) => {
     // Collect planner statistics. Without them, a coordinator's first queries could time out.
     const tables = await run(sql<{ name: string }>`
@@ -251,35 +303,6 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
     await run(sql`ANALYZE ${raw(tables.map(({ name }) => name).join(', '))}`);
     return await readSummary(run);
   });
-}
-
-/**
- * From version 17 on, pg_restore sets `transaction_timeout`, which an older server rejects. This passes its script to
- * psql without that line. A script that ends early lacks its COMMIT, and so changes nothing.
- */
-async function restoreThroughPsql(restore: PgToolOptions, target: readonly string[]): Promise<void> {
-  const script = runPgTool({ ...restore, args: ['--file=-', ...restore.args] });
-  const psql = runPgTool({
-    ...restore,
-    path: join(dirname(restore.path), 'psql'),
-    args: [...target, '--no-psqlrc', '--quiet', '--set=ON_ERROR_STOP=1'],
-    stdin: 'pipe',
-  });
-  psql.child.stdout?.resume();
-  async function* withoutLimit(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
-    // The line is in the first chunk, because pg_restore writes its output in blocks of several kilobytes.
-    let isFirst = true;
-    for await (const chunk of chunks) {
-      yield isFirst
-        ? Buffer.from(chunk.toString('latin1').replace('SET transaction_timeout = 0;', ''), 'latin1')
-        : chunk;
-      isFirst = false;
-    }
-  }
-  // If either program fails, the pipe closes and ends the other. An error of psql is then the cause.
-  await pipeline(script.child.stdout as Readable, withoutLimit, psql.child.stdin as Writable).catch(() => {});
-  await psql.exited;
-  await script.exited;
 }
 
 /**

@@ -1,11 +1,12 @@
 /**
- * Restores a backup in five steps. Existing data is not modified until step 4.
+ * Restores a backup in six steps. Existing data is not modified until step 4.
  *
  * 1. Verify the digest of every file in the backup.
- * 2. Check the master keys, the S3 objects, the target database and the target Raft directory.
+ * 2. Check the master keys, the backup's schema, the S3 objects, the target database and the target Raft directory.
  * 3. Copy the Raft data to a staging directory and validate the copy.
  * 4. Restore the database in a single transaction.
  * 5. Rename the staged Raft data into place.
+ * 6. Migrate the database, if an earlier release made the backup.
  *
  * A member of a multi-node cluster can be restored only as a new cluster. The backup lacks the votes and log entries
  * that the member stored after the backup was created. If the member rejoined its old cluster, that cluster could lose
@@ -23,9 +24,17 @@ import {
   recoverDirectory,
   swapDirectory,
 } from '../raft/index.ts';
-import { checkMasterKeys, type DatabaseOptions, masterKeyId, NO_CLUSTER, type S3Options } from '../store/index.ts';
+import {
+  checkMasterKeys,
+  type DatabaseOptions,
+  masterKeyId,
+  migrate,
+  NO_CLUSTER,
+  type S3Options,
+  whyUnusable,
+} from '../store/index.ts';
 import type { DatabaseSummary } from './database.ts';
-import { assignDatabase, findPgRestore, inspectTarget, restoreDatabase } from './database.ts';
+import { assignDatabase, inspectTarget, readDumpedMigrations, restoreDatabase } from './database.ts';
 import {
   type DatabasePart,
   DUMP_FILE,
@@ -101,7 +110,7 @@ const REJOIN_REMEDY =
 
 /**
  * Restores a backup. Rejects with `backup_invalid`, `usage`, `file_invalid`, `target_not_empty`, `already_running`,
- * `postgres_missing`, `schema_outdated`, `restore_failed`, `disk_full`, `cancelled`, `database_unavailable`,
+ * `postgres_missing`, `schema_outdated`, `restore_failed`, `migration_failed`, `disk_full`, `cancelled`, `database_unavailable`,
  * `encryption_key_missing`, `encryption_key_wrong` or an error of `checkS3Objects`.
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
@@ -116,7 +125,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   };
   await verifyFiles(from, manifest.files, { signal, onBytes });
   const parts = selectParts(manifest, options);
-  if (parts.database !== undefined) await checkDatabase(parts.database, options);
+  if (parts.database !== undefined) await checkDatabase(from, parts.database, options);
   if (!options.skipS3Check) await checkS3Objects(parts.database?.s3_keys ?? [], options.s3, signal);
   const { assignTo } = options;
   const owner = assignTo !== undefined && existsSync(assignTo) ? await inspectDirectory(assignTo) : undefined;
@@ -135,6 +144,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
+  if (database) await migrate(options.database, 'up');
   return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };
 }
 
@@ -212,13 +222,21 @@ function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
 }
 
 async function checkDatabase(
-  { server_version, pg_dump_version, schema_version, master_key_ids }: DatabasePart,
+  from: string,
+  { server_version, pg_dump_version, master_key_ids }: DatabasePart,
   options: RestoreBackupOptions,
 ): Promise<void> {
   if (options.encryptionKeys !== undefined) {
     checkMasterKeys('nothing was restored: the backup', master_key_ids, options.encryptionKeys.map(masterKeyId));
   }
-  await findPgRestore(majorOf(pg_dump_version), options.binDir);
+  const dump = { ...options, file: join(from, DUMP_FILE), pgDumpMajor: majorOf(pg_dump_version) };
+  const problem = whyUnusable(await readDumpedMigrations(dump));
+  if (problem !== undefined) {
+    throw new ZkraftError('backup_invalid', `nothing was restored from ${from}, because ${problem}`, {
+      field: 'from',
+      remedy: 'restore the backup with the zkraft build that created it',
+    });
+  }
   const found = await inspectTarget(options.database);
   const { name, serverMajor, schemaVersion, isEmpty, connections } = found;
   if (serverMajor < majorOf(server_version)) {
@@ -256,15 +274,6 @@ async function checkDatabase(
       { field: 'replace-database', remedy: 'use an empty database' },
     );
   }
-  if (schemaVersion === schema_version) return;
-  const isOlder = schemaVersion < schema_version;
-  const age = isOlder ? 'older' : 'newer';
-  const first = isOlder ? 'zkraft admin migrate up' : 'ALTER SCHEMA zkraft RENAME TO zkraft_upgraded';
-  throw new ZkraftError(
-    'target_not_empty',
-    `database ${name} has schema version ${schemaVersion}, ${age} than version ${schema_version} in the backup, so a restore could leave some of its objects behind`,
-    { field: 'replace-database', remedy: `use an empty database, or first run: ${first}` },
-  );
 }
 
 async function restoreAndVerifyDatabase(

@@ -20,7 +20,6 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from '../../src/backup/index.ts';
-import { decodeManifest, encodeManifest } from '../../src/backup/manifest.ts';
 import { createClient, type Task } from '../../src/client/index.ts';
 import type { ZkraftError } from '../../src/common/index.ts';
 import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
@@ -191,29 +190,13 @@ describe('backup and restore of a network', () => {
     assert.equal(identity.clusterId, raft.cluster_id);
   });
 
-  it('restore requires confirmation to replace data, and refuses to replace a database that is in use or has another schema version', async () => {
+  it('restore requires confirmation to replace data, and refuses to replace a database that is in use', async () => {
     const rows = await execute(databaseUrl, 'SELECT id FROM tasks ORDER BY id');
     await assert.rejects(restore({ only: 'database' }), { code: 'target_not_empty', field: 'replace-database' });
     await assert.rejects(restore({ only: 'raft' }), { code: 'target_not_empty', field: 'replace-raft-dir' });
     await assert.rejects(restore({ only: 'database', replaceDatabase: 'other' }), { code: 'usage' });
     await assert.rejects(restore({ only: 'raft', replaceRaftDir: at('other') }), { code: 'usage' });
     const replaceDatabase = nameOf(databaseUrl);
-    const earlier = at('earlier');
-    cpSync(at('full'), earlier, { recursive: true });
-    const { database, ...manifest } = decodeManifest(readFileSync(join(earlier, 'manifest.json')), earlier);
-    assert.ok(database);
-    const older = { ...manifest, database: { ...database, schema_version: database.schema_version - 1 } };
-    writeFileSync(join(earlier, 'manifest.json'), encodeManifest(older));
-    await assert.rejects(restore({ from: earlier, only: 'database', replaceDatabase }), {
-      code: 'target_not_empty',
-      message: /has schema version \d+, newer than version \d+ .*use an empty database/,
-    });
-    const newer = { ...manifest, database: { ...database, schema_version: database.schema_version + 1 } };
-    writeFileSync(join(earlier, 'manifest.json'), encodeManifest(newer));
-    await assert.rejects(restore({ from: earlier, only: 'database', replaceDatabase }), {
-      code: 'target_not_empty',
-      message: /has schema version \d+, older than version \d+ .*first run: zkraft admin migrate up$/,
-    });
     await startGateway();
     await assert.rejects(restore({ only: 'database', replaceDatabase }), { code: 'already_running' });
     await stop();
