@@ -1,4 +1,4 @@
-/** Decides whether a version may replace the baseline in spite of its breaking changes. See CONTRIBUTING.md. */
+/** Decides whether a version may follow a baseline in spite of its breaking changes. See CONTRIBUTING.md. */
 import lt from 'semver/functions/lt.js';
 import major from 'semver/functions/major.js';
 import type { Break } from './shapes.ts';
@@ -28,7 +28,7 @@ export function summarize(breaks: readonly Break[]): string {
   return [...lines.values()].sort().join('\n');
 }
 
-/** Returns why `next` may not replace the baseline of `recorded`, with the remedy, or undefined if it may. */
+/** Returns why `next` may not follow the baseline of `recorded`, with the remedy, or undefined if it may. */
 export function refusal(recorded: Release, next: Release, breaks: Breaks): string | undefined {
   if (lt(next.version, recorded.version))
     return `The baseline is that of ${recorded.version}, which is later than ${next.version}: raise the version.`;

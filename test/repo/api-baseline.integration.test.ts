@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { httpApi, type OpenApi } from '../../scripts/api-baseline/http.ts';
-import { BASELINE_DIRECTORY, breaksSince, buf, describeBuild, record } from '../../scripts/api-baseline/main.ts';
-import { refusal, releaseOf, summarize } from '../../scripts/api-baseline/policy.ts';
+import { BASELINES, buf, describeBuild, objection, record, thisRelease } from '../../scripts/api-baseline/main.ts';
+import { refusal, releaseOf } from '../../scripts/api-baseline/policy.ts';
 import { type Api, type Break, breakingChanges, EXPERIMENTAL, type Shape } from '../../scripts/api-baseline/shapes.ts';
 import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -13,22 +13,9 @@ const build = await describeBuild();
 
 const objectOf = (fields: Record<string, Shape>): Shape => [{ kind: 'object', fields }];
 
-describe('compatibility with the last release (see CONTRIBUTING.md)', () => {
-  const breaks = breaksSince(BASELINE_DIRECTORY, build);
-  const parts = {
-    http: 'the HTTP API',
-    exports: 'the exported types',
-    stored: 'the types that are stored as JSON',
-    proto: 'the protobuf definitions',
-  } as const;
-  for (const part of ['http', 'exports', 'stored', 'proto'] as const) {
-    it(`there is no breaking change to ${parts[part]}`, () => {
-      assert.ok(
-        breaks[part].length === 0,
-        `Undo these changes, or run npm run release:baseline:\n${summarize(breaks[part])}`,
-      );
-    });
-  }
+it('the changelog names each break since the last release, and none affects stored types or protocols', () => {
+  const reason = objection(BASELINES, thisRelease(), build);
+  assert.ok(reason === undefined, reason);
 });
 
 describe('the rules for breaking changes', () => {
@@ -170,36 +157,42 @@ describe('recording a baseline', () => {
   const small = { http: api, exports: api, stored: api };
   const contents = (directory: string) => readdirSync(directory).map((file) => readFileSync(join(directory, file)));
 
-  function smallBaseline(): string {
-    const directory = temporaryDirectory('baseline');
-    cpSync(join(BASELINE_DIRECTORY, 'proto.binpb'), join(directory, 'proto.binpb'));
+  /** Returns a directory of baselines, and that of its only version. */
+  function smallBaseline(): [root: string, directory: string] {
+    const root = temporaryDirectory('baseline');
+    const directory = join(root, '1.0.0-rc.1');
+    mkdirSync(directory);
+    cpSync(join(BASELINES, '1.0.0-rc.4/proto.binpb'), join(directory, 'proto.binpb'));
     for (const [name, value] of Object.entries({ ...small, release: release('1.0.0-rc.1') }))
       writeFileSync(join(directory, `${name}.json`), JSON.stringify(value));
-    return directory;
+    return [root, directory];
   }
 
-  it('a second recording of one pre-release needs a new entry for a new break', () => {
-    const directory = smallBaseline();
+  it("recording adds a baseline beside the previous version's, and a second break of a name needs a second entry", () => {
+    const [root, directory] = smallBaseline();
+    const before = contents(directory);
     const first = { ...small, exports: { '#': objectOf({ a: objectOf({}) }) } };
     const second = { ...small, exports: { '#': objectOf({}) } };
-    assert.equal(record(directory, release(version, 'inner `a`'), first), undefined);
-    assert.match(`${record(directory, release(version, 'inner `a`'), second)}`, /^`a`: a was removed\n.*CHANGELOG/);
-    assert.equal(record(directory, release(version, 'inner `a`', 'outer `a`'), second), undefined);
-    assert.deepEqual(breaksSince(directory, second), none);
+    assert.equal(record(root, release(version, 'inner `a`'), first), undefined);
+    assert.match(`${record(root, release(version, 'inner `a`'), second)}`, /^`a`: a was removed\n.*CHANGELOG/);
+    assert.equal(record(root, release(version, 'inner `a`', 'outer `a`'), second), undefined);
+    assert.deepEqual([readdirSync(root), contents(directory)], [['1.0.0-rc.1', version], before]);
+    // The version's own baseline does not excuse a break since the previous one, but does so for the next.
+    assert.match(`${objection(root, release(version), second)}`, /^`a`: a was removed/);
+    assert.equal(objection(root, release('1.0.0-rc.10'), second), undefined);
   });
 
   it('a removed stored field or method of the worker or Raft protocol is refused, and nothing is written', () => {
-    const [directory, proto] = [smallBaseline(), temporaryDirectory('proto')];
+    const [[root, directory], proto] = [smallBaseline(), temporaryDirectory('proto')];
     cpSync(join(PACKAGE_ROOT, 'proto'), proto, { recursive: true });
     for (const file of ['v1/worker.proto', 'raft/v1/raft.proto']) {
       const path = join(proto, 'zkraft', file);
       writeFileSync(path, readFileSync(path, 'utf8').replace(/^ {2}rpc \w+(.*)/m, '$& rpc Old$1'));
     }
     assert.ok(buf('build', proto, '--output', join(directory, 'proto.binpb')).isOk);
-    const before = contents(directory);
-    const reason = record(directory, release(version, '`a`, `Old`'), { ...small, stored: { '#': objectOf({}) } });
+    const reason = record(root, release(version, '`a`, `Old`'), { ...small, stored: { '#': objectOf({}) } });
     for (const expected of [/a was removed/, /worker\.proto.*"Old"/, /raft\.proto.*"Old"/])
       assert.match(`${reason}`, expected);
-    assert.deepEqual(contents(directory), before);
+    assert.deepEqual(readdirSync(root), ['1.0.0-rc.1']);
   });
 });
