@@ -8,14 +8,13 @@ import { NEEDS_SERVER, startTestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 test(
-  'pg_restore 18 restores to a server that lacks transaction_timeout, wholly or not at all',
+  'pg_restore 18 restores wholly or not at all, also to a server that lacks transaction_timeout',
   NEEDS_SERVER,
   async (t) => {
     const postgres = await startTestPostgres();
     t.after(() => postgres.stop());
     const database = { connectionString: await postgres.createDatabase({ migrated: false }) };
     const { serverMajor } = await inspectTarget(database);
-    if (serverMajor >= 17) return t.skip('needs a server older than PostgreSQL 17');
     const binDir = temporaryDirectory('pg-bin');
     const options = { file: join(binDir, 'dump'), env: process.env };
     await dumpDatabase({ ...options, database: { connectionString: await postgres.createDatabase() } });

@@ -11,6 +11,7 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';
 import { createApiKey } from '../store/support.ts';
 import { callCli, succeeded } from '../support/cli.ts';
+import { execute } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { leavesOf } from './tree-samples.ts';
 
@@ -143,6 +144,15 @@ describe('the members of a stored tree', () => {
     await refusal('duplicate_leaf', 'trees append keyed --leaf 2 --idempotency-key b');
     await refusal('idempotency_conflict', 'trees append keyed --leaf 1 --idempotency-key a');
     assert.equal(await contentsOf('keyed'), '1,2');
+  });
+
+  it('the key of an append whose request cannot be compared also returns the original', async () => {
+    await create('upgraded', [1]);
+    const command = 'trees append upgraded --leaf 2 --json --idempotency-key a';
+    await run(command);
+    await execute(fixture.connectionString, 'UPDATE tree_versions SET request_hash = NULL');
+    assert.equal((await run(command)).json().version, 2);
+    assert.equal(await contentsOf('upgraded'), '1,2');
   });
 
   it('an append checks again if the tree changes after its check, and succeeds on a tree that always does', async () => {

@@ -4,14 +4,15 @@ import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
 import { poseidon2 } from 'poseidon-lite';
 import { type Client, createClient, type Member, type NewTree, ref, type ZkraftError } from '../../src/client/index.ts';
+import { silentLogger } from '../../src/common/logging/index.ts';
 import { RequestAdmission } from '../../src/gateway/admission.ts';
 import { type TreeShape, zeroValueOf } from '../../src/prover/internal.ts';
 import type { CircuitVersion, Scope } from '../../src/store/index.ts';
 import { readMerkleTask } from '../../src/tasks/index.ts';
-import { createApiKey, openTestStore } from '../store/support.ts';
+import { createApiKey, eventually, openTestStore } from '../store/support.ts';
 import { fc } from '../support/fast-check.ts';
 import { PRODUCT_MANIFEST } from '../support/hostile-calculators.ts';
-import { startTestPostgres } from '../support/postgres.ts';
+import { execute, startTestPostgres } from '../support/postgres.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
 import { gatewayOn, memoryArtifacts } from './support.ts';
@@ -48,6 +49,20 @@ async function treeOf(leaves: readonly bigint[], settings: NewTree = { depth: 10
   const { tree_id: id } = await client.createTree(settings);
   if (leaves.length > 0) await client.appendLeaves(id, leaves);
   return id;
+}
+
+/** Makes a tree's versions look like those of a release that kept no counts, and removes those before `oldest`. */
+async function forgetCounts(id: string, oldest = 0): Promise<void> {
+  await execute(
+    connectionString,
+    `UPDATE tree_versions SET member_count = NULL, removed_count = NULL WHERE tree_id = '${id}' AND size > 0;
+     DELETE FROM tree_versions WHERE tree_id = '${id}' AND version < ${oldest};
+     UPDATE trees SET oldest_version = ${oldest} WHERE id = '${id}'`,
+  );
+}
+
+async function countMembers(logger = silentLogger): Promise<void> {
+  while (await store.trees.countMembers({ logger, signal: new AbortController().signal }));
 }
 
 /** Every request that names a member of a tree, other than a removal. The last two need a tree for the Merkle circuit. */
@@ -159,10 +174,44 @@ for (const [title, shape] of Object.entries(shapes)) {
       }
       const { versions } = await client.treeVersions(id, { limit: 100 });
       assert.deepEqual(versions.map((version) => version.member_count).reverse(), history.map(countOf));
+
+      // As after an upgrade from a release without counts, which may have pruned the oldest versions.
+      const oldest = (steps[0]?.pick ?? 0) % 4;
+      await forgetCounts(id, oldest);
+      await countMembers();
+      const counted = await client.treeVersions(id, { limit: 100 });
+      const [first, ...later] = versions.toReversed().slice(oldest);
+      assert.deepEqual(counted.versions.toReversed().slice(1), later);
+      assert.equal(counted.versions.at(-1)?.member_count, first?.member_count);
     });
     await fc.assert(property, { numRuns: scaled(3, 40), endOnFailure: true });
   });
 }
+
+test('a tree without counts reports none and accepts changes, until a gateway that starts has counted it', async () => {
+  const id = await treeOf([1n, 0n, 3n, 4n], { depth: 10 });
+  await forgetCounts(id);
+  const changed = [await client.removeMembers(id, [{ leaf: 3n }]), await client.appendLeaves(id, [5n, 6n])];
+  for (const tree of [...changed, await client.getTree(id)]) assert.ok(!('member_count' in tree));
+  await using _started = await gatewayOn(otherStore, options);
+  await eventually(async () => assert.equal((await client.getTree(id)).member_count, 4));
+  assert.deepEqual((await client.treeVersion(id, 2)).change, { type: 'update', count: 1, removed: 1 });
+});
+
+test('a damaged tree is reported, and does not keep the others from being counted', async (t) => {
+  const [damaged = '', intact = ''] = [await treeOf([1n], { depth: 10 }), await treeOf([1n], { depth: 10 })].sort();
+  for (const id of [damaged, intact]) await forgetCounts(id);
+  await execute(connectionString, 'DELETE FROM tree_pages WHERE tree_id = $1', [damaged]);
+  const logger = silentLogger.child({});
+  const warn = t.mock.method(logger, 'warn');
+  for (let step = 0; step < 3; step++) await countMembers(logger);
+  assert.deepEqual(
+    [(await client.getTree(damaged)).member_count, (await client.getTree(intact)).member_count],
+    [undefined, 1],
+  );
+  assert.match(JSON.stringify(warn.mock.calls[0]?.arguments), new RegExp(`${damaged}.*page of the tree is missing`));
+  await client.deleteTree(damaged);
+});
 
 test('a removal that waits for the lock also removes the position that an append adds meanwhile', async (t) => {
   const id = await treeOf([leafOf(1), leafOf(2)]);

@@ -141,6 +141,14 @@ describe('batches', () => {
     await assert.rejects(store.tasks.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
   });
 
+  test('a key whose request cannot be compared returns its batch for any batch, but not for a task', async () => {
+    const key = { idempotencyKey: 'order-18' };
+    const id = await insert('keyed', [1], key);
+    await client.query('UPDATE idempotency_keys SET body_hash = NULL');
+    assert.equal(await insert('another', [1], { ...key, contentHash: sha256('another') }), id);
+    await assert.rejects(store.tasks.insert(sampleTask('a task', key)), { code: 'idempotency_conflict' });
+  });
+
   test('a batch completes when its last item completes, and waitBatch then returns', MUST_WAKE, async () => {
     const id = await insert('whole', [5, 6]);
     const ids = await itemsOf(id);
