@@ -29,7 +29,10 @@ export const NODES = [process.execPath, ...(process.env.ZKRAFT_TEST_NODES?.split
 
 export const NPM_FLAGS = ['--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=warn'];
 
-const tarballOf = (name: PackageName): string => `${name.replace('@', '').replace('/', '-')}-${VERSION}.tgz`;
+/** Options that start a process as a normal user: `nobody` if the tests run as root, and otherwise the current user. */
+export const NORMAL_USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : undefined;
+
+export const tarballOf = (name: PackageName): string => `${name.replace('@', '').replace('/', '-')}-${VERSION}.tgz`;
 
 export class Application {
   readonly directory = mkdtempSync(join(tmpdir(), 'zkraft-application-'));
@@ -44,7 +47,7 @@ export class Application {
 
   /** Installs the tarballs and `packages` with npm, which needs the registry. Returns npm's standard error. */
   async install(packages: readonly string[]): Promise<string> {
-    await this.#pack();
+    await this.pack();
     return (await this.#execute('npm', ['install', ...NPM_FLAGS, ...packages])).stderr;
   }
 
@@ -53,7 +56,7 @@ export class Application {
    * copies in this checkout. `node_modules/.bin` gets the tarballs' programs and the given `programs`.
    */
   async link(packages: readonly string[], programs: readonly string[] = []): Promise<void> {
-    await this.#pack();
+    await this.pack();
     const names = new Set([...packages, ...programs.map((program) => `.bin/${program}`)]);
     mkdirSync(this.path('node_modules/.bin'), { recursive: true });
     for (const [name, own] of Object.entries(this.#own)) {
@@ -115,6 +118,11 @@ export class Application {
     return this.run(process.execPath, args);
   }
 
+  /** Makes `NORMAL_USER` the owner of the application's files. */
+  async giveToNormalUser(): Promise<void> {
+    if (NORMAL_USER) await this.run('chown', ['-hR', `${NORMAL_USER.uid}:${NORMAL_USER.gid}`, '.']);
+  }
+
   remove(): void {
     rmSync(this.directory, { recursive: true, force: true });
   }
@@ -139,7 +147,7 @@ export class Application {
   }
 
   /** Writes the tarballs, and a package.json that depends on them. */
-  async #pack(): Promise<void> {
+  async pack(): Promise<void> {
     const own = Object.values(this.#own);
     if (own.includes('zkraft'))
       await this.#packOnce(['zkraft'], 'npm', ['pack', PACKAGE_ROOT, '--ignore-scripts', '--silent']);

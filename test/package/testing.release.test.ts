@@ -9,22 +9,20 @@ import { TestProcess } from '../support/network/process.ts';
 import { findProcesses } from '../support/open-ports.ts';
 import { until } from '../support/polling.ts';
 import { scaled } from '../support/scale.ts';
-import { Application } from './application.ts';
+import { Application, NORMAL_USER } from './application.ts';
 
 const ROUNDS = scaled(2, 10);
 const FILES = ['a', 'b', 'c', 'd'].map((name) => `${name}.test.mjs`);
-const NOBODY = 65_534;
 
 const guide = readFileSync(join(PACKAGE_ROOT, 'docs/guides/submit.md'), 'utf8');
 const section = guide.split(/^## /m).find((text) => text.startsWith('Test an application\n')) ?? '';
 
 const app = new Application();
-const user = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
 // The search path has no PostgreSQL programs, and none of this test runner's variables is passed on.
 const env = { PATH: app.path('bin'), HOME: app.directory, TMPDIR: app.path('tmp') };
 
 const start = (command: string) =>
-  new TestProcess(command, ['-c', `exec ${command}`], { command: '/bin/sh', cwd: app.directory, env, ...user });
+  new TestProcess(command, ['-c', `exec ${command}`], { command: '/bin/sh', cwd: app.directory, env, ...NORMAL_USER });
 
 /** Runs a command, and returns its output. Rejects unless it exits with 0. */
 async function run(command: string): Promise<string> {
@@ -41,7 +39,7 @@ before(async () => {
   symlinkSync(process.execPath, join(env.PATH, 'node'));
   for (const name of ['npx', 'sh'])
     symlinkSync(await app.run('sh', ['-c', `command -v ${name}`]), join(env.PATH, name));
-  if (user.uid !== undefined) await app.run('chown', ['-hR', `${NOBODY}:${NOBODY}`, '.']);
+  await app.giveToNormalUser();
   await run(blocksOf(section, 'sh').join('').trim());
 });
 afterEach(() => until(() => networks().length === 0));

@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { Webhook } from 'standardwebhooks';
-import { PACKAGE_ROOT, VERSION } from '../../src/common/index.ts';
+import { PACKAGE_ROOT } from '../../src/common/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { type DevProcess, MAIN, startDev } from '../support/cli.ts';
 import { listen } from '../support/listen.ts';
@@ -69,10 +69,9 @@ describe('from the shell and from Python', { skip: skipWithout('python3', 'curl'
   }
 
   it("the guide's commands and programs print the output that it shows", async () => {
-    const [installation = '', start, ...commands] = blocksOf(guide, 'sh');
-    assert.ok(installation.includes(`npm install ./zkraft-${VERSION}.tgz`), installation);
+    const [start, ...commands] = blocksOf(guide, 'sh');
     assert.equal(start, 'zkraft dev\n');
-    // This link and the test's network replace those two blocks.
+    // This link and the test's network replace the installation and that block.
     mkdirSync(join(dir, 'node_modules'));
     symlinkSync(PACKAGE_ROOT, join(dir, 'node_modules/zkraft'));
     const [prove = '', check = ''] = blocksOf(guide, 'js');

@@ -11,7 +11,8 @@ import { blocksOf } from './blocks.ts';
 
 export const readme = readFileSync(join(PACKAGE_ROOT, 'README.md'), 'utf8');
 export const blocks = blocksOf(readme, 'sh');
-const [, installation = '', dev = '', batch = '', http = '', example = ''] = blocks;
+// test/package/install.release.test.ts runs the second block, which installs zkraft.
+const [, , dev = '', batch = '', http = '', example = ''] = blocks;
 
 /**
  * Declares the tests, and returns functions with which further tests can continue in the same directory.
@@ -41,8 +42,6 @@ export function testQuickStart(app: Application, install: () => Promise<unknown>
   before(async () => {
     assert.equal(blocks.length, 10, 'every shell block needs a test');
     await install();
-    // The application replaces the commands that pack and install.
-    await shell(installation.replace(/^(npm pack.*|mkdir.*)| && npm install \S+\.tgz$/gm, ''));
     // PostgreSQL runs as another user when the tests run as root.
     chmodSync(app.directory, 0o755);
     network = await start(dev, `--database embedded ${FREE_PORTS.join(' ')}`);

@@ -29,7 +29,8 @@ describe('the README', () => {
   });
 
   it("the changed import proves the benchmark's circuit on zkraft", async () => {
-    await shell(dropIn);
+    // The application already has the tarball that the first line writes.
+    await shell(dropIn.replace(/^npm run .*\ncd \S+ && /, ''));
     const [, statement] = /^\+(.*)/m.exec(blocksOf(readme, 'diff').join('')) ?? [];
     app.write(
       'drop-in.mjs',

@@ -35,7 +35,7 @@ describe('the tutorials', () => {
 
   before(async () => {
     chain = await Anvil.start();
-    const installs = preparation.matchAll(/^npm install (?:\S+\.tgz )?(.*)$/gm);
+    const installs = preparation.matchAll(/^npm install (.*)$/gm);
     const packages = [...installs].flatMap(([, names = '']) => names.split(' '));
     await app.install(packages);
     await shell(preparation.replaceAll(/^npm install .*$/gm, ''));
