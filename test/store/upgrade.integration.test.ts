@@ -203,7 +203,7 @@ for (const [kind, create] of Object.entries(unreleased)) {
     ]) {
       await assert.rejects(
         open,
-        { code: 'schema_outdated', message: /unreleased build.*nothing was changed/ },
+        { code: 'schema_outdated', message: /unreleased build.*Nothing was changed/ },
         `${open}`,
       );
     }

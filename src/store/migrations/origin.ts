@@ -14,7 +14,7 @@ type Checksummed = Pick<Migration, 'checksum'>;
 const RC3_CHECKSUM = '67913b2d1e806839f4cf2735123a13d27a651782ce00af0603e32b730fee1498';
 
 export const UNRELEASED =
-  'was created by an unreleased build of zkraft, which is older than 1.0.0-rc.4 and is not 1.0.0-rc.3. No release can migrate its schema';
+  'was created by an old, unreleased build of zkraft, and only the data of 1.0.0-rc.3 and later releases can be migrated';
 
 /** Returns whether a release has created the database whose first migration is `first`. */
 export const isReleased = (first: Checksummed, migrations: readonly Migration[]): boolean =>
@@ -27,7 +27,7 @@ export async function checkOrigin(
   migrations: readonly Migration[],
 ): Promise<void> {
   if (first === undefined ? !(await hasPublicTables(run)) : isReleased(first, migrations)) return;
-  throw new ZkraftError('schema_outdated', `the database ${UNRELEASED}, and nothing was changed`, {
+  throw new ZkraftError('schema_outdated', `the database ${UNRELEASED}. Nothing was changed`, {
     field: 'database',
     remedy: 'use the build that created it, or start a new network with an empty database and empty Raft directories',
   });
