@@ -1,7 +1,7 @@
 /** Inspects, dumps and restores the database, using pg_dump, pg_restore and psql. */
 
 import { open } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
@@ -208,12 +208,16 @@ export interface RestoreOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/**
- * Finds a pg_restore that can read a dump from the given major version. Rejects with `postgres_missing` if there is
- * none.
- */
-const findPgRestore = (pgDumpMajor: number, binDir: string | undefined) =>
-  findPgTool('pg_restore', { majorMin: pgDumpMajor, because: `pg_dump ${pgDumpMajor} wrote the dump`, binDir });
+/** Finds a pg_restore that can read a dump from the given major version, and its psql. Rejects with `postgres_missing`. */
+async function findRestoreTools(
+  pgDumpMajor: number,
+  binDir: string | undefined,
+): Promise<Record<'pgRestore' | 'psql', string>> {
+  const because = `pg_dump ${pgDumpMajor} wrote the dump`;
+  const { path: pgRestore } = await findPgTool('pg_restore', { majorMin: pgDumpMajor, because, binDir });
+  const { path: psql } = await findPgTool('psql', { majorMin: pgDumpMajor, because, binDir: dirname(pgRestore) });
+  return { pgRestore, psql };
+}
 
 /** Matches a row of `schema_migrations` in the text format of COPY. */
 const DUMPED_MIGRATION = /^(\d+)\t(\w+)\t([0-9a-f]{64})\t.*?(\d*)$/gm;
@@ -229,7 +233,7 @@ export async function readDumpedMigrations({
   env,
   signal,
 }: Omit<RestoreOptions, 'database' | 'replace'>): Promise<AppliedMigration[]> {
-  const { path } = await findPgRestore(pgDumpMajor, binDir);
+  const { pgRestore: path } = await findRestoreTools(pgDumpMajor, binDir);
   const args = ['--file=-', '--data-only', '--table=schema_migrations', file];
   const consequence = 'nothing was restored';
   const { child, exited } = runPgTool({ path, args, env, code: 'restore_failed', consequence, signal });
@@ -244,12 +248,17 @@ export async function readDumpedMigrations({
   return rows.sort((a, b) => a.version - b.version);
 }
 
-/** A psql script that drops the schema's tables and functions. It fails if an object elsewhere depends on one of them. */
+/**
+ * A psql script that drops the schema's contents, with the objects that can depend on others first. It fails if an object
+ * elsewhere depends on one of them.
+ */
 const DROP_CONTENTS = `
-SELECT 'DROP TABLE ' || string_agg(oid::regclass::text, ', ') FROM pg_class
-WHERE relnamespace = '${SCHEMA}'::regnamespace AND relkind = 'r' \\gexec
-SELECT 'DROP FUNCTION ' || string_agg(oid::regprocedure::text, ', ') FROM pg_proc
-WHERE pronamespace = '${SCHEMA}'::regnamespace \\gexec
+SET statement_timeout = 0; SET lock_timeout = 0; SET client_min_messages = warning;
+SELECT format('DROP %s IF EXISTS %s', type, string_agg(identity, ', '))
+FROM pg_depend, pg_identify_object(classid, objid, 0)
+  JOIN unnest('{view, materialized view, table, sequence, function, type}'::text[]) WITH ORDINALITY AS kinds (type, place) USING (type)
+WHERE refclassid = 'pg_namespace'::regclass AND refobjid = '${SCHEMA}'::regnamespace
+GROUP BY type, place ORDER BY place \\gexec
 `;
 
 /**
@@ -258,7 +267,7 @@ WHERE pronamespace = '${SCHEMA}'::regnamespace \\gexec
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
   const { database, file, pgDumpMajor, replace, binDir, signal } = options;
-  const tool = await findPgRestore(pgDumpMajor, binDir);
+  const tools = await findRestoreTools(pgDumpMajor, binDir);
   const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (run, client) => {
     await createSchema(run);
     const rows = await run(sql<{ is: boolean }>`SELECT current_setting('transaction_timeout', true) IS NULL AS is`);
@@ -267,13 +276,13 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   if (env.PGDATABASE === undefined)
     throw new ZkraftError('config_invalid', 'no database name is configured', { remedy: 'set DATABASE_URL' });
   const consequence = 'the restore was rolled back and the database is unchanged';
-  const restore = { path: tool.path, env, code: 'restore_failed', consequence, signal } as const;
+  const restore = { env, code: 'restore_failed', consequence, signal } as const;
   const target = ['--no-password', `--dbname=dbname='${env.PGDATABASE.replaceAll(/['\\]/g, '\\$&')}'`];
   const selection = ['--no-owner', '--no-privileges', `--schema=${SCHEMA}`];
-  const script = runPgTool({ ...restore, args: ['--file=-', ...selection, file] });
+  const script = runPgTool({ ...restore, path: tools.pgRestore, args: ['--file=-', ...selection, file] });
   const psql = runPgTool({
     ...restore,
-    path: join(dirname(tool.path), 'psql'),
+    path: tools.psql,
     args: [...target, '--no-psqlrc', '--quiet', '--set=ON_ERROR_STOP=1'],
     stdin: 'pipe',
   });

@@ -1,4 +1,4 @@
-/** Finds and runs pg_dump and pg_restore. */
+/** Finds and runs pg_dump, pg_restore and psql. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +10,7 @@ import { tryReadFile, ZkraftError } from '../common/index.ts';
 import { binDirectories } from '../deploy/postgres-programs.ts';
 import { type DatabaseOptions, type Host, MAINTENANCE_CONNECTION, parseDatabaseOptions } from '../store/index.ts';
 
-export type PgToolName = 'pg_dump' | 'pg_restore';
+export type PgToolName = 'pg_dump' | 'pg_restore' | 'psql';
 
 export interface PgTool {
   readonly path: string;

@@ -15,7 +15,7 @@
 import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskFailure, GIT_IGNORE, makePrivateDirectory, ZkraftError } from '../common/index.ts';
+import { diskFailure, GIT_IGNORE, makePrivateDirectory, messageOf, ZkraftError } from '../common/index.ts';
 import {
   checkDirectoryFormat,
   inspectDirectory,
@@ -144,8 +144,17 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
-  if (database) await migrate(options.database, 'up');
+  if (database) await migrateRestored(options.database);
   return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };
+}
+
+async function migrateRestored(database: DatabaseOptions): Promise<void> {
+  await migrate(database, 'up').catch((cause: unknown) => {
+    throw new ZkraftError('migration_failed', `the backup was restored, but not migrated: ${messageOf(cause)}`, {
+      cause,
+      remedy: 'remove the cause, and run zkraft admin migrate up',
+    });
+  });
 }
 
 /** Moves the staged Raft data into place. Returns the new location of the previous contents, if there were any. */

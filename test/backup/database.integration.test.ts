@@ -27,7 +27,7 @@ test(
       [ "$1" = --version ] && exec echo 'pg_restore (PostgreSQL) 18.0'
       [ "$1" = --file=- ] && echo 'SET transaction_timeout = 0;' && "${path}" "$@" ${ending}`;
       writeFileSync(join(binDir, 'pg_restore'), script, { mode: 0o755 });
-      return restoreDatabase({ ...options, database, binDir, pgDumpMajor: 18, replace: false });
+      return restoreDatabase({ ...options, database, binDir, pgDumpMajor: serverMajor, replace: false });
     }
     await assert.rejects(restore('| head -n 1000 && exit 1'), { code: 'restore_failed' });
     await assert.rejects(restore("| sed 's/^CREATE TRIGGER/CREATE ERROR/'"), /psql failed.*syntax error/s);

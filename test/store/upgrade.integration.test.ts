@@ -67,6 +67,9 @@ const schemaOf = async (url: string): Promise<string> =>
 const migrationsOf = (url: string) => execute(url, 'SELECT version, name, checksum FROM schema_migrations ORDER BY 1');
 const idsOf = (url: string) => execute(url, 'SELECT id FROM trees UNION ALL SELECT id FROM webhooks');
 
+const waitersFor = (table: string): string => `pg_locks WHERE NOT granted AND relation = 'zkraft.${table}'::regclass
+  AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`;
+
 async function backUp(url: string): Promise<string> {
   const to = temporaryDirectory('backup');
   await createBackup({ to, database: { connectionString: url }, raftDir: undefined, env: process.env });
@@ -100,11 +103,12 @@ for (const [release, create] of Object.entries({ 'rc.3': rc3, 'rc.4': rc4 })) {
     await (await openTestStore({ connectionString: url })).close();
   });
 
-  test(`a migration from ${release} that is killed at any table changes nothing`, NEEDS_SERVER, async () => {
+  test(`a migration from ${release} that is killed at any table changes nothing`, NEEDS_SERVER, async (t) => {
     const url = await create();
     const before = await pgDump(url);
     const holder = new Client({ connectionString: url });
     await holder.connect();
+    t.after(() => holder.end());
     const converted = ['blob_objects', 'uploads', 'circuit_files', 'blobs', 'webhooks', 'trees', 'cluster_status'];
     for (const table of [
       ...(release === 'rc.3' ? converted : []),
@@ -114,14 +118,12 @@ for (const [release, create] of Object.entries({ 'rc.3': rc3, 'rc.4': rc4 })) {
     ]) {
       await holder.query(`BEGIN; LOCK zkraft.${table} IN SHARE MODE`);
       const migrating = assert.rejects(migrate(url, 'up'), { code: 'database_unavailable' });
-      const kill = `SELECT pg_terminate_backend(pid) FROM pg_locks WHERE NOT granted AND relation = 'zkraft.${table}'::regclass
-        AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`;
+      const kill = `SELECT pg_terminate_backend(pid) FROM ${waitersFor(table)}`;
       await eventually(async () => assert.equal((await holder.query(kill)).rowCount, 1));
       await migrating;
       await holder.query('COMMIT');
       assert.equal(await pgDump(url), before, table);
     }
-    await holder.end();
     const { current, latest } = await migrate(url, 'up');
     assert.equal(current, latest);
   });
@@ -129,10 +131,15 @@ for (const [release, create] of Object.entries({ 'rc.3': rc3, 'rc.4': rc4 })) {
   test(`a backup of ${release} replaces a database of this build, and is migrated`, NEEDS_SERVER, async () => {
     const [old, url] = [await create(), await postgres.createDatabase()];
     const schema = await migrationsOf(url);
-    await execute(url, `${ROWS} CREATE TABLE zkraft.of_a_later_release (tree_id uuid REFERENCES trees)`);
+    await execute(
+      url,
+      `${ROWS} CREATE TYPE zkraft.later_kind AS ENUM (); CREATE SEQUENCE zkraft.later_ids;
+       CREATE TABLE zkraft.later_table (tree_id uuid REFERENCES trees, kind later_kind);
+       CREATE VIEW zkraft.later_view AS TABLE later_table`,
+    );
     await restore(await backUp(old), url);
     assert.deepEqual([await idsOf(url), await migrationsOf(url)], [await idsOf(old), schema]);
-    assert.doesNotMatch(await schemaOf(url), /of_a_later_release/);
+    assert.doesNotMatch(await schemaOf(url), /later_/);
   });
 }
 
@@ -164,6 +171,30 @@ test("rc.4 can keep using its migrated database, but not one that has rc.3's rec
   assert.deepEqual(await execute(ofRc3, oldestUser), [{ compatible_from: 4 }]);
   assert.equal((await migrate(ofRc4, 'down')).current, 1);
   await assert.rejects(migrate(ofRc3, 'down'), { code: 'migration_failed', message: /restore a backup/ });
+});
+
+test("a restore waits for a table's lock, whatever the database's own timeout", NEEDS_SERVER, async (t) => {
+  const url = await postgres.createDatabase();
+  const backup = await backUp(url);
+  const holder = new Client({ connectionString: url });
+  await holder.connect();
+  t.after(() => holder.end());
+  await holder.query(`${ROWS} ALTER DATABASE ${holder.database} SET lock_timeout = 1`);
+  await holder.query('BEGIN; LOCK zkraft.trees IN ACCESS SHARE MODE');
+  const release = async (): Promise<void> => {
+    await eventually(async () => assert.equal((await holder.query(`SELECT FROM ${waitersFor('trees')}`)).rowCount, 1));
+    await holder.query('COMMIT');
+  };
+  await Promise.all([restore(backup, url), release()]);
+  assert.deepEqual(await idsOf(url), []);
+});
+
+test('a restore whose migration fails says that the data was restored', NEEDS_SERVER, async () => {
+  const [old, url] = [await rc3(), await empty()];
+  await execute(old, 'CREATE VIEW zkraft.report AS TABLE tree_versions');
+  const message = /was restored, but not migrated.*admin migrate up/;
+  await assert.rejects(restore(await backUp(old), url), { code: 'migration_failed', message });
+  assert.deepEqual(await idsOf(url), await idsOf(old));
 });
 
 test("a restore changes nothing if another schema's view depends on a table", NEEDS_SERVER, async () => {

@@ -9,7 +9,7 @@ export const restore = defineCommand(
   'restore',
   'Verify and restore a backup',
   (yargs) =>
-    partFlags(yargs, 'pg_restore')
+    partFlags(yargs, 'pg_restore and psql')
       .option('from', requiredOption('Backup directory'))
       .option(
         'replace-database',
