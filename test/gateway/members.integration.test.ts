@@ -203,13 +203,13 @@ test('a damaged tree is reported, and does not keep the others from being counte
   for (const id of [damaged, intact]) await forgetCounts(id);
   await execute(connectionString, 'DELETE FROM tree_pages WHERE tree_id = $1', [damaged]);
   const logger = silentLogger.child({});
-  const warn = t.mock.method(logger, 'warn');
-  for (let step = 0; step < 3; step++) await countMembers(logger);
+  const error = t.mock.method(logger, 'error');
+  await countMembers(logger);
   assert.deepEqual(
     [(await client.getTree(damaged)).member_count, (await client.getTree(intact)).member_count],
     [undefined, 1],
   );
-  assert.match(JSON.stringify(warn.mock.calls[0]?.arguments), new RegExp(`${damaged}.*page of the tree is missing`));
+  assert.match(JSON.stringify(error.mock.calls[0]?.arguments), new RegExp(`${damaged}.*page of the tree is missing`));
   await client.deleteTree(damaged);
 });
 

@@ -9,7 +9,6 @@ import { type LeafUpdate, PAGE_LEAVES, type PageReader, readLeaves, zeroValueOf 
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
 import { type Run, type Sql, sql } from '../sql.ts';
-import { Sweep } from '../sweep.ts';
 import { holds } from './lookup-index.ts';
 import { VersionPages } from './pages.ts';
 import {
@@ -109,7 +108,8 @@ export class MemberCounter {
   readonly #versions: Versions;
   readonly #run: Run;
   readonly #keyring: Keyring;
-  readonly #sweep = new Sweep();
+  /** The trees that this process no longer tries, so that they do not hold up the others. */
+  readonly #damaged: string[] = [];
 
   constructor(versions: Versions, database: Database, keyring: Keyring) {
     this.#versions = versions;
@@ -118,22 +118,20 @@ export class MemberCounter {
   }
 
   /** Counts the versions of the next tree that needs it. Returns whether more work may remain. */
-  countNextTree(options: CountingOptions): Promise<boolean> {
-    return this.#sweep.advance(async (after) => {
-      const [first] = await this.#run(selectUncounted(sql`> ${after}`));
-      if (first === undefined) return { last: null, hasMore: false };
-      try {
-        await this.#countTree(first, options);
-        return { last: first.id, hasMore: true };
-      } catch (error) {
-        options.signal.throwIfAborted();
-        // A damaged tree must not hold up the others. A version that was pruned meanwhile needs no count.
-        const { code, message: reason } = ZkraftError.from(error);
-        if (code === 'tree_not_found' || code === 'tree_version_not_found') return { last: first.id, hasMore: true };
-        options.logger.warn({ tree_id: first.id, reason }, 'the members of a tree could not be counted');
-        return { last: first.id, hasMore: false };
-      }
-    });
+  async countNextTree(options: CountingOptions): Promise<boolean> {
+    const [first] = await this.#run(selectUncounted(sql`<> ALL(${this.#damaged}::uuid[])`));
+    if (first === undefined) return false;
+    try {
+      await this.#countTree(first, options);
+    } catch (error) {
+      const { code, message: reason } = ZkraftError.from(error);
+      const wasRemoved = code === 'tree_not_found' || code === 'tree_version_not_found';
+      if (wasRemoved) return true;
+      if (code !== 'data_corrupt') throw error;
+      options.logger.error({ tree_id: first.id, reason }, 'the members of a damaged tree cannot be counted');
+      this.#damaged.push(first.id);
+    }
+    return true;
   }
 
   async #countTree(first: Uncounted, { logger, signal }: CountingOptions): Promise<void> {
