@@ -322,6 +322,12 @@ describe('zkraft prove --items', () => {
     assert.match((await run('8')).stdout, /holds a different job/);
   });
 
+  it('a job that did not record the column of its leaves resumes with it', async () => {
+    const args = jobArgs('unrecorded', [1], files.file('wallets.csv', '11\n22\n'));
+    assert.equal((await callCli(args)).json().proved_now, 1);
+    assert.equal((await callCli([...args, '--column', '1'])).json().proved_now, 0);
+  });
+
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {
     for (const last of [1, 3]) {
       const run = await callCli(jobArgs('invalid', [0, 2, last], files.file('removed.txt', '11\n0\n33\n')));

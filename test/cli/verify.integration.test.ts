@@ -197,6 +197,15 @@ describe('several paths', () => {
     ]);
   });
 
+  it('the lock and the temporary file that a killed job of rc.3 left are no fault', async () => {
+    writeJob('killed', [0], 1);
+    write('killed', { 'job.lock': { pid: 1 }, 'results.jsonl.tmp': resultOf(merkle, 7, 2) });
+    await assertRuns([
+      ['verify killed', 0, /The proof verifies/],
+      ['verify killed/*', 0, /The proof verifies/],
+    ]);
+  });
+
   it("a link to another directory's proof is verified with the signals beside the link", async () => {
     write('linked', { 'public.json': ['666', '1'], 'verification_key.json': merkle.key });
     symlinkSync('../out/a/proof.json', join(dir, 'linked/proof.json'));

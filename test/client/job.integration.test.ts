@@ -580,6 +580,15 @@ test('a job selects members by the columns that imported the tree, or by a row i
   }
 });
 
+test('a job that did not record the columns of its leaves resumes with them, if they do not select its items', async (t) => {
+  const { run, submitted } = await setUp(t);
+  const inline = { tree_id: undefined, leaves: [11n], items: itemsOf(2) };
+  await run({}, inline);
+  assert.equal((await run({}, { ...inline, hashColumns: ['Wallet', 'Tier'] })).kept, 2);
+  assert.deepEqual(submitted(), [0, 1]);
+  await assert.rejects(run({}, { ...inline, leaves: [12n], column: 'Wallet' }), { code: 'file_exists' });
+});
+
 test('a template makes the row of a path from several columns, or from one that holds an array', async (t) => {
   for (const row of [[rowRef('a'), 2n], rowRef('all')]) {
     const { out, gateway } = await setUp(t);

@@ -437,8 +437,7 @@ async function readLocalItems(argv: Args, file: string, context: CommandContext)
       throw rows.errorAt(row, thrown);
     }
   });
-  const flags = Object.entries(options).filter(([, value]) => value !== undefined);
-  return { rows, tree, items, selection: flags.map(([name, value]) => `, ${name} ${value}`).join('') };
+  return { rows, tree, items, options };
 }
 
 /**
@@ -449,7 +448,7 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
   const { terminal, signal } = context;
   const { createProver, merkleCircuitId } = await import('../../prover/internal.ts');
   const { JobDirectory } = await import('../../client/job/resumable-directory.ts');
-  const { rows, tree, items, selection } = await readLocalItems(argv, file, context);
+  const { rows, tree, items, options } = await readLocalItems(argv, file, context);
   function* itemsAt(positions: readonly number[]): Generator<MerkleItem> {
     for (const position of positions) yield items[position] as MerkleItem;
   }
@@ -463,9 +462,15 @@ async function proveItems(argv: Args, file: string, context: CommandContext): Pr
     verification_key_id: circuit.manifest.files.vkey.digest,
   };
   // A job on a network also pins `request`, so neither kind of job can resume the other.
-  const pins = { rows: rows.digest, request: `${circuit.circuitId}, root ${root}${selection}`, ...version };
+  const requestWith = (fields: object): string => {
+    const flags = Object.entries(fields).filter(([, value]) => value !== undefined);
+    return [circuit.circuitId, `root ${root}`, ...flags.map(([name, value]) => `${name} ${value}`)].join(', ');
+  };
+  const pins = { rows: rows.digest, request: requestWith(options), ...version };
   const job = await JobDirectory.open(out, items.length, pins, {
     restart: argv.restart ?? false,
+    // Items that select their own members ignore the columns of the leaves, and 1.0.0-rc.3 did not record those.
+    equivalentRequest: requestWith({ externalHash: options.externalHash }),
     key: async () => circuit.verificationKey,
     rows,
     onRowFailed: failedRowPrinter(terminal, file),

@@ -128,6 +128,8 @@ type Pin = <At extends Pick<PathSelector, 'tree_id' | 'version' | 'root'>>(at: A
 interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'rowVersionFields'> {
   /** The fields other than the rows and the shared fields that must stay the same between runs. */
   readonly identity: unknown;
+  /** Another identity of the same job. */
+  readonly equivalentIdentity?: unknown;
   /** The stored trees, by ID or name. */
   readonly trees: ReadonlyMap<string, TreeUse>;
   /** Returns the ID of the circuit, if it is known before the first batch. */
@@ -214,23 +216,24 @@ export async function proveItems(
       return item;
     };
   }
+  const source = [tree_id, root ?? version, depth, leafLines(leaves ?? [], 0)];
+  const identityWith = (fields: object) => [
+    ...source,
+    ...Object.entries(fields).filter(([, value]) => value !== undefined),
+  ];
   const kind: JobKind<BatchItem> = {
     rows: await checkRows(request.items, 'items', bind, options),
-    identity: [
-      tree_id,
-      root ?? version,
-      depth,
-      leafLines(leaves ?? [], 0),
-      ...Object.entries(selection).filter(([, value]) => value !== undefined),
-    ],
+    identity: identityWith(selection),
+    // Items that select their own members ignore the columns of `leaves`, and 1.0.0-rc.3 did not record those.
+    equivalentIdentity: leaves && identityWith({ externalHash }),
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
     rowVersionFields: [],
     submit(items, pin, shared, call) {
       // The gateway rejects a root with `leaves` or with a version, which is safer than ignoring it.
-      const source = (tree_id === undefined ? { leaves, depth, root } : pin({ tree_id, version, root })) as TreeSource;
-      return client.submitMerkleBatch({ ...source, ...shared, items }, call);
+      const tree = (tree_id === undefined ? { leaves, depth, root } : pin({ tree_id, version, root })) as TreeSource;
+      return client.submitMerkleBatch({ ...tree, ...shared, items }, call);
     },
   };
   return await runJob(client, kind, request, options);
@@ -258,6 +261,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
   }
   const job = await JobDirectory.open(request.out, total, identity, {
     restart: request.restart ?? false,
+    equivalentRequest: kind.equivalentIdentity === undefined ? undefined : sha256Hex(jsonOf(kind.equivalentIdentity)),
     key,
     rows: kind.rows,
     onRowFailed,

@@ -120,6 +120,8 @@ export interface RowIndex {
 
 interface OpenOptions {
   readonly restart?: boolean;
+  /** Another value of the pin `request`, with which an earlier run of the same job may have begun. */
+  readonly equivalentRequest?: string | undefined;
   /** Without this index, failed rows have no line and cannot be corrected. */
   readonly rows?: RowIndex;
   /** Receives each row that fails in this run, once. */
@@ -207,8 +209,10 @@ export class JobDirectory {
         if (saved?.rows === undefined) throw anotherJob(dir, 'job.json is missing or damaged');
         await job.#resume(saved, pins.rows);
       }
+      const { request } = job.pins;
+      const isEquivalent = request !== undefined && request === options.equivalentRequest;
       // `zkraft verify` reads `row_count`.
-      await job.pin({ ...pins, row_count: count });
+      await job.pin({ ...pins, ...(isEquivalent && { request }), row_count: count });
       if (job.#isResumed) {
         // A corrected row must be covered by the pin `rows` before it gets a proof.
         if (job.pins.rows !== saved?.rows) await job.#save();

@@ -50,11 +50,13 @@ export const PATHS_ARGUMENT = {
 
 const KEY_FILE = 'verification_key.json';
 const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
-/** Files that accompany proofs and hold none. */
-const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json'];
+/** Files that accompany proofs and hold none. `job.lock` remains of a job that was killed under 1.0.0-rc.3. */
+const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
 const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
 /** Files that an interrupted command leaves behind. */
-const UNFINISHED_FILE = new RegExp(`^retry-[0-9a-f]{16}\\.jsonl$|${TEMPORARY_SUFFIX.source}`);
+const UNFINISHED_FILE = new RegExp(
+  `^(retry-[0-9a-f]{16}\\.jsonl|(results\\.jsonl|job\\.json|verification_key\\.json)\\.tmp)$|${TEMPORARY_SUFFIX.source}`,
+);
 /** The directories to which `--restart` moves a job. */
 const REPLACED_JOB = /^previous(-\d+|\.partial)$/;
 const POSITION = /^(0|[1-9]\d*)$/;
