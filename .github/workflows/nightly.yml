@@ -24,7 +24,10 @@ jobs:
       # The default profiles forbid the namespaces that test/package/hosts.release.test.ts creates.
       options: --init --shm-size 2g --security-opt seccomp=unconfined --security-opt apparmor=unconfined
     steps:
+      # test/compatibility builds the releases from the history.
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: apt-get install -y -qq --no-install-recommends firefox-esr iproute2 nftables nginx systemd webkit2gtk-driver xvfb
       - run: npm run gpu:adapters

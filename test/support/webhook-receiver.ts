@@ -18,6 +18,7 @@ export interface WebhookReceiver extends AsyncDisposable {
 export async function startWebhookReceiver(
   respond: (response: ServerResponse, request: ReceivedWebhook, index: number) => unknown = (response) =>
     response.end(),
+  host?: string,
 ): Promise<WebhookReceiver> {
   const requests: ReceivedWebhook[] = [];
   const server = createServer(async (request, response) => {
@@ -26,7 +27,7 @@ export async function startWebhookReceiver(
     const received = { headers: request.headers, body };
     respond(response, received, requests.push(received) - 1);
   });
-  const { url } = await listen(server);
+  const { url } = await listen(server, host);
   return {
     url: `${url}/hook`,
     requests,
