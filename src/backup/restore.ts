@@ -91,6 +91,8 @@ export interface RestoredBackup {
   readonly manifest: Manifest;
   /** Summary of the restored database, or undefined if the database was not restored. */
   readonly database: DatabaseSummary | undefined;
+  /** The schema version to which the restored database was migrated, if the backup had an earlier one. */
+  readonly migratedVersion: number | undefined;
   readonly raft:
     | {
         readonly dir: string;
@@ -144,17 +146,19 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
-  if (database) await migrateRestored(options.database);
-  return { manifest, database, raft: target && { dir: target.dir, previousDataDir, recovered } };
+  const migratedVersion = database && (await migrateRestored(options.database, database.schemaVersion));
+  return { manifest, database, migratedVersion, raft: target && { dir: target.dir, previousDataDir, recovered } };
 }
 
-async function migrateRestored(database: DatabaseOptions): Promise<void> {
-  await migrate(database, 'up').catch((cause: unknown) => {
+/** Returns the new schema version, if the database needed a migration. */
+async function migrateRestored(database: DatabaseOptions, restoredVersion: number): Promise<number | undefined> {
+  const { current } = await migrate(database, 'up').catch((cause: unknown) => {
     throw new ZkraftError('migration_failed', `the backup was restored, but not migrated: ${messageOf(cause)}`, {
       cause,
       remedy: 'remove the cause, and run zkraft admin migrate up',
     });
   });
+  return current === restoredVersion ? undefined : current;
 }
 
 /** Moves the staged Raft data into place. Returns the new location of the previous contents, if there were any. */

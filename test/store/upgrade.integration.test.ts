@@ -137,7 +137,8 @@ for (const [release, create] of Object.entries({ 'rc.3': rc3, 'rc.4': rc4 })) {
        CREATE TABLE zkraft.later_table (tree_id uuid REFERENCES trees, kind later_kind);
        CREATE VIEW zkraft.later_view AS TABLE later_table`,
     );
-    await restore(await backUp(old), url);
+    const { migratedVersion } = await restore(await backUp(old), url);
+    assert.equal(migratedVersion, schema.at(-1)?.version);
     assert.deepEqual([await idsOf(url), await migrationsOf(url)], [await idsOf(old), schema]);
     assert.doesNotMatch(await schemaOf(url), /later_/);
   });
@@ -185,8 +186,8 @@ test("a restore waits for a table's lock, whatever the database's own timeout", 
     await eventually(async () => assert.equal((await holder.query(`SELECT FROM ${waitersFor('trees')}`)).rowCount, 1));
     await holder.query('COMMIT');
   };
-  await Promise.all([restore(backup, url), release()]);
-  assert.deepEqual(await idsOf(url), []);
+  const [{ migratedVersion }] = await Promise.all([restore(backup, url), release()]);
+  assert.deepEqual([await idsOf(url), migratedVersion], [[], undefined]);
 });
 
 test('a restore whose migration fails says that the data was restored', NEEDS_SERVER, async () => {

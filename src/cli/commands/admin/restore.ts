@@ -54,7 +54,7 @@ export const restore = defineCommand(
     const { masterKeysOf } = await import('../../../launch/encryption.ts');
     const { s3OptionsOf } = await import('../../../launch/s3.ts');
     const { restoreBackup } = await import('../../../backup/index.ts');
-    const { manifest, database, raft, local } = await withTarget(argv, terminal, async (target) => {
+    const { manifest, database, migratedVersion, raft, local } = await withTarget(argv, terminal, async (target) => {
       const { config, local, raftDir } = target;
       checkStopped(local);
       // A local network keeps its coordinators, which take over the restored database.
@@ -99,6 +99,11 @@ export const restore = defineCommand(
         ...(database === undefined
           ? []
           : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
+        ...(migratedVersion === undefined
+          ? []
+          : [
+              `migrated it from schema version ${database?.schemaVersion} to ${migratedVersion}; to go back to ${manifest.zkraft_version}, restore the backup with that release instead`,
+            ]),
         ...(raft === undefined ? [] : [`restored the Raft directory of ${manifest.raft?.node} to ${raft.dir}`]),
         ...(raft?.previousDataDir === undefined
           ? []
