@@ -315,8 +315,7 @@ const state = {
   size: Type.Integer({ description: 'number of leaves, including removed leaves, or of entries in a sparse tree' }),
   member_count: Type.Optional(
     Type.Integer({
-      description:
-        'number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until a gateway has counted them',
+      description: 'number of leaves that are not the zero value, once counted (fixed and lean trees only)',
     }),
   ),
   row_length: Type.Unsafe<number | null>({

@@ -1881,10 +1881,7 @@ export interface Tree {
   circuit_versions: readonly string[] | null;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /**
-   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
-   * a gateway has counted them.
-   */
+  /** Number of leaves that are not the zero value, once counted (fixed and lean trees only). */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;
@@ -1983,10 +1980,7 @@ export interface TreeVersionDetails {
   success: true;
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /**
-   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
-   * a gateway has counted them.
-   */
+  /** Number of leaves that are not the zero value, once counted (fixed and lean trees only). */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;
@@ -2121,10 +2115,7 @@ export interface TreeVersionPage {
 export interface TreeVersion {
   /** Number of leaves, including removed leaves, or of entries in a sparse tree. */
   size: number;
-  /**
-   * Number of leaves that are not the zero value (fixed and lean trees only); absent after an upgrade until
-   * a gateway has counted them.
-   */
+  /** Number of leaves that are not the zero value, once counted (fixed and lean trees only). */
   member_count?: number;
   /** Number of values in each of the rows whose hashes are the leaves, or null if no request has set it. */
   row_length: number | null;
