@@ -16,7 +16,7 @@ export const partFlags = (yargs: Argv<object>, executable: string) =>
       requiresArg: true,
       describe: 'Process only the database or only the Raft directory',
     })
-    .option('pg-bin', stringOption(`Directory containing ${executable} [default: detected automatically]`))
+    .option('pg-bin', stringOption(`Directory of ${executable} [default: detected]`))
     .option('json', { type: 'boolean', default: false, describe: 'Print progress and the result as JSON lines' });
 
 export interface BackupTarget {
