@@ -2,3 +2,4 @@
 export { envOf, settingVariables } from './environment.ts';
 export * from './load.ts';
 export * from './table.ts';
+export { parseYaml } from './yaml.ts';

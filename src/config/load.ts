@@ -2,16 +2,16 @@
  * Loads the configuration. Precedence, highest first: flag, environment, file, default.
  *
  * The loader throws `config_invalid` for an unknown key in the file, an invalid value or an invalid combination of
- * values. The message names the keys, the source of the value and the allowed values.
+ * values. The message names the keys, the source of the value and the allowed values. It quotes no invalid value from a
+ * file, in which a mistake can put a secret under any key.
  */
 import { readFileSync, statSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
 import { unescape as decode } from 'node:querystring';
-import { isWildcard, parseDurationMs, SOCKET_STAT, ZkraftError } from '../common/index.ts';
+import { isWildcard, messageOf, parseDurationMs, SOCKET_STAT, systemCodeOf, ZkraftError } from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
 import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
-import { findViolation } from './schema.ts';
+import { findPathViolation, findViolation } from './schema.ts';
 import {
   flagOf,
   SETTING_KEYS,
@@ -21,11 +21,9 @@ import {
   type Settings,
   type SettingValue,
 } from './table.ts';
+import { parseYaml, yaml } from './yaml.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
-
-/** Loads the YAML package on first use, because most commands run without a settings file. */
-const yaml = (): typeof import('yaml') => createRequire(import.meta.url)('yaml');
 
 export interface ConfigSources {
   /** Parsed flags, keyed by name without the leading dashes. Undefined values are ignored. */
@@ -105,7 +103,7 @@ function findValue(
       return { raw: value, origin: `environment ${name}` };
     const path = sources.env?.[`${name}_FILE`];
     if ((SETTINGS[key] as Setting).secret && path)
-      return { raw: readSecret(path, `${name}_FILE`), origin: `environment ${name}_FILE` };
+      return { raw: readSecret(path, `${name}_FILE`, '.'), origin: `environment ${name}_FILE` };
   }
   if (file.has(key)) return { raw: file.get(key), origin: `file ${sources.file}` };
   return { raw: SETTINGS[key].default, origin: 'default' };
@@ -118,17 +116,21 @@ export const ROOT_CERT = /(?<=[?&]sslrootcert=)[^&]+/;
 export const resolveRootCert = (url: string, directory: string): string =>
   url.replace(ROOT_CERT, (path) => encodeURIComponent(resolve(directory, decode(path))));
 
-/** Reads a secret. If it is a database URL, its CA file is relative to the secret's file. */
-function readSecret(path: string, name: string): string {
+/**
+ * Reads a secret from the file that the variable or key `name` gives as `path`, relative to `directory`. If the secret is a
+ * database URL, its CA file is relative to the secret's file. Errors omit the path, which may be the secret itself.
+ */
+function readSecret(path: string, name: string, directory: string): string {
+  const field = name.replace(/_file( .*)?$/is, '');
+  const violation = findPathViolation(path);
+  if (violation !== undefined) throw new ZkraftError('config_invalid', `${name} ${violation}`, { field });
   try {
-    return resolveRootCert(readSettingsFile(path).replace(/\r?\n$/, ''), dirname(path));
+    const file = resolve(directory, path);
+    return resolveRootCert(readSettingsFile(file).replace(/\r?\n$/, ''), dirname(file));
   } catch (cause) {
-    const message = `cannot read ${path}, the file named by ${name}: ${(cause as Error).message}`;
-    throw new ZkraftError('config_invalid', message, {
-      field: name.replace(/_file$/i, ''),
-      cause,
-      remedy: 'give the path of a regular file that this user can read',
-    });
+    const message = `cannot read the file named by ${name}: ${systemCodeOf(cause) ?? messageOf(cause)}`;
+    const remedy = `give the path of a regular file that this user can read, absolute or relative to ${resolve(directory)}`;
+    throw new ZkraftError('config_invalid', message, { field, remedy });
   }
 }
 
@@ -141,7 +143,7 @@ function validateValue(key: SettingKey, raw: unknown, origin: string): unknown {
   const value = typeof raw === 'string' || Array.isArray(raw) ? fromText(schema, raw, item) : raw;
   const violation = findViolation(schema, value);
   if (violation === undefined) return value;
-  const shown = secret ? 'the value' : JSON.stringify(raw);
+  const shown = secret || origin.startsWith('file ') ? 'the value' : JSON.stringify(raw);
   throw new ZkraftError('config_invalid', `${key}: ${shown} (from ${origin}) ${violation}`, {
     field: key,
   });
@@ -201,12 +203,8 @@ function readText(path: string): string {
 }
 
 function readConfigFile(path: string, text = readText(path)): Map<SettingKey, unknown> {
-  const document = yaml().parseDocument(text, { uniqueKeys: true });
-  const problem = document.errors[0];
-  if (problem)
-    throw new ZkraftError('config_invalid', `${path} is not valid YAML: ${problem.message}`, { field: 'config' });
   const found = new Map<SettingKey, unknown>();
-  collect(document.toJS({ maxAliasCount: 0 }) ?? {}, '', path, found);
+  collect(parseYaml(text, path) ?? {}, '', path, found);
   return found;
 }
 
@@ -227,17 +225,35 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
   for (const [name, value] of Object.entries(node)) {
     const key = prefix ? `${prefix}.${name}` : name === 'raft' ? 'coordinator.raft' : name;
     const isPath = key.endsWith('_file') && typeof value === 'string' && value !== '';
-    const resolved = isPath ? resolve(dirname(path), value) : value;
     const secret = isPath && SETTING_KEYS.find((known) => key === `${known}_file` && 'secret' in SETTINGS[known]);
     const setting = (secret || key) as SettingKey;
     if (found.has(setting)) {
       const message = `${path}: ${setting} is set twice`;
       throw new ZkraftError('config_invalid', message, { field: setting, remedy: 'remove one of the values' });
     }
-    if (Object.hasOwn(SETTINGS, setting)) found.set(setting, secret ? readSecret(resolved, key) : resolved);
-    else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);
-    else throw new ZkraftError('config_invalid', `${path}: unknown setting ${key}${suggestion(key)}`, { field: key });
+    if (Object.hasOwn(SETTINGS, setting)) {
+      // Resolving would hide an initial `~` from the validation.
+      const resolved = isPath && findPathViolation(value) === undefined ? resolve(dirname(path), value) : value;
+      found.set(setting, secret ? readSecret(value, `${key} in ${path}`, dirname(path)) : resolved);
+    } else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);
+    else throw unknownSetting(path, prefix, name);
   }
+}
+
+/** Names the key only if it has the form of a setting's name. In `{ token:abc1 }`, for example, the key holds the secret. */
+function unknownSetting(path: string, section: string, name: string): ZkraftError {
+  if (/^(s3|[A-Za-z_.-])+$/.test(name)) {
+    const key = section ? `${section}.${name}` : name;
+    return new ZkraftError('config_invalid', `${path}: unknown setting ${key}${suggestion(key)}`, { field: key });
+  }
+  return new ZkraftError(
+    'config_invalid',
+    `${path}: ${section || 'the file'} has a key that is not the name of a setting`,
+    {
+      field: section || 'config',
+      remedy: 'put a space after each colon, and see docs/reference/settings.md for all settings',
+    },
+  );
 }
 
 function suggestion(key: string): string {

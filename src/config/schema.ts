@@ -1,5 +1,5 @@
 /**
- * Validates values against the subset of JSON Schema that the settings table uses, extended with a type for durations.
+ * Validates values against the subset of JSON Schema that the settings table uses, extended with durations and paths.
  * Every command validates settings, and loading a general validator would add substantially to the run time of a short
  * command.
  */
@@ -11,7 +11,7 @@ export type Duration = `${number}${'ms' | 's' | 'm' | 'h'}`;
 export type JsonSchema = Readonly<
   | { type: 'boolean' }
   | { type: 'integer' | 'number'; minimum: number; maximum: number }
-  | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[] }
+  | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[]; format?: 'path' }
   | { type: 'duration'; minimum: Duration; maximum: Duration }
   | { type: 'array'; items: JsonSchema; maxItems: number }
   | { type: 'object'; properties: Record<string, JsonSchema>; required: readonly string[]; additionalProperties: false }
@@ -36,7 +36,8 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
       if (schema.enum?.includes(value as string) === false) return `must be one of ${schema.enum.join(', ')}`;
       if (typeof value !== 'string') return 'must be a string';
       if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
-      return new RegExp(pattern, 'u').test(value) ? undefined : `must match the pattern ${pattern}`;
+      if (!new RegExp(pattern, 'u').test(value)) return `must match the pattern ${pattern}`;
+      return schema.format === 'path' ? findPathViolation(value) : undefined;
     }
     case 'duration': {
       if (typeof value !== 'string' || !/^\d{1,9}(ms|s|m|h)$/.test(value))
@@ -60,6 +61,14 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
         .find(Boolean);
     }
   }
+}
+
+/** Returns why `path` would name another file than its author meant, if it would. */
+export function findPathViolation(path: string): string | undefined {
+  if (path.startsWith('~')) return 'begins with ~, which only a shell expands; write the full path';
+  if (/\p{Cc}/u.test(path))
+    return 'holds a control character; remove it, or in YAML put a path with backslashes in single quotes';
+  return undefined;
 }
 
 function findInPart(name: string, schema: JsonSchema, value: unknown): string | undefined {

@@ -42,6 +42,7 @@ const setting = <T>(
 ): Setting<T> => ({ schema, default: value, text, ...extra });
 
 const text = (maxLength = 256): Schema<string> => ({ type: 'string', maxLength });
+const path = (maxLength = 1024): Schema<string> => ({ type: 'string', maxLength, format: 'path' });
 const textMatching = (pattern: string): Schema<string> => ({ type: 'string', pattern });
 const count = (minimum: number, maximum: number): Schema<number> => ({ type: 'integer', minimum, maximum });
 const flag: Schema<boolean> = { type: 'boolean' };
@@ -78,7 +79,7 @@ function parsePeer(text: string): unknown {
 
 export const SETTINGS = {
   'data.dir': setting(
-    text(),
+    path(256),
     './.zkraft',
     "Directory for circuit keys, a worker's identity and the database of zkraft dev.",
   ),
@@ -126,7 +127,7 @@ export const SETTINGS = {
     'Interval at which the leader reconciles the task statuses in the database with the Raft state. This interval does not affect how soon leases expire.',
   ),
   'coordinator.worker_ca_cert_file': setting(
-    textMatching('^(.{1,1024}crt)?$'),
+    { type: 'string', pattern: '^(.{1,1024}crt)?$', format: 'path' } as Schema<string>,
     '',
     'PEM certificate of the CA that issues certificates to workers that join with a token (see zkraft admin workers invite). The path must end in crt; the private key is read from the same path with the ending key. It must be a separate CA, and the same on all coordinators. If empty, workers cannot join with a token.',
   ),
@@ -149,7 +150,7 @@ export const SETTINGS = {
     7000,
     'Port for Raft peers and zkraft admin raft commands; 0 disables the port, which is allowed only for a single coordinator.',
   ),
-  'coordinator.raft.raft_dir': setting(text(1024), '/var/lib/zkp/raft', 'Directory for the Raft log and snapshots.'),
+  'coordinator.raft.raft_dir': setting(path(), '/var/lib/zkp/raft', 'Directory for the Raft log and snapshots.'),
   'coordinator.raft.bootstrap': setting(
     flag,
     true,
@@ -187,12 +188,12 @@ export const SETTINGS = {
     'Enable mutual TLS on the Raft port, using coordinator.raft.cert_file, key_file and ca_file. Required beyond loopback, unless coordinator.private_network is set.',
   ),
   'coordinator.raft.cert_file': setting(
-    text(1024),
+    path(),
     '',
     'PEM certificate presented on Raft connections, including by zkraft admin raft commands. On a coordinator, its subject needs the node ID as the common name, and OU=zkraft-coordinator. The commands also accept OU=zkraft-operator.',
   ),
-  'coordinator.raft.key_file': setting(text(1024), '', 'PEM private key for coordinator.raft.cert_file.'),
-  'coordinator.raft.ca_file': setting(text(1024), '', 'PEM CA certificate for verifying Raft peers.'),
+  'coordinator.raft.key_file': setting(path(), '', 'PEM private key for coordinator.raft.cert_file.'),
+  'coordinator.raft.ca_file': setting(path(), '', 'PEM CA certificate for verifying Raft peers.'),
   'coordinator.raft.snapshot_interval': setting(
     timer,
     '120s',
@@ -286,13 +287,13 @@ export const SETTINGS = {
   ),
 
   'tls.cert_file': setting(
-    text(1024),
+    path(),
     '',
     'PEM certificate chain of this process. A gateway then accepts only HTTPS, and a coordinator only TLS on its gRPC port. A worker presents it to coordinators that require mutual TLS. The Raft port has its own certificate.',
   ),
-  'tls.key_file': setting(text(1024), '', 'PEM private key for tls.cert_file.'),
+  'tls.key_file': setting(path(), '', 'PEM private key for tls.cert_file.'),
   'tls.ca_file': setting(
-    text(1024),
+    path(),
     '',
     'PEM certificate of the CA for connections between workers and coordinators. A worker then connects with TLS and verifies the coordinator. A coordinator then requires a certificate from each worker. Gateways ignore it.',
   ),
@@ -496,7 +497,7 @@ export const SETTINGS = {
     'Log format: json (one object per line), console (readable text), or auto (console on a terminal, otherwise json).',
   ),
   'logging.output': setting(
-    text(1024),
+    path(),
     'stderr',
     'Log destination: stdout, stderr or a file path. To rotate a file, rename it, and then send SIGHUP or create a new file.',
   ),

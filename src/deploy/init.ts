@@ -10,7 +10,7 @@ import { chmod } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join, relative } from 'node:path';
 import { unescape as decode } from 'node:querystring';
-import { Document, parse, stringify } from 'yaml';
+import { Document, stringify } from 'yaml';
 import {
   checkOutputs,
   diskFailure,
@@ -26,7 +26,7 @@ import {
   ZkraftError,
 } from '../common/index.ts';
 import { constrainCa, haveSameKey, hostsOutside, isConstrainedTo, isDnsName, type Role } from '../common/x509/index.ts';
-import { type Config, loadConfig, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../config/index.ts';
+import { type Config, loadConfig, parseYaml, ROOT_CERT, resolveRootCert, SETTING_KEYS } from '../config/index.ts';
 import { isEmbedded, newApiKey, parseDatabaseOptions } from '../store/index.ts';
 import {
   type CertificateFiles,
@@ -88,7 +88,9 @@ const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 
 export async function initHosts(options: InitOptions): Promise<InitResult> {
   const operatorDir = join(options.out, OPERATOR);
   const own = (name: string): string => join(operatorDir, name);
-  const previous = (parse(tryReadFile(own('cluster.yaml')) ?? '') ?? undefined) as Choices | undefined;
+  const previous = (parseYaml(tryReadFile(own('cluster.yaml')) ?? '', own('cluster.yaml')) ?? undefined) as
+    | Choices
+    | undefined;
   const choices = choose(options.choices, previous);
   const keptUrl = options.databaseUrl === undefined ? tryReadFile(own('database-url'))?.trim() : undefined;
   const givenUrl = options.databaseUrl ?? keptUrl ?? options.defaultDatabaseUrl;

@@ -51,6 +51,10 @@ test('an argument that would be ignored or changed is rejected', () => {
   });
 });
 
+test('a path whose ~ the shell has not expanded is rejected', () => {
+  assertRejected({ 'submit --tree t --index 0 --out=~/proofs': undefined, 'verify ~/proofs': undefined });
+});
+
 test('help and list are ordinary values of positional arguments', () => {
   for (const line of ['verify help', 'verify a help', 'trees rm help']) {
     assert.equal(typeof select(line), 'function', line);

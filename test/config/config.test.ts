@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { inspect } from 'node:util';
 import { type ErrorCode, isErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { DEFAULT_SETTINGS, envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -143,7 +144,7 @@ describe('loadConfig', () => {
     assertRejected({ file: yaml('grpc_port: 1\n') }, 'config_invalid', /did you mean coordinator\.grpc_port/);
     assertRejected({ file: yaml('server: 5\n') }, 'config_invalid', /server must be a mapping/);
     assertRejected({ file: yaml('server:\n  port: "yes"\n') }, 'config_invalid', /server\.port.*file/);
-    assertRejected({ file: yaml('server:\n  port: 1\n  port: 2\n') }, 'config_invalid', /unique/i);
+    assertRejected({ file: yaml('server:\n  port: 1\n  port: 2\n') }, 'config_invalid', /duplicate key at line 3/);
     assertRejected({ env: { SERVER_PORT: '70000' } }, 'config_invalid', /server\.port.*SERVER_PORT.*65535/);
     assertRejected({ flags: { 'server-idle-timeout': '5 minutes' } }, 'config_invalid', /not a duration/);
     assertRejected({ env: { ZKP_BACKEND: 'cuda' } }, 'config_invalid', /must be one of auto, wasm, webgpu, snarkjs/);
@@ -175,6 +176,50 @@ describe('loadConfig', () => {
     assertRejected({ file: yaml('worker: { token: a, token_file: token }') }, 'config_invalid', /token is set twice/);
     assertRejected({ file: yaml('worker: { token_file: absent }') }, 'config_invalid', /named by worker\.token_file/);
     assertRejected({ file: yaml('worker: { id_file: token }') }, 'config_invalid', /unknown setting/);
+  });
+
+  it('no error quotes a secret that a mistake in the file has put anywhere', (t) => {
+    const warning = t.mock.method(process, 'emitWarning');
+    for (const [text, expected] of [
+      ['worker:\n  token: hunter2\n\tconcurrency: 2', /tab as indent at line 3/],
+      ['worker:\n  token: hunter2\n   concurrency: 2', /at line [23]/],
+      ['worker:\n  token: "\\hunter2"', /at line 2.*single quotes/],
+      ['worker:\n  token: !hunter2', /at line 2.*single quotes/],
+      ['worker:\n  token: *hunter2', /begins with \* in single quotes/],
+      ['worker:\n  concurrency: 2\n    token:hunter2', /worker\.concurrency: the value \(from file/],
+      ['worker: { token:hunter2 }', /worker has a key that is not the name of a setting/],
+      ['worker: { [hunter2]: 1 }', /worker has a key/],
+      ['worker: { token_file: hunter2 }', /named by worker\.token_file.*ENOENT/],
+    ] as const) {
+      const isSafe = (error: Error) => expected.test(error.message) && !inspect(error).includes('hunter');
+      assert.throws(() => loadConfig({ file: yaml(text) }), isSafe, text);
+    }
+    assert.equal(warning.mock.callCount(), 0);
+  });
+
+  it('aliases and merge keys work, but not without bound', () => {
+    const text =
+      'server: &listener { host: &host 127.0.0.2 }\nmetrics: { <<: *listener }\ncoordinator: { grpc_host: *host }';
+    const config = loadConfig({ file: yaml(text) });
+    assert.deepEqual([config.get('metrics.host'), config.get('coordinator.grpc_host')], ['127.0.0.2', '127.0.0.2']);
+    const levels = Array.from({ length: 30 }, (_, i) => `a${i + 1}: &a${i + 1} [*a${i}, *a${i}]`);
+    assertRejected({ file: yaml(['a0: &a0 x', ...levels].join('\n')) }, 'config_invalid', /more than 100 times/);
+    assertRejected({ file: yaml('zkp: { command: &loop [*loop] }') }, 'config_invalid', /zkp\.command/);
+  });
+
+  it('a path that begins with ~ or holds a control character is refused, from every source', () => {
+    const paths = SETTING_KEYS.filter((key) => /[._](dir|file|output)$/.test(key));
+    assert.ok(paths.includes('data.dir'));
+    for (const [path, expected] of [
+      ['~/zk.crt', /begins with ~/],
+      ['C:\temp.crt', /control character/],
+    ] as const) {
+      for (const key of [...paths, 'worker.token_file']) {
+        assertRejected({ file: yaml(nest(key, JSON.stringify(path))) }, 'config_invalid', expected);
+      }
+      for (const key of paths) assertRejected({ env: { [envOf(key)[0] as string]: path } }, 'config_invalid', expected);
+      assertRejected({ env: { ZKRAFT_WORKER_TOKEN_FILE: path } }, 'config_invalid', expected);
+    }
   });
 
   it('every setting has a valid default, a description and unique environment variables', () => {

@@ -8,7 +8,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parse, stringify } from 'yaml';
+import { stringify } from 'yaml';
 import {
   formatMs,
   hideFromGit,
@@ -19,7 +19,7 @@ import {
   serviceExitOf,
   ZkraftError,
 } from '../../common/index.ts';
-import { settingVariables } from '../../config/index.ts';
+import { parseYaml, settingVariables } from '../../config/index.ts';
 import { CLUSTER_DIR_VARIABLE, ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
@@ -282,7 +282,8 @@ function checkRaftPortsUnchanged(dir: string, plan: readonly PlannedProcess[]): 
   for (const { name, settings, kind } of plan) {
     if (kind !== 'coordinator' || !existsSync(join(dir, name, 'raft')) || !existsSync(settingsFile(dir, name)))
       continue;
-    const before = parse(readFileSync(settingsFile(dir, name), 'utf8')) as typeof settings;
+    const file = settingsFile(dir, name);
+    const before = parseYaml(readFileSync(file, 'utf8'), file) as typeof settings;
     const portOf = (values: typeof settings): unknown =>
       (values.coordinator as { raft?: { raft_port?: unknown } } | undefined)?.raft?.raft_port;
     if (portOf(before) === portOf(settings)) continue;
