@@ -9,6 +9,7 @@ import {
   duration,
   g1,
   g2,
+  guard,
   nextCursor,
   pageCursor,
   pageLimit,
@@ -224,7 +225,7 @@ export const fileResponse = {
   content: { 'application/octet-stream': { schema: Type.String({ contentMediaType: 'application/octet-stream' }) } },
 };
 
-const stage = Type.Optional(
+const stage = guard(
   Type.Boolean({ description: 'if true, an existing circuit keeps its default until the new version is activated' }),
 );
 
@@ -241,8 +242,8 @@ export const addBody = Type.Object(
       {
         zkey: upload('proving key'),
         wasm: Type.Optional(upload('witness calculator')),
-        r1cs: Type.Optional(upload('constraint system')),
-        ptau: Type.Optional(upload('powers-of-tau file')),
+        r1cs: guard(upload('constraint system')),
+        ptau: guard(upload('powers-of-tau file')),
       },
       {
         ...closed,

@@ -20,6 +20,7 @@ export interface Schema {
   readonly tsType?: string;
   readonly examples?: readonly unknown[];
   readonly 'x-error-code'?: string;
+  readonly 'x-guard'?: boolean | undefined;
   readonly 'x-sdk-type'?: string;
   readonly 'x-variants'?: Readonly<Record<string, Variant>>;
 }

@@ -4,6 +4,7 @@ import { SCOPES } from '../store/index.ts';
 import {
   closed,
   duration,
+  guard,
   nextCursor,
   nullable,
   pageCursor,
@@ -33,14 +34,14 @@ export const createBody = Type.Object(
       pattern: '^[A-Za-z0-9._-]{1,64}$',
       description: 'the owner of what is submitted with the key: 1 to 64 letters, digits, dots, underscores or hyphens',
     }),
-    scopes: Type.Optional(
+    scopes: guard(
       Type.Array(scope, {
         minItems: 1,
         maxItems: 64,
         description: 'the permissions of the key; by default, all except admin and access',
       }),
     ),
-    expires_in: Type.Optional(duration('the lifetime of the key, such as 90d or 12h; by default, unlimited')),
+    expires_in: guard(duration('the lifetime of the key, such as 90d or 12h; by default, unlimited')),
   },
   { title: 'NewApiKey', ...closed, examples: [{ name: 'acme', expires_in: '90d' }] },
 );

@@ -3,13 +3,13 @@
 import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
-import { closed, ELEMENT, metadata, VERSION_PREFIX } from './common.ts';
+import { closed, ELEMENT, guard, metadata, VERSION_PREFIX } from './common.ts';
 import { key, leaf, row, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
 
 /** Body fields that a submission of any task kind accepts. */
 const submitFields = {
-  circuit_version: Type.Optional(
+  circuit_version: guard(
     Type.String({
       pattern: VERSION_PREFIX,
       description:
@@ -89,14 +89,14 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
             'the ID or name of a stored fixed-depth tree whose zero value is 0 or of a sparse tree, instead of leaves',
         }),
       ),
-      version: Type.Optional(
+      version: guard(
         Type.Integer({
           minimum: 0,
           maximum: Number.MAX_SAFE_INTEGER,
           description: 'the version of the stored tree; defaults to the current version at the time of submission',
         }),
       ),
-      root: Type.Optional(rootSchema),
+      root: guard(rootSchema),
       path: Type.Optional(
         Type.Object(
           {
@@ -148,7 +148,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           },
         ),
       ),
-      depth: Type.Optional(
+      depth: guard(
         Type.Integer({
           minimum: 1,
           maximum: 254,
@@ -159,7 +159,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
           examples: [8],
         }),
       ),
-      external_hash: Type.Optional(externalHashSchema),
+      external_hash: guard(externalHashSchema),
       ...submitFields,
     },
     { title: 'MerkleBody', ...closed, examples: [{ leaves: ['11', '22', '33'], leaf_index: 1 }] },
@@ -188,10 +188,10 @@ const version = (description: string) => Type.Integer({ minimum: 0, maximum: Num
 const pathSelector = Type.Object(
   {
     tree_id: treeParams.properties.id,
-    version: Type.Optional(
+    version: guard(
       version('a retained version; by default, the version that is current when the gateway resolves the request'),
     ),
-    root: Type.Optional(rootSchema),
+    root: guard(rootSchema),
     leaf_index: Type.Optional(leafIndexSchema),
     leaf: Type.Optional(leafValueSchema),
     row: Type.Optional(row),
@@ -263,7 +263,7 @@ export const proveBody = Type.Object(
       }),
     ),
     paths: Type.Optional(pathsSchema),
-    expected_public_signals: Type.Optional(
+    expected_public_signals: guard(
       Type.Unsafe<readonly unknown[] | string>({
         type: ['array', 'string'],
         items: {},
@@ -286,7 +286,7 @@ export const transitionBody = Type.Object(
     from_version: version('the retained version at whose root the chain starts'),
     to_version: version('a later version, at whose root the chain ends'),
     ...submitFields,
-    circuit_version: Type.Optional(
+    circuit_version: guard(
       Type.String({
         pattern: VERSION_PREFIX,
         description:

@@ -6,6 +6,7 @@ import {
   closed,
   decimal,
   ELEMENT,
+  guard,
   idempotencyHeaders,
   nextCursor,
   pageCursor,
@@ -77,15 +78,13 @@ export const row = rowValues(
   `instead of leaf, the array of 1 to ${POSEIDON_INPUTS_MAX} values whose Poseidon hash is the leaf, such as an address and an amount`,
 );
 const rowLength = (description: string) =>
-  Type.Optional(Type.Integer({ minimum: 1, maximum: POSEIDON_INPUTS_MAX, description }));
+  guard(Type.Integer({ minimum: 1, maximum: POSEIDON_INPUTS_MAX, description }));
 const versionNumber = (description: string) =>
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 const optionalRoot = (effect: string) =>
-  Type.Optional(
-    Type.String({ pattern: ELEMENT, description: `a root, as a decimal or 0x-prefixed string; ${effect}` }),
-  );
+  guard(Type.String({ pattern: ELEMENT, description: `a root, as a decimal or 0x-prefixed string; ${effect}` }));
 const changeOptions = {
-  expected_version: Type.Optional(versionNumber(EXPECTED_VERSION)),
+  expected_version: guard(versionNumber(EXPECTED_VERSION)),
   expected_root: optionalRoot('the change is rejected with HTTP 409 unless the tree has this root before the change'),
   resulting_root: optionalRoot('the change is rejected with HTTP 422 unless it gives the tree this root'),
   cursor: Type.Optional(
@@ -93,7 +92,7 @@ const changeOptions = {
       description: `an opaque string of at most ${CURSOR_BYTES_MAX} bytes to store with the new version, such as a position in the source of the leaves (default: the cursor of the previous or the restored version)`,
     }),
   ),
-  syncing: Type.Optional(Type.Boolean({ description: SYNCING })),
+  syncing: guard(Type.Boolean({ description: SYNCING })),
   row_length: rowLength(ROW_LENGTH),
 };
 const SELECTED_VERSION = 'a retained version number (default: the current version)';
@@ -303,7 +302,7 @@ export const lookupBody = Type.Object(
     leaf: Type.Optional(leaf),
     row: Type.Optional(row),
     key: Type.Optional(key),
-    version: Type.Optional(versionNumber(SELECTED_VERSION)),
+    version: guard(versionNumber(SELECTED_VERSION)),
     root: selectedRoot,
   },
   { ...closed, examples: [{ leaf: '33' }] },

@@ -6,6 +6,7 @@ import {
   count,
   duration,
   flag,
+  guard,
   nextCursor,
   nullable,
   pageCursor,
@@ -215,13 +216,13 @@ export const inviteBody = Type.Object(
         description: 'how many workers may join, or if ephemeral, be present at once, 1 (default) to 10000',
       }),
     ),
-    ttl: Type.Optional(
+    ttl: guard(
       duration('the time for which the token is valid, from 1ms to 365d (default 1h, or no limit if ephemeral)'),
     ),
     ephemeral: Type.Optional(
       flag('whether a worker that leaves or dies is forgotten and frees its place, as an autoscaled group needs'),
     ),
-    owners: Type.Optional(
+    owners: guard(
       Type.Array(
         Type.String({
           pattern: OWNER,
@@ -236,7 +237,7 @@ export const inviteBody = Type.Object(
         },
       ),
     ),
-    slots: Type.Optional(
+    slots: guard(
       Type.Integer({
         minimum: 1,
         maximum: 1_024,

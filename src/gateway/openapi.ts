@@ -63,7 +63,7 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         version: VERSION,
         description:
           'Submit proving tasks and fetch Groth16 proofs over BN254. In a request, an optional field that is null counts as ' +
-          'absent, unless its description gives null a meaning. Every error response has the form ' +
+          'absent, unless its description gives null a meaning, or it has the mark x-guard and so refuses null. Every error response has the form ' +
           '{success: false, error, code, field?, remedy?, details?, request_id}, even if the request is not valid HTTP.',
         license: { name: 'MIT', identifier: 'MIT' },
       },
@@ -265,10 +265,11 @@ function withOneType(schema: Schema): Schema {
   const types = [schema.type].flat();
   const other = types.find((type) => type !== 'array' && type !== 'null');
   if (!types.includes('array') || other === undefined) return schema;
-  const { description, examples, items, maxItems, ...rest } = schema;
+  const { description, examples, 'x-guard': isGuard, items, maxItems, ...rest } = schema;
   return {
     description,
     examples,
+    'x-guard': isGuard,
     anyOf: [
       { ...rest, type: other },
       { type: 'array', items, maxItems },

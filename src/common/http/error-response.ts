@@ -87,6 +87,7 @@ const internalError = (cause: unknown): ZkraftError =>
 
 interface AnnotatedSchema {
   readonly 'x-error-code'?: unknown;
+  readonly 'x-guard'?: unknown;
   readonly description?: unknown;
   readonly properties?: Readonly<Record<string, unknown>>;
 }
@@ -119,6 +120,12 @@ export function validationError(
   }
   const named = schema['x-error-code'];
   const code = typeof named === 'string' && isErrorCode(named) ? named : 'invalid_request';
+  if (violation.data === null && schema['x-guard'] === true) {
+    return new ZkraftError(code, `${path} must not be null, because the request would be less strict without it`, {
+      field: path,
+      remedy: 'give its value, or omit the field if you do not want it',
+    });
+  }
   const isListTooLong = violation.keyword === 'maxItems' && /^\w+$/.test(path);
   if (listLimit && isListTooLong) {
     return new ZkraftError(code, `${path} is too long: ${listLimit.rule}`, { field: path, remedy: listLimit.remedy });

@@ -9,6 +9,7 @@ interface Schema {
   readonly additionalProperties?: Schema | boolean;
   readonly required?: readonly string[];
   readonly items?: Schema;
+  readonly 'x-guard'?: boolean;
   readonly anyOf?: readonly Schema[];
   /** The schemas by media type, if the route accepts several. */
   readonly content?: Readonly<Record<string, { readonly schema: Schema }>>;
@@ -51,7 +52,7 @@ export async function removeNullFields({ body, routeOptions }: FastifyRequest): 
 }
 
 /**
- * Keeps a null that the schema allows, because it has a meaning. Also keeps an entry of a list or a map, and anything in a
+ * Keeps a null that the schema allows, because it has a meaning, and that of a guard, so that the validation refuses it. Also keeps an entry of a list or a map, and anything in a
  * free-form object such as a circuit's input.
  */
 function removeNulls(value: unknown, schema: Schema | boolean | undefined): void {
@@ -65,10 +66,12 @@ function removeNulls(value: unknown, schema: Schema | boolean | undefined): void
   const unnamedField = additionalProperties === true && Object.keys(properties).length > 0 ? {} : undefined;
   for (const [name, item] of Object.entries(value)) {
     const field = Object.hasOwn(properties, name) ? properties[name] : unnamedField;
-    const isAbsent = item === null && field !== undefined && !required.includes(name) && !allowsNull(field);
+    const isAbsent = item === null && field !== undefined && !required.includes(name) && !keepsNull(field);
     if (isAbsent) Reflect.deleteProperty(value, name);
     else removeNulls(item, field ?? additionalProperties);
   }
 }
+
+const keepsNull = (field: Schema): boolean => field['x-guard'] === true || allowsNull(field);
 
 const allowsNull = ({ type, anyOf = [] }: Schema): boolean => [type].flat().includes('null') || anyOf.some(allowsNull);

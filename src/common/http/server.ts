@@ -221,7 +221,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
             verbose: true,
             // The meta-schema takes longer to compile than any route's schema. A test applies it to the API's schemas.
             validateSchema: false,
-            keywords: ['x-error-code', 'x-sdk-type'],
+            keywords: ['x-error-code', 'x-guard', 'x-sdk-type'],
           },
           onCreate: compileOnFirstUse,
         },
