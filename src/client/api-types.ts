@@ -101,7 +101,7 @@ export interface RegistrationLimits {
   witness_wires_max: number;
   /** The most memory that a worker offers to your tasks; absent if there is no worker. */
   worker_memory_bytes?: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -110,7 +110,7 @@ export interface CircuitResponse {
   success: true;
   /** One version of a circuit. */
   circuit: Circuit;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -267,7 +267,7 @@ export interface CircuitPage {
   circuits: readonly Circuit[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -291,7 +291,7 @@ export interface RegistrationFields {
   stage: string;
   /** The completed fraction of the current step. */
   progress: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -505,7 +505,7 @@ export interface CreatedApiKey {
   revoked_at: null | string;
   /** Updated at most once a minute; null if the key was never used. */
   last_used_at: null | string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -522,7 +522,7 @@ export interface KeyPage {
   keys: readonly ApiKey[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -561,7 +561,7 @@ export interface ClusterStatus {
   worker_count: number;
   /** How many of those are dead or stopped. */
   ended_count: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -684,7 +684,7 @@ export interface SubmissionCounts {
   };
   /** Counting stops at this number, so an equal count means at least that many. */
   count_max: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -696,7 +696,7 @@ export interface TaskHistory {
   events: readonly TaskHistoryEvent[];
   /** Tasks resubmitted from this task. */
   resubmitted_as: readonly string[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -726,7 +726,7 @@ export interface Identity {
   is_admin: boolean;
   /** The gateway's software version. */
   version: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -768,7 +768,7 @@ export interface Statistics {
     /** Assigned and in-progress tasks. */
     running: number;
   };
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -819,7 +819,7 @@ export interface SubmissionPage {
    * not full.
    */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -922,7 +922,7 @@ export interface OwnerPage {
   owners: readonly OwnerUsage[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -978,7 +978,7 @@ export interface OwnerSettings {
   pending_proofs_max: number | null;
   /** The limit on proofs per UTC day, 0 to 1000000000, or null for server.daily_proofs_max. */
   daily_proofs_max: number | null;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1033,7 +1033,7 @@ export interface Usage {
     /** Time for which the tasks occupied worker slots, including attempts without a proof. */
     proving_seconds: number;
   }[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1123,7 +1123,7 @@ export interface Unavailable {
     | 'data_corrupt'
     | 'circuit_unavailable'
     | 'shutting_down';
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
   status?: string;
   service?: string;
@@ -1253,7 +1253,7 @@ export interface TaskCalldata {
   arguments: CalldataJson;
   /** The same arguments as snarkjs zkey export soliditycalldata prints them. */
   calldata: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1266,7 +1266,7 @@ export interface ControlResponse {
   message: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
   resubmitted_from?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1292,7 +1292,7 @@ export interface ResultsPage {
   results: readonly BatchResult[];
   /** Value of the "after" query parameter for the next page; absent on the last page. */
   next_after?: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1411,7 +1411,7 @@ export interface SubmitResponse {
   version?: number;
   /** For a request with paths, each tree version that it uses. */
   trees?: readonly UsedTree[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1487,7 +1487,7 @@ export interface TaskOrBatchFields {
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1644,7 +1644,7 @@ export interface TaskPage {
    * not full.
    */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1757,7 +1757,7 @@ export interface LookupResultFields {
    * downwards and padded with zeros to its depth.
    */
   siblings: readonly string[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -1852,7 +1852,7 @@ export interface TreePage {
   trees: readonly Tree[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2022,7 +2022,7 @@ export interface TreeVersionDetails {
   }[];
   /** The keys that the same change deleted. */
   delete?: readonly string[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2108,7 +2108,7 @@ export interface TreeVersionPage {
   versions: readonly TreeVersion[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2155,7 +2155,7 @@ export interface Upload {
   part_bytes: number;
   /** The parts to send, numbered from 0. */
   missing_parts: readonly number[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2210,7 +2210,7 @@ export interface DeliveryPage {
   deliveries: readonly Delivery[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2256,7 +2256,7 @@ export interface DeliveryResponse {
   next_attempt_at?: string;
   /** Creation time (UTC). */
   created_at: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2264,7 +2264,7 @@ export interface DeliveryResponse {
 export interface WebhookList {
   success: true;
   webhooks: readonly Webhook[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2317,7 +2317,7 @@ export interface InvitationList {
   success: true;
   /** At most 1,000 invitations, which is the limit of a cluster. */
   invitations: readonly Invitation[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2370,7 +2370,7 @@ export interface CreatedInvitation {
   token: string;
   /** The addresses in the token. */
   addresses: readonly string[];
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2389,7 +2389,7 @@ export interface WorkerPage {
   workers: readonly ClusterWorker[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2401,7 +2401,7 @@ export interface RevokedWorker {
   cancelled_invitation_id: null | string;
   /** 1, or the number of all workers of the invitation if it was ephemeral. */
   revoked_workers: number;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
@@ -2410,7 +2410,7 @@ export interface WorkerResponse {
   success: true;
   worker_id: string;
   worker: WorkerDetails;
-  /** Request ID, also in the X-Request-ID header and the server log. */
+  /** Request ID, as in X-Request-ID and the logs. */
   request_id: string;
 }
 
