@@ -17,7 +17,7 @@ export function settingsPage(): string {
     'sequences in YAML. To read a secret from a file, append `_FILE` to the name of its variable and set that variable to the path,',
     'or append `_file` to its key in YAML. In YAML, the path in a key that ends in `_file` is relative to the settings file.',
     'In a file that holds a database URL, `sslrootcert` is relative to that file. The file of a secret cannot be a pipe.',
-    'A path cannot begin with `~` or hold a control character. YAML may use up to 100 aliases, also with the merge key `<<`.',
+    'A path cannot begin with `~` or hold a control character. YAML may use up to 100 aliases of its settings and sections, also with the merge key `<<`.',
     '',
     ...sections.flatMap((section) => [
       `## ${section}`,

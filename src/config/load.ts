@@ -236,13 +236,13 @@ function collect(node: unknown, prefix: string, path: string, found: Map<Setting
       const resolved = isPath && findPathViolation(value) === undefined ? resolve(dirname(path), value) : value;
       found.set(setting, secret ? readSecret(value, `${key} in ${path}`, dirname(path)) : resolved);
     } else if (SETTING_KEYS.some((known) => known.startsWith(`${key}.`))) collect(value ?? {}, key, path, found);
-    else throw unknownSetting(path, prefix, name);
+    else throw unknownSetting(path, prefix, name, value);
   }
 }
 
-/** Names the key only if it has the form of a setting's name. In `{ token:abc1 }`, for example, the key holds the secret. */
-function unknownSetting(path: string, section: string, name: string): ZkraftError {
-  if (/^(s3|[A-Za-z_.-])+$/.test(name)) {
+/** Names the key only if it has the form of a setting and a value. In `{ token:abc }`, for example, the key holds the secret. */
+function unknownSetting(path: string, section: string, name: string, value: unknown): ZkraftError {
+  if (value !== null && /^(s3|[A-Za-z_.-])+$/.test(name)) {
     const key = section ? `${section}.${name}` : name;
     return new ZkraftError('config_invalid', `${path}: unknown setting ${key}${suggestion(key)}`, { field: key });
   }

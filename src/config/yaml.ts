@@ -12,7 +12,8 @@ export const yaml = (): typeof import('yaml') => createRequire(import.meta.url)(
 export function parseYaml(text: string, path: string): unknown {
   const invalid = (problem: string, remedy: string) =>
     new ZkraftError('config_invalid', `${path} is not valid YAML: ${problem}`, { field: 'config', remedy });
-  const document = yaml().parseDocument(text, { merge: true, logLevel: 'silent' });
+  // The level 'silent' would also drop the error for a second document.
+  const document = yaml().parseDocument(text, { merge: true, logLevel: 'error' });
   // A warning can mean that a value was lost, as for a password that begins with `!`.
   const [problem] = [...document.errors, ...document.warnings];
   if (problem !== undefined) {

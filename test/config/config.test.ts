@@ -188,6 +188,8 @@ describe('loadConfig', () => {
       ['worker:\n  token: *hunter2', /begins with \* in single quotes/],
       ['worker:\n  concurrency: 2\n    token:hunter2', /worker\.concurrency: the value \(from file/],
       ['worker: { token:hunter2 }', /worker has a key that is not the name of a setting/],
+      ['database: { password: a,hunter }', /database has a key/],
+      ['worker: { id: a }\n---\nworker: { token: hunter2 }', /multiple docs at line 2/],
       ['worker: { [hunter2]: 1 }', /worker has a key/],
       ['worker: { token_file: hunter2 }', /named by worker\.token_file.*ENOENT/],
     ] as const) {

@@ -47,7 +47,7 @@ export function checkArguments(
     if (word === '' && !MAY_BE_EMPTY.some((flag) => words[i - 1] === `--${flag}`)) {
       throw usageError('an argument is empty', undefined, UNSET_VARIABLE);
     }
-    if (/^(--[^=]+=)?~(\/|$)/.test(word)) {
+    if (/^(--[^=]+=)?~(\w*\/|$)/.test(word)) {
       throw usageError('a path begins with ~, which the shell has not expanded', undefined, 'write $HOME instead');
     }
     if (word === '-' && !words[i - 1]?.startsWith('--')) throw usageError('only the value of a flag can be -');
