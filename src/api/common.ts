@@ -28,7 +28,7 @@ export const VERSION_PREFIX = '^[0-9a-f]{4,64}$';
 export const closed = { additionalProperties: false };
 
 /**
- * Builds an optional field of a request whose absence omits a check, a limit or a binding of the proof. Unlike other optional
+ * Builds an optional field of a request whose absence omits a check, a limit on access or a binding of the proof. Unlike other optional
  * fields, it refuses null, which is what a program sends for a value that it has failed to set.
  */
 export const guard = <T extends TSchema>(schema: T) => Object.assign(Type.Optional(schema), { 'x-guard': true });

@@ -137,6 +137,11 @@ test('a job checks the template and every row first, and names the row and the c
     [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /^row 1 .*column a is not a field element/],
     [TEMPLATE, [{ tree: 't', i: 0, a: 2 ** 53 }], /^rows\[0\]\.a is a number but not a safe integer/],
     [TEMPLATE, 'tree,i,b\nt,0,1', /^input\.a .*\(a\).*the columns tree, i, b$/],
+    [
+      { input: {}, expected_public_signals: ['$row.root'] },
+      '{"root":null}',
+      /^row 0 .*column root is not a field element/,
+    ],
     [TEMPLATE, 'tree,i,a\n', /has no rows/],
     [TEMPLATE, trees, /^row 16 .*more than 16 trees/],
     [{ input: { a: 2 ** 53 } }, csv, /input\.a is a number but not a safe integer/],

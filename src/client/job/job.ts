@@ -284,11 +284,8 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     }
     const pin: Pin = (at) => {
       const { tree_id } = current.get(at.tree_id) as Tree;
-      return {
-        ...at,
-        tree_id,
-        version: at.version ?? (at.root === undefined ? trees.get(tree_id)?.version : undefined),
-      };
+      const isSelected = at.version !== undefined || at.root !== undefined;
+      return { ...at, tree_id, version: isSelected ? at.version : trees.get(tree_id)?.version };
     };
     const warnings = new Set<string>();
     const warn = (message: string): void => {

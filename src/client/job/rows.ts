@@ -253,7 +253,9 @@ export function bindTemplate(
     const check = { paths: pathChecks[field] ?? element, input: signalValue }[section ?? ''] ?? expectedValue;
     // After `exactJson`, only the template's own references begin with $.
     if (typeof value === 'string' && value.startsWith('$')) {
-      if (value.startsWith(ROW)) return columnOf(table, value.slice(ROW.length), place, check);
+      // Only the template's own null frees a position. In a cell, it is a value that is missing.
+      const checkCell: Check = (cell, name) => (cell === null ? element : check)(cell, name);
+      if (value.startsWith(ROW)) return columnOf(table, value.slice(ROW.length), place, checkCell);
       if (section === 'paths') throw invalid(place, 'can refer only to a column, as in $row.COLUMN');
       const reference = new Reference(value);
       return () => reference;

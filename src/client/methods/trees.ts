@@ -60,7 +60,11 @@ export function createTreeClient(transport: Transport): TreeClient {
     const current = await client.getTree(tree, options);
     let end = start + count;
     for (let next = start; next < end; next += pageLines) {
-      const query = { version: version ?? current.version, start: next, count: Math.min(pageLines, end - next) };
+      const query = {
+        version: version === undefined ? current.version : version,
+        start: next,
+        count: Math.min(pageLines, end - next),
+      };
       const path = withQuery(pathOf(current.tree_id, `/${content}`), query);
       const { text, headers } = await transport.send({ method: 'GET', path, isText: true, ...callOptions(options) });
       end = Math.min(end, Number(headers.get('x-tree-size') ?? Number.NaN));

@@ -52,8 +52,8 @@ export async function removeNullFields({ body, routeOptions }: FastifyRequest): 
 }
 
 /**
- * Keeps a null that the schema allows, because it has a meaning, and that of a guard, so that the validation refuses it. Also keeps an entry of a list or a map, and anything in a
- * free-form object such as a circuit's input.
+ * Keeps a null that the schema allows, and a guard's null, which the validation then refuses. Also keeps an entry of a list or
+ * a map, and anything in a free-form object such as a circuit's input.
  */
 function removeNulls(value: unknown, schema: Schema | boolean | undefined): void {
   if (typeof value !== 'object' || value === null || typeof schema !== 'object') return;
