@@ -1,7 +1,6 @@
 /** Inspects, dumps and restores the database, using pg_dump, pg_restore and psql. */
 
 import { open } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
@@ -208,14 +207,14 @@ export interface RestoreOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Finds a pg_restore that can read a dump from the given major version, and its psql. Rejects with `postgres_missing`. */
+/** Finds the programs that can restore a dump from the given major version. Rejects with `postgres_missing`. */
 async function findRestoreTools(
   pgDumpMajor: number,
   binDir: string | undefined,
 ): Promise<Record<'pgRestore' | 'psql', string>> {
-  const because = `pg_dump ${pgDumpMajor} wrote the dump`;
-  const { path: pgRestore } = await findPgTool('pg_restore', { majorMin: pgDumpMajor, because, binDir });
-  const { path: psql } = await findPgTool('psql', { majorMin: pgDumpMajor, because, binDir: dirname(pgRestore) });
+  const query = { majorMin: pgDumpMajor, because: `pg_dump ${pgDumpMajor} wrote the dump`, binDir };
+  const { path: pgRestore } = await findPgTool('pg_restore', query);
+  const { path: psql } = await findPgTool('psql', query);
   return { pgRestore, psql };
 }
 

@@ -291,7 +291,8 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     spawnSync('cp', ['-rp', join(operator.home, 'database'), database.home]);
     const { bin } = findBinaries({ account: USER, dataMajor: undefined });
     // Put the test server's backup tools on PATH, because the system's pg_dump refuses a newer server.
-    for (const tool of ['pg_dump', 'pg_restore']) symlinkSync(join(bin, tool), app.path(`node_modules/.bin/${tool}`));
+    for (const tool of ['pg_dump', 'pg_restore', 'psql'])
+      symlinkSync(join(bin, tool), app.path(`node_modules/.bin/${tool}`));
     await database.run(`echo secret > password
       ${bin}/initdb --pgdata data --username zkraft --pwfile password --encoding UTF8 --no-sync
       echo 'hostssl all all all scram-sha-256' > data/pg_hba.conf`);
