@@ -474,7 +474,7 @@ describe('the OpenAPI document', () => {
     const ajv = new Ajv({
       strict: true,
       strictTypes: false,
-      keywords: ['x-error-code', 'discriminator'],
+      keywords: ['x-error-code', 'x-guard', 'discriminator'],
       formats: { uuid: true, 'date-time': true, binary: true, byte: true },
     });
     // Most responses have the same error schema, so each distinct schema is compiled once.
