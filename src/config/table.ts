@@ -240,7 +240,12 @@ export const SETTINGS = {
   'server.host': setting(
     text(),
     '127.0.0.1',
-    'Listen address of the gateway. A non-loopback address requires auth.mode=keys.',
+    'Listen address of the gateway. A non-loopback address requires auth.mode=keys, and one of tls.cert_file, server.trust_proxy and server.private_network.',
+  ),
+  'server.private_network': setting(
+    flag,
+    false,
+    'Let the gateway listen beyond loopback without TLS. Whoever can read the traffic on that network can then read API keys and private inputs.',
   ),
   'server.port': setting(port, 8080, 'Port of the gateway; 0 selects a free port.'),
   'server.read_timeout': setting(timer, '30s', 'Maximum time to receive the headers and body of a request.'),
@@ -331,7 +336,7 @@ export const SETTINGS = {
   'circuits.allow_single_party_keys': setting(
     flag,
     false,
-    'Accept tasks for keys that one party generated, such as those of zkraft setup, even if the gateway listens beyond loopback or trusts a proxy. That party could forge proofs. The alternative is to install a ceremony key (see zkraft circuits set-key).',
+    'Accept tasks for keys that one party generated, such as those of zkraft setup. That party could forge proofs. In zkraft dev and zkraft cluster up, the default is true. The alternative is to install a ceremony key (see zkraft circuits set-key).',
   ),
   'circuits.validation_memory_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),

@@ -169,7 +169,7 @@ export const ERROR_TABLE = {
     'FAILED_PRECONDITION',
     false,
     4,
-    'One party generated the keys of the circuit and could forge proofs, and the gateway is reachable beyond loopback.',
+    'One party generated the keys of the circuit and could forge proofs. Only a local network accepts such keys by default.',
     'install a ceremony key with zkraft circuits set-key CIRCUIT --zkey FILE --ptau FILE, or set circuits.allow_single_party_keys',
   ),
   registration_not_found: notFound(
@@ -851,6 +851,14 @@ export const ERROR_TABLE = {
     2,
     'A service is configured to listen on a non-loopback address without authentication.',
     'enable authentication or use a loopback address',
+  ),
+  plaintext_refused: row(
+    400,
+    'FAILED_PRECONDITION',
+    false,
+    2,
+    'A secret would cross the network without TLS, to or from an address beyond loopback. Nothing was sent.',
+    'use TLS or, on a network that you trust, allow plaintext',
   ),
   port_in_use: row(
     500,
