@@ -284,7 +284,8 @@ const statementFields = {
   leaf_index: Type.Optional(
     Type.Integer({
       minimum: 0,
-      description: 'index of the leaf; absent for a batch, and once it is erased (server.task_input_retention)',
+      description:
+        'index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention',
     }),
   ),
   ...treeFields,

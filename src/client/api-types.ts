@@ -836,7 +836,7 @@ export interface Submission {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
+  /** Index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention. */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -1311,7 +1311,7 @@ export interface BatchResultFields {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
+  /** Index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention. */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -1434,7 +1434,7 @@ export interface TaskOrBatchFields {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
+  /** Index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention. */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
@@ -1598,7 +1598,7 @@ export interface TaskSummary {
   merkle_root?: string;
   /** External hash, in decimal; for a batch, see the results. */
   external_hash?: string;
-  /** Index of the leaf; absent for a batch, and once it is erased (server.task_input_retention). */
+  /** Index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention. */
   leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;

@@ -269,6 +269,38 @@ test("without the leaves scope, a member's row and a stranger's get the same 403
   assert.equal((await client.getTree(id)).member_count, 1);
 });
 
+test('without the leaves scope, no response has the leaf index of a task', async () => {
+  const tree_id = await treeOf([0, 1, 2].map(leafOf));
+  const single = await client.submitMerkleTask({ tree_id, leaf: leafOf(2) });
+  const batch = await client.submitMerkleBatch({ tree_id, leaf_indices: [2] });
+  // Only a finished item is among the results.
+  await execute(
+    connectionString,
+    `UPDATE tasks SET status = 'cancelled', completed_at = now() WHERE batch_id = '${batch.task_id}'`,
+  );
+  const paths = [`tasks/${single.task_id}`, `tasks/${batch.task_id}/results`, 'tasks?limit=1', 'submissions?limit=2'];
+  for (const scopes of [['read'], ['read', 'leaves'], ['admin']] satisfies Scope[][]) {
+    const headers = { authorization: `Bearer ${await createApiKey(store, OWNER, scopes)}` };
+    for (const path of paths) {
+      const text = await (await fetch(`${gateway.url}/api/v1/${path}`, { headers })).text();
+      assert.match(text, /"merkle_root"/, path);
+      assert.equal(text.includes('leaf_index'), scopes.join() !== 'read', `${path} with ${scopes}`);
+    }
+  }
+});
+
+test("without the leaves scope, submitting the right index does not find another key's task", async () => {
+  const tree_id = await treeOf([0, 1, 2].map(leafOf));
+  const clients = [client, await clientWith(['submit']), await clientWith(['submit'])];
+  for (const isFirst of [true, false]) {
+    for (const via of clients) {
+      const single = await via.submitMerkleTask({ tree_id, leaf_index: 2 });
+      const batch = await via.submitMerkleBatch({ tree_id, leaf_indices: [1, 2] });
+      assert.deepEqual([single.created, batch.created], [isFirst, isFirst]);
+    }
+  }
+});
+
 test('a removal with a stranger, or with more than 4,096 positions, changes nothing', async () => {
   // The positions of the first member lie in more pages than one round of a search reads, and in two segments of the index.
   const leaves = Array.from({ length: 2 ** 17 + 640 }, (_, i) =>

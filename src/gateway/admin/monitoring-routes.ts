@@ -7,6 +7,7 @@ import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
 import { describeMembers } from '../diagnosis.ts';
 import { collectMetadata } from '../tasks/metadata.ts';
+import type { Reader } from '../tasks/response.ts';
 import { taskNotFound } from '../tasks/response.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
@@ -92,9 +93,9 @@ function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringD
     querystring: schemas.submissionsQuery,
     response: { 200: schemas.submissionsResponse, ...apiErrorResponses() },
   };
-  const describe = (row: SubmissionRow) => {
-    if (row.progress === undefined) return summarize(row);
-    const { external_hash: _firstItemOnly, ...shared } = summarize(row);
+  const describe = (row: SubmissionRow, reader: Reader) => {
+    if (row.progress === undefined) return summarize(row, reader);
+    const { external_hash: _firstItemOnly, ...shared } = summarize(row, reader);
     return { ...shared, progress: row.progress };
   };
   api.get('/submissions', { config: { scope: 'read' }, schema, preValidation: collectMetadata }, async (request) => {
@@ -104,7 +105,10 @@ function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringD
     const matches = metadata && (await tasks.searchMetadata('submissions', request.owner, metadata, after));
     const rows = await monitoring.submissions(request.owner, { status, circuitId, ids: matches?.ids, after, limit });
     const last = rows[limit - 1] ?? matches?.next;
-    return successBody(request, { submissions: rows.map(describe), ...(last && { next_cursor: writeCursor(last) }) });
+    return successBody(request, {
+      submissions: rows.map((row) => describe(row, request)),
+      ...(last && { next_cursor: writeCursor(last) }),
+    });
   });
 }
 

@@ -133,8 +133,10 @@ export class MerkleRequests {
         });
         const order = isBatch ? await admission.parse(() => provingOrder(paths.map((path) => [path]))) : undefined;
         const content = contentOf(itemChecks.requireAll(items), isBatch, order);
+        // A key without the leaves scope could otherwise try each index until it received another key's task.
+        const onlyKeyId = submitter.mayReadLeaves ? undefined : submitter.keyId;
         // Proofs of keys share the work for the levels below their paths, even if their roots differ.
-        return { group: hasKeys ? '' : String(paths[0]?.root), content, ...found };
+        return { group: hasKeys ? '' : String(paths[0]?.root), content, onlyKeyId, ...found };
       },
     };
   }

@@ -1,5 +1,6 @@
 /** Converts task and batch rows to API responses. */
 
+import type { FastifyRequest } from 'fastify';
 import type { TaskResponse } from '../../api/tasks.ts';
 import { invariant, setupStatusOf, unpackElements, ZkraftError } from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
@@ -25,13 +26,22 @@ export function treeOf({ trees }: Pick<TaskRow, 'trees'>) {
 export const hasPaths = ({ payload, trees }: Pick<TaskRow, 'payload' | 'trees'>): boolean =>
   payload.kind === 'circuit' && trees !== undefined;
 
-/** Returns the response fields that describe what a task proves. */
-export function statementOf(row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>) {
+/** The request for which a task is described. */
+export type Reader = Pick<FastifyRequest, 'id' | 'mayReadLeaves'>;
+
+/**
+ * Returns the response fields that describe what a task proves. No other function puts a part of the private input into
+ * a response. That part, the leaf index, shows which member made an anonymous proof, so it needs the `leaves` scope.
+ */
+export function statementOf(
+  row: Pick<TaskRow, 'payload' | 'input' | 'trees' | 'circuitId' | 'circuitDigest'>,
+  reader: Reader,
+) {
   const builtIn = row.payload.kind === 'circuit' ? builtInCircuit(row.circuitId) : undefined;
   return {
     circuit_id: row.circuitId,
     circuit_version: row.circuitDigest,
-    ...kindOf(row.payload).describe(row.payload, row.input),
+    ...kindOf(row.payload).describe(row.payload, reader.mayReadLeaves ? row.input : undefined),
     ...(builtIn && { circuit_type: builtIn.type, ...treeOf(row) }),
     // The roots are omitted, because the root of a small tree discloses its leaves.
     ...(hasPaths(row)
@@ -58,13 +68,13 @@ export const progressOf = (row: TaskSummary) => ({
 });
 
 /** Builds a task's status response. `circuit` is the version that the task pinned. */
-export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
+export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, reader: Reader): TaskResponse {
   return {
     success: true,
     task_id: row.id,
     status: row.status,
     ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
-    ...statementOf(row),
+    ...statementOf(row, reader),
     ...linkOf(row),
     ...keysOf(circuit),
     ...failureOf(row),
@@ -74,16 +84,16 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
     ...(row.resubmittedFrom === undefined ? {} : { resubmitted_from: row.resubmittedFrom }),
     ...(row.metadata && { metadata: row.metadata }),
     ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
-    request_id: requestId,
+    request_id: reader.id,
   };
 }
 
 /**
  * Builds a batch's status response, which contains no proofs. Clients read the proofs from `GET /tasks/{id}/results`.
  */
-export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined, requestId: string): TaskResponse {
+export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined, reader: Reader): TaskResponse {
   const { failure, estimate } = row;
-  const { external_hash: _firstItemOnly, ...shared } = statementOf(row);
+  const { external_hash: _firstItemOnly, ...shared } = statementOf(row, reader);
   return {
     success: true,
     task_id: row.id,
@@ -111,7 +121,7 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
       proofs_per_second: estimate.proofsPerSecond,
       estimated_completion_at: estimate.completionAt.toISOString(),
     }),
-    request_id: requestId,
+    request_id: reader.id,
   };
 }
 

@@ -40,6 +40,7 @@ import {
   hasPaths,
   linkOf,
   progressOf,
+  type Reader,
   resultOf,
   statementOf,
   taskNotFound,
@@ -276,9 +277,9 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const id = request.params.id.toLowerCase();
       const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
       const row = await findTask(request, id, waitMs, deps);
-      if (row) return describeTask(row, await deps.circuits.pinnedBy(row), request.id);
+      if (row) return describeTask(row, await deps.circuits.pinnedBy(row), request);
       const batch = await findBatch(request, id, waitMs, deps);
-      if (batch) return describeBatch(batch, await deps.circuits.pinnedBy(batch), request.id);
+      if (batch) return describeBatch(batch, await deps.circuits.pinnedBy(batch), request);
       throw taskNotFound();
     },
   );
@@ -388,7 +389,7 @@ function addResultsRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       const lastPosition = after + items.length;
       const results = [];
       // The lookup is cached. The items share one version, except in a transition chain.
-      for (const item of items) results.push(describeBatchItem(item, await deps.circuits.pinnedBy(item)));
+      for (const item of items) results.push(describeBatchItem(item, await deps.circuits.pinnedBy(item), request));
       return successBody(request, {
         task_id: id,
         size: page.size,
@@ -409,10 +410,14 @@ function withinValueLimit(items: readonly ItemResult[]): readonly ItemResult[] {
   return items;
 }
 
-function describeBatchItem(row: ItemResult, circuit: PinnedCircuit | undefined): schemas.BatchResultJson {
+function describeBatchItem(
+  row: ItemResult,
+  circuit: PinnedCircuit | undefined,
+  reader: Reader,
+): schemas.BatchResultJson {
   return {
     position: row.batchItem?.position ?? 0,
-    ...statementOf(row),
+    ...statementOf(row, reader),
     task_id: row.id,
     status: row.status,
     ...(row.status === 'completed' ? resultOf(row, circuit) : {}),
@@ -471,7 +476,10 @@ function addListRoute(api: HttpServer, tasks: TaskStore): void {
         ...(after && { after }),
       });
       const last = rows[limit - 1] ?? matches?.next;
-      return successBody(request, { tasks: rows.map(summarize), ...(last && { next_cursor: writeCursor(last) }) });
+      return successBody(request, {
+        tasks: rows.map((row) => summarize(row, request)),
+        ...(last && { next_cursor: writeCursor(last) }),
+      });
     },
   );
 }
@@ -491,11 +499,11 @@ export function readCursor(cursor: string): { createdAt: Date; id: string } {
   return { createdAt: new Date(Number(match[1])), id: match[2] };
 }
 
-export function summarize(row: TaskSummary): schemas.TaskSummaryJson {
+export function summarize(row: TaskSummary, reader: Reader): schemas.TaskSummaryJson {
   return {
     task_id: row.id,
     status: row.status,
-    ...statementOf(row),
+    ...statementOf(row, reader),
     ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
     priority: row.priority,
     ...(row.metadata && { metadata: row.metadata }),

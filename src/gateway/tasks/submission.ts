@@ -36,11 +36,16 @@ export interface TaskRequest {
 }
 
 /** The parts of an HTTP request that the parsers of submissions use. */
-export type Submitter = Pick<FastifyRequest, 'owner' | 'admission' | 'socket' | 'requireScope' | 'itemChecks'>;
+export type Submitter = Pick<
+  FastifyRequest,
+  'owner' | 'admission' | 'socket' | 'requireScope' | 'itemChecks' | 'keyId' | 'mayReadLeaves'
+>;
 
 export interface ResolvedRequest extends Pick<Submission, 'group' | 'trees'> {
   readonly circuit: PinnedCircuit;
   readonly content: SingleContent | BatchContent | ChainOutline;
+  /** If set, the request is a duplicate only of those that the API key with this ID has sent. */
+  readonly onlyKeyId?: string | undefined;
 }
 
 interface SingleContent {
@@ -156,7 +161,7 @@ export async function planBatch(submission: Submission, content: BatchContent | 
 
 /** Returns the fields that the store needs in addition to the request's content. */
 export function submissionOf(resolved: ResolvedRequest, options: SubmitOptions): Submission {
-  const { circuit, content: _, ...source } = resolved;
+  const { circuit, content: _, onlyKeyId: __, ...source } = resolved;
   const { circuitId, digest: circuitDigest } = circuit;
   const resultBytes = circuit.manifest.publicSignals.length * ELEMENT_BYTES;
   const hash = withMetadata(contentHash(resolved), options.metadata);
@@ -183,8 +188,9 @@ async function findOriginal(
  * a returned duplicate reports the trees that were requested, and so that a request with literal values cannot test
  * whether they equal the leaves in a task with paths. Priority is excluded because it does not affect the proof.
  */
-export function contentHash({ circuit, trees, content }: Omit<ResolvedRequest, 'group'>): Uint8Array {
+export function contentHash({ circuit, trees, content, onlyKeyId }: Omit<ResolvedRequest, 'group'>): Uint8Array {
   const hash = createHash('sha256').update(JSON.stringify([circuit.digest, trees]));
+  if (onlyKeyId !== undefined) hash.update(JSON.stringify(onlyKeyId));
   // Tree versions are immutable, so the range and the circuits determine the links of a chain.
   if (content.kind === 'chain')
     return hash.update(JSON.stringify([content.fromVersion, content.circuitDigests])).digest();
