@@ -705,17 +705,79 @@ describe('circuits and versions', () => {
     ]);
   });
 
-  test('adding the files of a suspended version again does not make that version the default', async () => {
+  test('adding the files of a suspended version again does not resume it, and fails if it is the default', async () => {
     const suspended = await alice.add('c');
     await store.scheduling.suspendCircuit(suspended, 'the calculator loops');
-    const current = await alice.add('c', { zkey: 'second' });
     assertError(await alice.register('c', {}, { timeout: '2m' }), 409, 'circuit_suspended', /circuits resume c/);
     // Another sample input makes the gateway validate the files again.
     const validated = await alice.outcome(await alice.register('c', {}, { sample_input: { x: 1 } }));
     assert.deepEqual([validated.status, validated.code], ['failed', 'circuit_suspended']);
-    assert.equal((await alice.task(await alice.prove('c'))).circuit_version, current);
-    await alice.ok('POST /circuits/c/resume');
-    assert.equal(await alice.add('c', {}, { timeout: '2m' }), suspended);
+    const current = await alice.add('c', { zkey: 'second' });
+    assert.equal(await alice.add('c'), suspended);
+    assert.deepEqual(await statesOf('c'), { [suspended]: 'suspended', [current]: 'default' });
+  });
+
+  /** Returns the status of each of a circuit's versions, or `default`. */
+  const statesOf = async (circuitId: string) => {
+    const versions = await store.artifacts.circuits.listVersions([{ owner: alice.owner, circuitId }]);
+    return Object.fromEntries(versions.map((one) => [one.digest, one.isDefault ? 'default' : one.status]));
+  };
+
+  test('adding a replaced key again repairs it, and keeps the default, also if it gives another version', async () => {
+    const files = { zkey: randomUUID(), r1cs: 'r1cs' };
+    const first = await alice.add('c', files);
+    const second = await alice.version(await alice.setKey('c', 'second'));
+    const third = await alice.version(await alice.setKey('c', 'third'));
+    assert.equal(await alice.add('c', files), first);
+    assert.equal(await alice.version(await alice.setKey('c', 'second')), second);
+    await damageBlob(database, sha256Hex(files.zkey));
+    await reportFailure((await alice.prove('c', first)).json.task_id);
+    assert.equal(await alice.add('c', files), first);
+    await store.artifacts.blobs.get(sha256Hex(files.zkey));
+    const variant = await alice.add('c', { zkey: files.zkey });
+    const earlier = { [first]: 'ready', [second]: 'ready', [variant]: 'ready' };
+    assert.deepEqual(await statesOf('c'), { ...earlier, [third]: 'default' });
+
+    const sameKey = await alice.add('c', { zkey: 'third', wasm: 'corrected' });
+    assert.equal(await alice.version(await alice.register('c', { zkey: 'third', r1cs: 'r1cs', ptau: 'ptau' })), third);
+    assert.deepEqual(await statesOf('c'), { ...earlier, [third]: 'ready', [sameKey]: 'default' });
+  });
+
+  test('a retired version that is added again stays retired, and keeps its files until it is activated', async () => {
+    const zkey = randomUUID();
+    const old = await alice.add('c', { zkey });
+    const current = await alice.add('c', { zkey: 'second' });
+    const activate = () => alice.call(`POST /circuits/c/versions/${old}/activate`);
+    const survivesCleanup = async (): Promise<boolean> => {
+      await database.query('DELETE FROM uploads WHERE owner = $1', [alice.owner]);
+      while ((await store.artifacts.circuits.releaseFiles(0)) || (await store.uploads.removeUnused()));
+      return store.artifacts.blobs.has(sha256Hex(zkey));
+    };
+    await alice.ok(`POST /circuits/c/versions/${old}/retire`);
+    assertError(await activate(), 410, 'circuit_retired', /add its files again/);
+    assert.equal(await survivesCleanup(), false);
+
+    assert.equal(await alice.add('c', { zkey }), old);
+    assert.deepEqual(await statesOf('c'), { [old]: 'retired', [current]: 'default' });
+    assert.equal(await survivesCleanup(), true);
+    await store.artifacts.registrations.prune(0);
+    assert.equal(await survivesCleanup(), false);
+
+    await alice.add('c', { zkey });
+    assert.equal((await activate()).status, 200);
+    assert.deepEqual(await statesOf('c'), { [old]: 'default', [current]: 'ready' });
+    assert.equal(await survivesCleanup(), true);
+  });
+
+  test('removing a circuit does not end the earlier retirement of one of its versions', async () => {
+    const old = await alice.add('c');
+    const current = await alice.add('c', { zkey: 'second' });
+    await alice.ok(`POST /circuits/c/versions/${old}/retire`);
+    await alice.ok('DELETE /circuits/c');
+    const { status, code } = await alice.outcome(await alice.register('c'));
+    assert.deepEqual([status, code], ['failed', 'circuit_retired']);
+    await alice.add('c', { zkey: 'second' });
+    assert.deepEqual(await statesOf('c'), { [old]: 'retired', [current]: 'default' });
   });
 
   test('a removed circuit keeps its proving key until its tasks finish, and keeps its verification key afterwards', async () => {

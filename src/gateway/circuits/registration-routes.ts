@@ -53,7 +53,8 @@ const REGISTER_ERRORS: readonly ErrorCode[] = [
 ];
 const REGISTER_STEPS =
   'Upload the files first (POST /api/v1/uploads), then follow the validation at /api/v1/registrations/{id}. Repeating ' +
-  'the request returns the unfinished registration, or a ready one if an unretired version has passed the same validation.';
+  'the request returns the unfinished registration, or a ready one if an unretired version has passed the same validation. ' +
+  'An existing version, or a staged or replaced key, does not become the default.';
 
 export function addRegistrationRoutes(api: HttpServer, deps: RegistrationRouteDependencies): void {
   const { circuits, uploads } = deps;

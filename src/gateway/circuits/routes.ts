@@ -227,7 +227,7 @@ function addStatusRoutes(api: HttpServer, deps: CircuitRouteDependencies): void 
       schema: {
         operationId: 'activateCircuitVersion',
         summary: 'Make a version the default for new tasks',
-        description: `Every gateway applies the change within about a second. Existing tasks keep their version. ${BUILT_IN_NOTE}`,
+        description: `Every gateway applies the change within about a second. Existing tasks keep their version. Add a retired version again first. ${BUILT_IN_NOTE}`,
         tags,
         params: schemas.versionParams,
         querystring: noQuery,

@@ -18,9 +18,11 @@ import {
   audit,
   type CircuitName,
   type CircuitQuota,
+  createCircuit,
   type DigestColumn,
   FINISH_REGISTRATION,
   hasDefault,
+  hasInactiveKey,
   insertVersion,
   keyOf,
   lockOwner,
@@ -154,7 +156,7 @@ export class RegistrationStore {
    * Queues a registration, or returns an identical unfinished one. If an identical validation has already produced a
    * version that is not retired, and none of the version's files has been uploaded again or needs repair, applies the request to that
    * version and returns a ready registration. `admit` runs only if a new validation is needed. Can reject with
-   * `circuit_limit_exceeded`, or with `circuit_suspended` if the request would make a suspended version the default.
+   * `circuit_limit_exceeded`, or with `circuit_suspended` if the version is the default and is suspended.
    */
   async submit(registration: NewRegistration, quota: CircuitQuota, admit: () => Promise<unknown>) {
     const { request, sampleInput, by } = registration;
@@ -190,7 +192,7 @@ export class RegistrationStore {
           SELECT FROM circuit_files f WHERE f.version_digest = v.digest AND ${needsRepair(sql`f.blob_digest`, circuitOwner)})`);
       if (!validated) return undefined;
       await insert(run, null);
-      return finish(run, { id, request, by }, toHex(validated.digest));
+      return finish(run, { id, request, by }, toHex(validated.digest), false);
     };
     const operation = 'registering a circuit';
     const existing = await this.#database.transaction(operation, reuse);
@@ -217,7 +219,7 @@ export class RegistrationStore {
     await checkQuota(run, circuit, { ...quota, ownerRegistrationsMax: unlimited, ownerVersionsMax: unlimited });
     const hash = await this.#validationHash(registration);
     const [validated] = await run(sql<DigestColumn>`
-      SELECT digest FROM circuit_versions WHERE ${ofCircuit(circuit)} AND validation_hash = ${hash} AND retired_at IS NULL`);
+      SELECT digest FROM circuit_versions WHERE ${ofCircuit(circuit)} AND validation_hash = ${hash} AND is_default`);
     if (validated && !isStaged) await requireReady(run, toHex(validated.digest));
     await requireRoom(run, registration.by.actor, files, bytesMax);
   }
@@ -298,13 +300,13 @@ export class RegistrationStore {
       const [held] = await run(sql<{ validation_hash: Buffer }>`
         SELECT validation_hash FROM circuit_registrations WHERE id = ${lease.id} AND lease_id = ${lease.leaseId} FOR UPDATE`);
       if (!held) return false;
-      await insertVersion(run, { ...version, ...circuit });
+      const isNew = await insertVersion(run, { ...version, ...circuit });
       // A measured cost replaces the stored cost. An estimated cost is stored only if the version has no cost yet.
       await run(sql`
         UPDATE circuit_versions SET validation_hash = ${held.validation_hash},
           cost = CASE WHEN ${cost.measured} OR cost IS NULL THEN ${JSON.stringify(cost)}::jsonb ELSE cost END
         WHERE digest = ${fromHex(version.digest)}`);
-      await finish(run, lease, version.digest);
+      await finish(run, lease, version.digest, isNew);
       return true;
     });
   }
@@ -331,20 +333,28 @@ export class RegistrationStore {
   }
 }
 
-/** Applies a registration's options to its version and marks the registration ready. Requires the owner's lock. */
+/**
+ * Applies a registration's options to its version and marks the registration ready. Requires the owner's lock.
+ *
+ * Only a new version replaces the default, and only if its key is new or that of the default. A script that still adds
+ * old files therefore cannot undo a key rotation, even if other options make those files another version.
+ */
 async function finish(
   run: Run,
   { id, request, by }: Pick<RegistrationLease, 'id' | 'request' | 'by'>,
   digest: string,
+  isNew: boolean,
 ): Promise<Registration> {
   const { circuit, isStaged, timeoutMs = null } = request;
-  await run(sql`UPDATE circuit_versions SET timeout_ms = ${timeoutMs} WHERE digest = ${fromHex(digest)}`);
-  const activated = !isStaged || !(await hasDefault(run, circuit));
-  if (activated) {
-    // The same files give the same version, which may have been suspended for a reason that still holds.
-    await requireReady(run, digest);
-    await setDefault(run, circuit, digest);
-  }
+  const version = onlyRow(
+    await run(sql<{ is_default: boolean }>`
+      UPDATE circuit_versions SET timeout_ms = ${timeoutMs} WHERE digest = ${fromHex(digest)} RETURNING is_default`),
+  );
+  // Success would tell the caller that the circuit accepts tasks.
+  if (version.is_default && !isStaged) await requireReady(run, digest);
+  const isFirst = !(await hasDefault(run, circuit));
+  const activated = isFirst || (isNew && !isStaged && !(await hasInactiveKey(run, circuit, digest)));
+  if (activated) await (isFirst ? createCircuit : setDefault)(run, circuit, digest);
   const verb = request.baseDigest === undefined ? 'add' : 'set_key';
   await audit(run, circuit, verb, by, { registration_id: id, circuit_version: digest, activated });
   const rows = await run(sql<RegistrationColumns>`

@@ -95,11 +95,18 @@ interface SummaryColumns extends StateColumns {
 
 export type DigestColumn = { digest: Buffer };
 
+/**
+ * The condition that the files of the retired version `v` have been added again. It holds until the registration is
+ * pruned. Until then, the version keeps those files and can be activated.
+ */
+const IS_ADDED_AGAIN = sql`EXISTS (
+  SELECT FROM circuit_registrations WHERE owner = v.owner AND finished_at > v.retired_at AND version_digest = v.digest)`;
+
 const releaseOneVersion = (graceMs: number): Sql => sql`
 WITH released AS (
   UPDATE circuit_versions SET has_files = false WHERE digest = (
     SELECT digest FROM circuit_versions v
-    WHERE has_files AND retired_at <= ${ago(graceMs)}
+    WHERE has_files AND retired_at <= ${ago(graceMs)} AND NOT ${IS_ADDED_AGAIN}
       AND digest NOT IN (SELECT circuit_digest FROM task_counts GROUP BY 1 HAVING sum(pending + running) > 0)
       AND NOT EXISTS (SELECT FROM circuit_registrations
                       WHERE finished_at IS NULL AND request ->> 'baseDigest' = encode(v.digest, 'hex'))
@@ -260,10 +267,18 @@ export class CircuitStore implements CircuitRegistry {
     );
   }
 
-  /** Makes a version the default. Rejects with `circuit_suspended` or `circuit_retired` unless the version is ready. */
+  /**
+   * Makes a version the default. Rejects with `circuit_suspended`, or with `circuit_retired` unless the files of the
+   * retired version have been added again.
+   */
   activate(version: CircuitVersion, by: AuditContext): Promise<void> {
     return this.#change(version, 'activate', by, async (run) => {
-      await requireReady(run, version.digest);
+      if (await hasDefault(run, version)) {
+        await run(sql`
+          UPDATE circuit_versions v SET retired_at = NULL
+          WHERE digest = ${fromHex(version.digest)} AND has_files AND ${IS_ADDED_AGAIN}`);
+      }
+      await requireReady(run, version.digest, 'add its files again, and then repeat the activation');
       return setDefault(run, version, version.digest);
     });
   }
@@ -348,30 +363,59 @@ export async function setDefault(run: Run, circuit: CircuitName, digest: string)
   return run(sql<DigestColumn>`${update} AND digest = ${fromHex(digest)} AND NOT is_default RETURNING digest`);
 }
 
-/** Inserts a version or restores a retired version, and records the version's blobs in `circuit_files`. */
-export async function insertVersion(run: Run, version: PinnedCircuit & CircuitName): Promise<void> {
+/**
+ * Inserts a version unless it exists, and records the version's blobs in `circuit_files`. Returns whether the version is
+ * new. An existing version keeps its status.
+ */
+export async function insertVersion(run: Run, version: PinnedCircuit & CircuitName): Promise<boolean> {
   const { owner = BUILT_IN, circuitId, manifest } = version;
   const digest = fromHex(version.digest);
   const files = [version, ...Object.values(manifest.files)].map((file) => fromHex(file.digest));
-  await run(sql`
-    INSERT INTO circuit_versions AS v (owner, circuit_id, digest, manifest)
-    VALUES (${owner}, ${circuitId}, ${digest}, ${JSON.stringify(manifest)})
-    ON CONFLICT (digest) DO UPDATE SET retired_at = NULL, suspended_reason = NULL, has_files = true
-    WHERE v.retired_at IS NOT NULL`);
+  await run(sql`UPDATE circuit_versions SET has_files = true WHERE digest = ${digest} AND NOT has_files`);
+  const inserted = await run(sql`
+    INSERT INTO circuit_versions (owner, circuit_id, digest, manifest)
+    VALUES (${owner}, ${circuitId}, ${digest}, ${JSON.stringify(manifest)}) ON CONFLICT (digest) DO NOTHING RETURNING digest`);
   await run(sql`
     INSERT INTO circuit_files (version_digest, blob_digest, owner, bytes)
     SELECT ${digest}, file, counted.* FROM unnest(${files}::bytea[]) AS file LEFT JOIN LATERAL (
       SELECT ${owner}::text, bytes FROM blobs JOIN blob_objects o ON o.id = object_id WHERE digest = file AND NOT permanent
     ) AS counted ON true ON CONFLICT DO NOTHING`);
+  return inserted.length > 0;
+}
+
+/**
+ * Makes a version the default of a circuit that has none, because it is new or was removed. Rejects with `circuit_retired`
+ * if the version had been retired before the circuit's last removal.
+ */
+export async function createCircuit(run: Run, circuit: CircuitName, digest: string): Promise<void> {
+  await run(sql`
+    UPDATE circuit_versions SET retired_at = NULL, suspended_reason = NULL WHERE digest = ${fromHex(digest)}
+      AND retired_at = (SELECT max(retired_at) FROM circuit_versions WHERE ${ofCircuit(circuit)})`);
+  await requireReady(run, digest, 'add another version first, or add these files under another ID');
+  await setDefault(run, circuit, digest);
+}
+
+/** Returns whether a version's key is that of another version, but not of the default: a staged or a replaced key. */
+export async function hasInactiveKey(run: Run, circuit: CircuitName, digest: string): Promise<boolean> {
+  const version = param(fromHex(digest));
+  const key = sql`manifest #>> '{files,vkey,digest}'`;
+  const rows = await run(sql`
+    SELECT FROM circuit_versions WHERE ${ofCircuit(circuit)} AND digest <> ${version}
+      AND ${key} = (SELECT ${key} FROM circuit_versions WHERE digest = ${version})
+    HAVING NOT bool_or(is_default)`);
+  return rows.length > 0;
 }
 
 /** Returns an error that explains why a version accepts no new tasks, or undefined if the version is ready. */
-export function statusError({ status, circuitId, digest, suspendedReason }: CircuitVersion): ZkraftError | undefined {
+export function statusError(
+  { status, circuitId, digest, suspendedReason }: CircuitVersion,
+  ifRetired = `use a version that zkraft circuits show ${circuitId} lists as ready`,
+): ZkraftError | undefined {
   if (status === 'ready') return undefined;
   return status === 'retired'
     ? new ZkraftError('circuit_retired', `version ${digest} of ${circuitId} is retired`, {
         field: 'circuit_version',
-        remedy: `use a version that zkraft circuits show ${circuitId} lists as ready`,
+        remedy: ifRetired,
       })
     : new ZkraftError('circuit_suspended', `circuit ${circuitId} is suspended (${suspendedReason})`, {
         field: 'circuit_id',
@@ -380,14 +424,14 @@ export function statusError({ status, circuitId, digest, suspendedReason }: Circ
 }
 
 /** Returns the `statusError` of the version with this digest. */
-export async function readinessError(run: Run, digest: string): Promise<ZkraftError | undefined> {
+export async function readinessError(run: Run, digest: string, ifRetired?: string): Promise<ZkraftError | undefined> {
   const [row] = await run(selectVersions(sql`digest = ${fromHex(digest)}`));
-  return row && statusError(versionOf(row));
+  return row && statusError(versionOf(row), ifRetired);
 }
 
-/** Rejects if the version with this digest is suspended or retired. */
-export async function requireReady(run: Run, digest: string): Promise<void> {
-  const error = await readinessError(run, digest);
+/** Rejects if the version with this digest is suspended or retired. `ifRetired` replaces the remedy for the latter. */
+export async function requireReady(run: Run, digest: string, ifRetired?: string): Promise<void> {
+  const error = await readinessError(run, digest, ifRetired);
   if (error) throw error;
 }
 
