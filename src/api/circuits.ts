@@ -43,6 +43,18 @@ export const versionQuery = Type.Object(
   closed,
 );
 
+export const verifierQuery = Type.Object(
+  {
+    ...versionQuery.properties,
+    allow_single_party_keys: Type.Optional(
+      Type.Enum(['true', 'false'], {
+        description: 'unless true, the contract of a single-party key deploys only on the chain IDs 31337 and 1337',
+      }),
+    ),
+  },
+  closed,
+);
+
 export const versionParams = Type.Object({
   ...circuitParams.properties,
   digest: version(),

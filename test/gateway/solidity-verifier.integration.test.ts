@@ -1,9 +1,12 @@
 /** Holds the limits of the Solidity export against solc and anvil, and tests how each interface reports them. */
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
-import { after, test } from 'node:test';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, type TestContext, test } from 'node:test';
 import solc from 'solc';
+import { compile } from '../../examples/chain.ts';
 import { createClient } from '../../src/client/index.ts';
+import { exportCircuit } from '../../src/client/node.ts';
 import { sha256Hex, type VerificationKey } from '../../src/common/index.ts';
 import { setupHeaders } from '../../src/gateway/circuits/onchain-routes.ts';
 import { renderVerifier, solidityVerifier, withVersionHeader } from '../../src/gateway/circuits/solidity-verifier.ts';
@@ -60,11 +63,12 @@ test('the export accepts 1 to 243 public signals, and otherwise gives the number
   await assert.rejects(solidityVerifier(keyWith(244)), { code, message: /244 public signals.* 243 .*24,576.*hash/ });
 });
 
-test('HTTP, the SDK and circuits verifier fail, and circuits export warns and writes the other files', async (t) => {
+/** Starts a gateway whose circuit merkle-8 has this single-party key. */
+async function gatewayWith(t: TestContext, key: VerificationKey) {
   const artifacts = memoryArtifacts([8]);
   const [circuit] = await artifacts.circuits.listDefaults('', undefined, 1);
   assert.ok(circuit);
-  const vkey = JSON.stringify(keyWith(250));
+  const vkey = JSON.stringify(key);
   const blobs = new Map([vkey, 'r1cs', 'wasm', 'zkey'].map((text) => [sha256Hex(text), Buffer.from(text)]));
   Object.assign(circuit.manifest.files, { vkey: { digest: sha256Hex(vkey), bytes: vkey.length } });
   const read = async (digest: string) => blobs.get(digest) as Buffer;
@@ -76,8 +80,47 @@ test('HTTP, the SDK and circuits verifier fail, and circuits export warns and wr
   });
   const { gateway } = await testGateway({ artifacts });
   t.after(() => gateway.close());
-  const { url } = gateway;
+  return { url: gateway.url, circuit };
+}
 
+test('the verifier of a development key deploys only on a development chain, unless the user allows any', async (t) => {
+  const key = keyWith(2);
+  const { url, circuit } = await gatewayWith(t, key);
+  const client = createClient({ url });
+  const out = temporaryDirectory('verifier');
+  const print = (...flags: string[]) => zkraft(['circuits', 'verifier', 'merkle-8', '--url', url, ...flags]);
+  const [restricted, allowed] = await Promise.all([print(), print('--allow-single-party-keys')]);
+  assert.match(restricted.stderr, /only on the chain IDs 31337 and 1337/);
+  assert.match(allowed.stderr, /Warning: .* has single-party keys/);
+  assert.equal(allowed.stdout.trim(), withVersionHeader(await renderVerifier(key), circuit).trim());
+  // An export replaces either form of its own verifier.
+  writeFileSync(
+    join(out, 'Verifier.sol'),
+    await client.solidityVerifier('merkle-8', undefined, { allowSinglePartyKeys: true }),
+  );
+  await exportCircuit(client, { circuit_id: 'merkle-8', out });
+  assert.equal(readFileSync(join(out, 'Verifier.sol'), 'utf8').trim(), restricted.stdout.trim());
+
+  const contract = compile(restricted.stdout, 'Groth16Verifier');
+  await anvil.deploy(contract);
+  const chainWith = async (id: string) => {
+    const chain = await Anvil.start(['--chain-id', id]);
+    t.after(() => chain.stop());
+    return chain;
+  };
+  await (await chainWith('1337')).deploy(contract);
+  const other = await chainWith('1');
+  await assert.rejects(other.deploy(contract), /Development key: .*forge proofs.*--allow-single-party-keys/);
+  await other.deploy(compile(allowed.stdout, 'Groth16Verifier'));
+
+  for (const trustedSetup of ['ceremony', 'unknown']) {
+    Object.assign(circuit.manifest, { trustedSetup });
+    assert.equal(await client.solidityVerifier('merkle-8'), withVersionHeader(await renderVerifier(key), circuit));
+  }
+});
+
+test('HTTP, the SDK and circuits verifier fail, and circuits export warns and writes the other files', async (t) => {
+  const { url } = await gatewayWith(t, keyWith(250));
   const { status, json } = await get(url, '/api/v1/circuits/merkle-8/verifier.sol');
   assert.deepEqual([status, json.code], [409, 'verifier_unavailable']);
   await assert.rejects(createClient({ url }).solidityVerifier('merkle-8'), { code: json.code, message: json.error });

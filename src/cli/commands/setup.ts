@@ -170,7 +170,7 @@ async function setUpBuiltIns(
   const development = circuits.filter((c) => c.published && c.replaced_by === undefined).map((c) => c.circuit_id);
   if (development.length > 0) {
     terminal.warn(
-      `the keys of ${development.join(', ')} are development keys. A gateway that listens beyond loopback rejects their tasks with single_party_key, unless circuits.allow_single_party_keys is set. For production, run a ceremony (docs/guides/production-keys.md) and install its key with zkraft circuits set-key ${development[0]} --zkey FILE --ptau FILE`,
+      `the keys of ${development.join(', ')} are development keys. Except in a local network, a gateway rejects their tasks with single_party_key, unless circuits.allow_single_party_keys is set. For production, run a ceremony (docs/guides/production-keys.md) and install its key with zkraft circuits set-key ${development[0]} --zkey FILE --ptau FILE`,
     );
   }
 }

@@ -223,8 +223,12 @@ function versionFileTests(client: CircuitClient, versions: readonly Circuit[], o
     'verification_key.json': hasJson(async (saved) =>
       (await downloadAll(client.verificationKey)).some((key) => addsNothing(saved, key)),
     ),
-    [VERIFIER]: async (path: string) =>
-      (await downloadAll(client.solidityVerifier)).includes(await readFile(path, 'utf8')),
+    [VERIFIER]: async (path: string) => {
+      const sources = [false, true].map((allowSinglePartyKeys) =>
+        downloadAll((id, version) => client.solidityVerifier(id, version, { ...options, allowSinglePartyKeys })),
+      );
+      return (await Promise.all(sources)).flat().includes(await readFile(path, 'utf8'));
+    },
   };
 }
 

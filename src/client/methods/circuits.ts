@@ -214,7 +214,8 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
       );
     },
     async solidityVerifier(id, version, options = {}) {
-      const path = pathOf(id, '/verifier.sol', version);
+      const query = { version, allow_single_party_keys: options.allowSinglePartyKeys || undefined };
+      const path = withQuery(pathOf(id, '/verifier.sol'), query);
       return (await transport.send({ method: 'GET', path, isText: true, ...callOptions(options) })).text;
     },
     async *circuitFile(id, name, version, options = {}) {

@@ -44,7 +44,8 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
             )}
             {circuit.trusted_setup === 'single-party' && (
               <Notice tone="warning" title="Development keys">
-                One party generated these keys and could forge proofs. Use keys from a ceremony in production.
+                One party generated these keys and could forge proofs, so their Verifier.sol can be deployed only on the
+                chain IDs 31337 and 1337. Use keys from a ceremony in production.
               </Notice>
             )}
             {circuit.ptau_file === UNRECOGNIZED_PTAU && (

@@ -86,7 +86,7 @@ export function FirstRun() {
         <Card title="3. Prove your own circuit">
           <Commands lines={CIRCUIT_COMMANDS} />
           <p className="muted">
-            This generates development keys. A gateway that other machines can reach accepts them only with{' '}
+            This generates development keys. Except in a local network, a gateway accepts them only with{' '}
             <code>circuits.allow_single_party_keys</code>.
           </p>
         </Card>

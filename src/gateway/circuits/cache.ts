@@ -76,8 +76,7 @@ export class Circuits {
     if (this.#allowsSingleParty || manifest.trustedSetup !== 'single-party') return undefined;
     return new ZkraftError(
       'single_party_key',
-      `one party generated the keys of this version of ${circuitId} and could forge proofs, and this gateway is reachable ` +
-        'beyond loopback',
+      `one party generated the keys of this version of ${circuitId} and could forge proofs`,
       {
         remedy:
           `install a ceremony key with zkraft circuits set-key ${circuitId} --zkey FILE --ptau FILE, or set ` +

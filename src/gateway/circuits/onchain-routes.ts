@@ -1,6 +1,6 @@
 /** Routes for on-chain use: the Solidity verifier of a circuit and the calldata of a proof. */
 
-import { circuitParams, verifierResponse, versionQuery } from '../../api/circuits.ts';
+import { circuitParams, verifierQuery, verifierResponse } from '../../api/circuits.ts';
 import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import { calldataResponse, taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
@@ -16,7 +16,7 @@ import type { PinnedCircuit } from '../../prover/internal.ts';
 import type { BatchStore, TaskStore } from '../../store/index.ts';
 import { resultOf, taskNotFound } from '../tasks/response.ts';
 import type { Circuits } from './cache.ts';
-import { solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
+import { forDevelopmentChains, solidityVerifier, withVersionHeader } from './solidity-verifier.ts';
 
 /** Returns the headers that give the setup status of a verifier or a verification key. */
 export function setupHeaders({ manifest }: PinnedCircuit) {
@@ -40,7 +40,7 @@ export function addOnChainRoutes(
           'available after the version is retired or the circuit is removed. The circuit must have 1 to 243 public signals.',
         tags: ['circuits'],
         params: circuitParams,
-        querystring: versionQuery,
+        querystring: verifierQuery,
         response: {
           200: verifierResponse,
           ...apiErrorResponses('circuit_not_found', 'circuit_preparing', 'verifier_unavailable'),
@@ -51,8 +51,10 @@ export function addOnChainRoutes(
       const circuit = await circuits.get(request.owner, request.params.id, request.query.version);
       const key = JSON.parse(new TextDecoder().decode(await circuits.verificationKey(circuit)));
       const source = withVersionHeader(await solidityVerifier(key), circuit);
+      const isRestricted =
+        circuit.manifest.trustedSetup === 'single-party' && request.query.allow_single_party_keys !== 'true';
       reply.type('text/plain; charset=utf-8').headers(setupHeaders(circuit));
-      return reply.send(source as never);
+      return reply.send((isRestricted ? forDevelopmentChains(source) : source) as never);
     },
   );
 

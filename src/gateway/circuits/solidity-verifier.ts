@@ -9,7 +9,14 @@
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { setupLabel, setupStatusOf, UNRECOGNIZED_PTAU, type VerificationKey, ZkraftError } from '../../common/index.ts';
+import {
+  invariant,
+  setupLabel,
+  setupStatusOf,
+  UNRECOGNIZED_PTAU,
+  type VerificationKey,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { findSnarkjs } from '../../prover/backends/snarkjs/locate.ts';
 
@@ -46,6 +53,26 @@ export async function solidityVerifier(key: VerificationKey): Promise<string> {
       : `the circuit has ${key.nPublic} public signals, and a verifier with more than ${SIGNALS_MAX} can exceed the EVM's limit of 24,576 bytes of code; ` +
           'make the signals private and publish their hash, or use snarkjs zkey export solidityverifier for a chain with a higher limit',
   );
+}
+
+const CONTRACT_START = 'contract Groth16Verifier {\n';
+/** `block.chainid` needs solc 0.8, but the template also accepts 0.7. */
+const CHAIN_CHECK = `    // One party generated the key, so this contract can be deployed only on a development chain.
+    constructor() {
+        uint256 chain;
+        assembly { chain := chainid() }
+        require(
+            chain == 31337 || chain == 1337,
+            "Development key: whoever generated it can forge proofs, so it deploys only on chain IDs 31337 and 1337. Use a ceremony key, or export with zkraft circuits verifier --allow-single-party-keys."
+        );
+    }
+
+`;
+
+/** Adds a constructor that reverts unless the chain has one of the two IDs that development nodes use. */
+export function forDevelopmentChains(source: string): string {
+  invariant(source.includes(CONTRACT_START), "snarkjs's template must declare the contract Groth16Verifier");
+  return source.replace(CONTRACT_START, CONTRACT_START + CHAIN_CHECK);
 }
 
 const SETUP_NOTES: Readonly<Record<PinnedCircuit['manifest']['trustedSetup'], string>> = {

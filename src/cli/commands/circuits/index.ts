@@ -117,7 +117,7 @@ const add = gatewayCommand(
 
 async function addFiles(circuit: LocalCircuit, context: GatewayContext): Promise<Circuit> {
   const plain = await checkRegistration(circuit, context);
-  return await register(context, circuit.circuit_id, (options) => context.client.addCircuit(plain, options));
+  return await register(context, circuit, (options) => context.client.addCircuit(plain, options));
 }
 
 const readSample = async (file: string | undefined): Promise<CircuitInput | undefined> =>
@@ -169,7 +169,7 @@ async function addDirectory(
     await readExport(from, { signal, onProgress: ({ file, fraction }) => progress.update(fraction, file) });
     progress.stop();
   }
-  await register(context, id, (options) => client.addCircuit(plain, options));
+  await register(context, request, (options) => client.addCircuit(plain, options));
   if (isDevelopment) terminal.warn(DEVELOPMENT_KEYS);
   if (exported.trusted_setup === 'ceremony' && ptau === undefined) {
     terminal.warn(
@@ -283,7 +283,7 @@ const setKey = gatewayCommand(
     const current = await context.client.getCircuit(circuitId, undefined, { signal: context.signal });
     const { zkey: plain } = await checkRegistration({ circuit_id: circuitId, zkey, ptau, stage }, context, current);
     await registerFolded(current, { zkey, plain, ptau, stage }, context, (path) =>
-      register(context, circuitId, (options) =>
+      register(context, { circuit_id: circuitId, stage }, (options) =>
         context.client.setCircuitKey({ circuit_id: circuitId, zkey: path, ptau, stage }, options),
       ),
     );
@@ -371,7 +371,10 @@ const exportFiles = gatewayCommand(
       `Exported version ${circuit.circuit_version} (setup: ${setupLabel(circuit)}) to ${resolve(out)}:`,
       ...files.map((file) => `  ${file}`),
     ]);
-    if (files.includes('Verifier.sol')) terminal.note(LICENCE_NOTE);
+    if (files.includes('Verifier.sol')) {
+      terminal.note(LICENCE_NOTE);
+      noteDevelopmentChains(terminal, circuit);
+    }
     for (const warning of warnings) terminal.warn(warning);
     warnOfExportedKey(terminal, circuit);
   },
@@ -401,18 +404,25 @@ const verifier = gatewayCommand(
   (yargs) =>
     circuitOrTreeArgument(yargs)
       .option('circuit-version', VERSION_OPTION)
+      .option('allow-single-party-keys', {
+        type: 'boolean',
+        describe: "Let a development key's contract deploy on any chain, not only on the IDs 31337 and 1337",
+      })
       .example('$0 circuits verifier range > Verifier.sol', 'Save the contract for the default version'),
   async (argv, context) => {
     const { client, terminal, signal } = context;
     const circuit = await findCircuit(argv, context);
-    const source = await client.solidityVerifier(circuit.circuit_id, circuit.circuit_version, { signal });
+    const { circuit_id: id, circuit_version: version } = circuit;
+    const allowSinglePartyKeys = argv['allow-single-party-keys'];
+    const source = await client.solidityVerifier(id, version, { signal, allowSinglePartyKeys });
     terminal.result({ success: true, ...versionFields(circuit), source }, [source.trimEnd()]);
     terminal.note(LICENCE_NOTE);
-    warnOfExportedKey(terminal, circuit);
+    if (!allowSinglePartyKeys) noteDevelopmentChains(terminal, circuit);
+    warnOfExportedKey(terminal, circuit, { isRestricted: !allowSinglePartyKeys });
   },
 );
 
-const shortVersion = (circuit: Circuit): string => circuit.circuit_version.slice(0, 8);
+const shortVersion = (circuit: Pick<Circuit, 'circuit_version'>): string => circuit.circuit_version.slice(0, 8);
 
 const versionFields = (circuit: Circuit) => ({
   circuit_id: circuit.circuit_id,
@@ -420,10 +430,18 @@ const versionFields = (circuit: Circuit) => ({
   ...pickSetupStatus(circuit),
 });
 
-function warnOfExportedKey(terminal: Terminal, circuit: Circuit): void {
+function noteDevelopmentChains(terminal: Terminal, circuit: Circuit): void {
+  if (circuit.trusted_setup !== 'single-party') return;
+  terminal.note(
+    'The verifier has a development key, so it can be deployed only on the chain IDs 31337 and 1337. For another chain, install a ceremony key, or export it with zkraft circuits verifier --allow-single-party-keys.',
+  );
+}
+
+/** Warns of a version's setup and status. With `isRestricted`, the exported key works only on a development chain. */
+function warnOfExportedKey(terminal: Terminal, circuit: Circuit, { isRestricted = false } = {}): void {
   const { circuit_id: id, trusted_setup: setup } = circuit;
   const version = `version ${shortVersion(circuit)} of ${id}`;
-  if (setup === 'single-party') terminal.warn(`${version} has single-party keys: ${DEVELOPMENT_KEYS}`);
+  if (setup === 'single-party' && !isRestricted) terminal.warn(`${version} has single-party keys: ${DEVELOPMENT_KEYS}`);
   if (setup === 'unknown') {
     terminal.warn(
       `${version} has the setup status unknown: the network has not verified that its key comes from a ceremony`,
@@ -552,10 +570,10 @@ const VALIDATION_STAGES: Readonly<Record<string, string>> = {
   setup: 'verifying the key',
 };
 
-/** Runs an upload and its validation, with a progress bar for each step, and prints the new version. */
+/** Runs an upload and its validation, with a progress bar for each step, and prints the version. */
 async function register(
   { client, terminal, signal }: GatewayContext,
-  id: string,
+  { circuit_id: id, stage }: Pick<NewCircuit, 'circuit_id' | 'stage'>,
   start: (options: RegisterOptions) => Promise<Circuit>,
 ): Promise<Circuit> {
   const before = await defaultVersion(client, id, signal);
@@ -584,10 +602,17 @@ async function register(
   });
   printSummary(terminal, circuit);
   warnOfChange(terminal, before, circuit);
-  if (!circuit.is_default) {
-    const command = `zkraft circuits activate ${circuit.circuit_id} ${circuit.circuit_version}`;
-    terminal.note(`\nTo make this version the default, run: ${command}`);
+  if (circuit.is_default) return circuit;
+  const kept = circuit.versions.find(({ is_default }) => is_default);
+  if (kept && !stage) {
+    const status = circuit.status === 'ready' ? '' : `, and this version stays ${circuit.status}`;
+    terminal.warn(
+      `${id} already had this key, so new tasks still use version ${shortVersion(kept)} (setup: ${setupLabel(kept)})${status}`,
+    );
   }
+  const resume = circuit.status === 'suspended' ? `zkraft circuits resume ${id} && ` : '';
+  const command = `${resume}zkraft circuits activate ${id} ${circuit.circuit_version}`;
+  terminal.note(`\nTo make this version the default, run: ${command}`);
   return circuit;
 }
 
@@ -608,7 +633,7 @@ function warnOfChange(terminal: Terminal, before: Circuit | undefined, after: Ci
     );
     if (after.trusted_setup === 'single-party' && before.trusted_setup !== 'single-party') {
       terminal.warn(
-        `production gateways now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. ${undo}`,
+        `gateways without circuits.allow_single_party_keys now reject new tasks of ${after.circuit_id} with single_party_key, because a trusted key needs a ceremony with at least two contributions. ${undo}`,
       );
     }
   }
