@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type CompletedTask, createClient, ZkraftError } from '../src/client/index.ts';
 import { PACKAGE_ROOT } from '../src/common/index.ts';
+import { readOwnKey } from '../src/dev/local-network.ts';
 
 const DATA_DIR = join(PACKAGE_ROOT, '.zkraft', 'demo');
 const PORT_FLAGS = ['--server-port', '--coordinator-grpc-port', '--coordinator-http-port', '--metrics-port'];
@@ -68,7 +69,7 @@ function startNetwork(): { gatewayUrl: Promise<string>; stop(): Promise<void> } 
 }
 
 async function demonstrate(gatewayUrl: string): Promise<void> {
-  const client = createClient({ url: gatewayUrl });
+  const client = createClient({ url: gatewayUrl, apiKey: readOwnKey(DATA_DIR) });
   const { groth16 } = await import('snarkjs');
   const leaves: string[] = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'examples/leaves.json'), 'utf8'));
 

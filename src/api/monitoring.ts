@@ -201,8 +201,8 @@ export const clusterResponse = successResponse(
 export const identityResponse = successResponse(
   'The caller.',
   {
-    authentication: Type.Enum(['none', 'keys'], {
-      description: 'the value of auth.mode; with none, all callers share the owner anonymous',
+    authentication: Type.Enum(['none', 'keys', 'local'], {
+      description: 'keys if a key admitted the caller; otherwise auth.mode, and the owner is anonymous',
     }),
     owner: text("owner of the caller's tasks, trees and circuits"),
     scopes: Type.Array(scope, { description: 'admin implies all other scopes except access' }),

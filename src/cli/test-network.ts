@@ -11,7 +11,7 @@ const databaseUrl = process.env.ZKRAFT_TESTING_DATABASE_URL;
 if (databaseUrl !== undefined) flags.push(`--database-url=${databaseUrl}`);
 
 // These variables configure the user's other networks.
-const variables = new Set([...settingVariables(), 'AUTH_MODE']);
+const variables = new Set(settingVariables());
 for (const name of Object.keys(process.env)) {
   if (variables.has(name) || name.startsWith('ZKRAFT_')) delete process.env[name];
 }

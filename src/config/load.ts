@@ -82,11 +82,6 @@ export function loadConfig(sources: ConfigSources = {}): Config {
   for (const [key, value] of derivedDefaults(makeConfig(values, origins, latest))) values.set(key, value);
   const config = makeConfig(values, origins, latest);
   checkCombinations(config);
-  // Other unprefixed variables are ignored, but ignoring this one would leave a gateway open.
-  if (sources.env?.AUTH_MODE === 'keys' && config.sourceOf('auth.mode') === 'default') {
-    const message = 'auth.mode: the variable AUTH_MODE does not enable authentication';
-    throw new ZkraftError('config_invalid', message, { field: 'auth.mode', remedy: 'set ZKRAFT_AUTH_MODE instead' });
-  }
   return config;
 }
 

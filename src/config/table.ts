@@ -240,7 +240,7 @@ export const SETTINGS = {
   'server.host': setting(
     text(),
     '127.0.0.1',
-    'Listen address of the gateway. A non-loopback address requires auth.mode=keys, and one of tls.cert_file, server.trust_proxy and server.private_network.',
+    'Listen address of the gateway. A non-loopback address requires authentication, and one of tls.cert_file, server.trust_proxy and server.private_network.',
   ),
   'server.private_network': setting(
     flag,
@@ -336,7 +336,7 @@ export const SETTINGS = {
   'circuits.allow_single_party_keys': setting(
     flag,
     false,
-    'Accept tasks for keys that one party generated, such as those of zkraft setup. That party could forge proofs. In zkraft dev and zkraft cluster up, the default is true. The alternative is to install a ceremony key (see zkraft circuits set-key).',
+    'Accept tasks for keys that one party generated, such as those of zkraft setup. That party could forge proofs. In zkraft cluster up, and in zkraft dev on loopback without server.trust_proxy, the default is true. The alternative is to install a ceremony key (see zkraft circuits set-key).',
   ),
   'circuits.validation_memory_bytes_max': setting(
     count(0, Number.MAX_SAFE_INTEGER),
@@ -345,9 +345,9 @@ export const SETTINGS = {
   ),
 
   'auth.mode': setting(
-    oneOf('none', 'keys'),
-    'none',
-    'Gateway authentication: keys (clients need an API key; see zkraft admin keys create) or none (allowed only if server.host is a loopback address).',
+    oneOf('keys', 'local', 'none'),
+    'keys',
+    "Gateway authentication. With keys, every client needs an API key (see zkraft admin keys create). With local, the default of zkraft dev and zkraft cluster up, the gateway's own user and root need none. With none, every user of the machine is an administrator, and server.host must be a loopback address.",
   ),
   'auth.keys': setting(
     list(1000),
@@ -521,7 +521,7 @@ export const SETTINGS = {
   'metrics.token': setting(
     textMatching('^([!-~]{16,256})?$'),
     '',
-    "Bearer token of 16 to 256 characters for the gateway's metrics. If auth.mode is keys, reading them requires this token or an API key with the admin scope.",
+    "Bearer token of 16 to 256 characters for the gateway's metrics. A client that needs an API key can read them with this token, or with a key that has the admin scope.",
     { secret: true },
   ),
   'metrics.path': setting(textMatching('^/[A-Za-z0-9/_-]{1,64}$'), '/metrics', 'HTTP path of the Prometheus metrics.'),

@@ -71,7 +71,7 @@ export function App() {
         <p className="side-status">
           <span className={`dot ${toneOf(health)}`} />
           <span>
-            {identity.authentication === 'keys' ? identity.owner : 'No authentication'}
+            {{ keys: identity.owner, local: 'Local user', none: 'No authentication' }[identity.authentication]}
             <br />v{identity.version}
           </span>
         </p>

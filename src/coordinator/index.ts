@@ -490,6 +490,7 @@ class CoordinatorNode implements Coordinator {
       service,
       connections,
       interceptor,
+      isOwnUserOnly: workerToken === '' && !this.#options['coordinator.private_network'],
       joining: joining?.service,
       tls,
       reflection,

@@ -73,7 +73,7 @@ async function openExternal(dir: string, connectionString: string, signal?: Abor
     if (await belongsToAnotherNetwork(dir, connectionString)) {
       throw new ZkraftError(
         'foreign_cluster',
-        `the database of --database-url belongs to another network than the one in ${dir}, and zkraft dev would serve its data without authentication; nothing was changed. Create an empty database for this network, or select the other dev network with --data-dir`,
+        `the database of --database-url belongs to another network than the one in ${dir}, and zkraft dev would serve its data without an API key; nothing was changed. Create an empty database for this network, or select the other dev network with --data-dir`,
         { field: 'database-url' },
       );
     }

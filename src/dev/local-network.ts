@@ -6,7 +6,7 @@
 import { existsSync, lstatSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isLoopback, lockHolderSync, systemCodeOf, tryReadFile, ZkraftError } from '../common/index.ts';
-import { type Config, loadConfig } from '../config/index.ts';
+import { type Config, loadConfig, type SettingKey, type SettingValue } from '../config/index.ts';
 import { LOCK_FILE, storedKind } from './postgres/layout.ts';
 
 /** The files in which `zkraft dev` and `zkraft cluster up` record their addresses while they run. */
@@ -32,17 +32,31 @@ export interface LocalNetwork {
 }
 
 export const encryptionKeyFile = (dir: string): string => join(dir, 'encryption.key');
+/** The file of the API key of the network's own user. It exists only while the gateway cannot recognize that user. */
+export const apiKeyFile = (dir: string): string => join(dir, 'api-key');
 export const devRaftDir = (dir: string): string => join(dir, 'raft');
 export const postgresDir = (dir: string): string => join(dir, 'postgres');
 
 export const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 
-/** Returns the database, the master key and the records of a network. */
+/** Returns the database, the keys and the records of a network. */
 export const privatePaths = (dir: string): string[] => [
   postgresDir(dir),
   encryptionKeyFile(dir),
+  apiKeyFile(dir),
   ...Object.values(RECORD_FILES).map((name) => join(dir, name)),
 ];
+
+/** Returns the API key that the user of the network in `dir` needs, if any. */
+export const readOwnKey = (dir: string): string | undefined => tryReadFile(apiKeyFile(dir))?.trim() || undefined;
+
+/** Returns the settings of `zkraft dev`: `config`, with the defaults of a local network. */
+export function withLocalDefaults(config: Config): Config {
+  const withDefault = <K extends SettingKey>(given: Config, key: K, value: SettingValue<K>): Config =>
+    given.sourceOf(key) === 'default' ? given.with(key, value) : given;
+  const isPrivate = isLoopback(config.get('server.host')) && config.get('server.trust_proxy').length === 0;
+  return withDefault(withDefault(config, 'auth.mode', 'local'), 'circuits.allow_single_party_keys', isPrivate);
+}
 
 /** Reads the settings of each coordinator, in order: its Raft directory, port and certificates. */
 export function coordinatorSettings({ kind, dir }: LocalNetwork): [Config, ...Config[]] {
@@ -65,7 +79,13 @@ export function readLocalNetwork(path: string): LocalNetwork | undefined {
   if (storedKind(postgresDir(dir)) === undefined) return undefined;
   const kind = existsSync(settingsFile(dir, 'gateway')) ? 'cluster' : 'dev';
   const file = join(dir, RECORD_FILES[kind]);
-  checkOwner(dir, [file, postgresDir(dir), dirname(settingsFile(dir, 'gateway')), encryptionKeyFile(dir)]);
+  checkOwner(dir, [
+    file,
+    postgresDir(dir),
+    dirname(settingsFile(dir, 'gateway')),
+    encryptionKeyFile(dir),
+    apiKeyFile(dir),
+  ]);
   const record = parseRecord(tryReadFile(file) ?? '');
   const holder = lockHolderSync(postgresDir(dir), LOCK_FILE);
   if (holder?.isLocal === false) return { kind, dir, running: undefined, isElsewhere: true };

@@ -21,6 +21,7 @@ import { createWorkerProver, launchWorker, THREAD_FILES } from '../launch/worker
 import type { Store } from '../store/index.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from './data-directory.ts';
 import type { DatabaseChoice, LocalDatabase } from './database.ts';
+import { ensureOwnKey, withWorkerToken } from './local-access.ts';
 import { devRaftDir, type NetworkRecord, RECORD_FILES } from './local-network.ts';
 import { OnDemandKeys } from './on-demand-keys.ts';
 
@@ -46,6 +47,8 @@ export interface DevOptions {
 
 export interface DevNetwork {
   readonly gatewayUrl: string;
+  /** The key of the network's own user, if that user needs one. */
+  readonly apiKey: string | undefined;
   readonly coordinatorUrl: string;
   readonly coordinatorGrpc: string;
   readonly workerUrl: string;
@@ -136,8 +139,9 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     // This closes before the gateway, which would otherwise wait for the requests that wait for keys.
     services.addClosable('on-demand keys', () => keyProvider.close());
     step(0.94, 'starting the coordinator');
+    const clusterConfig = await withWorkerToken(devClusterConfig(config));
     const coordinator = services.add(
-      await withFreePorts(devClusterConfig(config), (settings) =>
+      await withFreePorts(clusterConfig, (settings) =>
         launchCoordinator(settings, {
           store,
           verifier: light,
@@ -150,7 +154,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.97, 'starting the worker');
     const grpc = coordinator.addresses.grpc as string;
     const worker = services.add(
-      await launchWorker(devClusterConfig(config), {
+      await launchWorker(clusterConfig, {
         prover,
         logger,
         coordinatorAddresses: [grpc],
@@ -162,6 +166,8 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
     await untilCapacityIsPublished(store, signal);
+    // Before the coordinator has claimed the database, a key would make it look like another network's.
+    const apiKey = await ensureOwnKey(dataDir, store, config);
     const gatewayUrl = gateway.addresses.http as string;
     const databaseUrl = postgres.kind === 'external' ? undefined : postgres.connectionString;
     const record: NetworkRecord = {
@@ -175,6 +181,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(1, 'ready');
     return {
       gatewayUrl,
+      apiKey,
       coordinatorUrl: coordinator.addresses.http as string,
       coordinatorGrpc: grpc,
       workerUrl: worker.addresses.http as string,

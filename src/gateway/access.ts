@@ -1,7 +1,6 @@
 /**
- * Access control, applied before the request body is read: Host header check, authentication, rate limit and scope
- * check, in that order. The Host header is checked only if authentication is disabled and no proxy is trusted. The
- * other checks apply to routes under /api/v1 and, if authentication is enabled, to the metrics.
+ * Access control, applied before the request body is read: authentication, rate limit and scope check, in that order. It
+ * covers the routes under /api/v1 and, unless `auth.mode` is `none`, the metrics. `keyless.ts` decides who needs no key.
  *
  * A request without a valid key counts against a low rate limit of the client's IP address, which slows key guessing.
  * Once that limit is reached, unknown keys are rejected without a database lookup. An authenticated request counts
@@ -13,9 +12,10 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpServer } from '../common/http/index.ts';
 import { addressKey, addressMatcher, invariant, sha256, withTimeout, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
-import type { Scope } from '../store/index.ts';
+import { ANONYMOUS_OWNER, type Scope } from '../store/index.ts';
 import { isDeletion } from './admission.ts';
-import type { Authenticator, Identity } from './authentication.ts';
+import { type Authenticator, bearerKey, type Identity } from './authentication.ts';
+import { checkOrigin, keylessScopes, refusal } from './keyless.ts';
 import type { GatewayMetrics } from './metrics.ts';
 import { TokenBuckets } from './rate-limit.ts';
 
@@ -27,9 +27,11 @@ declare module 'fastify' {
     client: string;
     /** ID of the request's API key, if that key is stored in the database. */
     keyId: string | undefined;
+    /** `keys` if the request was admitted by its API key, and otherwise the gateway's `auth.mode`. */
+    authentication: Settings['auth.mode'];
     /** Whether the response may disclose the leaves of stored trees. */
     mayReadLeaves: boolean;
-    /** Scopes of the request's API key. If authentication is disabled, only a local gateway grants `admin` and `access`. */
+    /** Scopes of the request's API key, or those that it has without one. */
     scopes: readonly Scope[];
     /** Whether the request has the `admin` scope. */
     isAdmin: boolean;
@@ -58,10 +60,6 @@ const LOOKUP_BURST_FACTOR = 5;
 
 export interface AccessOptions {
   readonly authenticator: Authenticator;
-  /** Whether clients are identified by API key. If false, all clients share the anonymous owner. */
-  readonly byKey: boolean;
-  /** Whether the gateway listens only on loopback and trusts no proxy. */
-  readonly isLocal: boolean;
   readonly settings: Settings;
   readonly metrics: GatewayMetrics;
   /** A bearer token that grants access to every route of the scope, without an owner or a rate limit. */
@@ -76,6 +74,7 @@ export interface AccessOptions {
  */
 export function addAccessControl(api: HttpServer, options: AccessOptions): void {
   const { authenticator, settings, metrics } = options;
+  const hasKeys = settings['auth.mode'] !== 'none';
   const rateLimit = {
     requestsPerSecond: settings['rate_limit.requests_per_second'],
     burst: settings['rate_limit.burst'],
@@ -95,7 +94,7 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     const waitMs = wait();
     if (waitMs === 0) return;
     const seconds = Math.max(1, Math.ceil(waitMs / 1_000));
-    metrics.rateLimited.inc({ by: isKnown && options.byKey ? 'key' : 'address' });
+    metrics.rateLimited.inc({ by: isKnown && hasKeys ? 'key' : 'address' });
     reply.header('retry-after', String(seconds));
     const { requestsPerSecond: rate, burst } = isKnown ? rateLimit : failureLimit;
     const subject = isKnown ? '' : ' for requests without a valid API key';
@@ -114,11 +113,12 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
   api.decorateRequest('owner', '');
   api.decorateRequest('client', '');
   api.decorateRequest('keyId', undefined);
+  api.decorateRequest('authentication', 'keys');
   api.decorateRequest('mayReadLeaves', false);
   api.decorateRequest('scopes');
   api.decorateRequest('isAdmin', false);
   api.decorateRequest('requireScope', function (scope) {
-    checkScope(this.scopes, scope, options.byKey);
+    checkScope(this, scope);
   });
   api.addHook('onRoute', ({ url, config }) => {
     invariant(config?.scope !== undefined, `route ${url} must declare a scope`);
@@ -129,15 +129,15 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     if (blockedMs > 0) return blockedMs;
     return lookups.take(address, nowMs);
   };
-  const check = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
-    if (options.token && isBearerOf(options.token, request)) return;
-    const address = `address ${addressKey(request.ip)}`;
+  /** Resolves to the identity of a request's API key. Rejects with `unauthenticated` or `rate_limited`. */
+  const identify = async (request: FastifyRequest, reply: FastifyReply, address: string): Promise<Identity> => {
+    const authorization = singleHeader(request, 'authorization');
     const nowMs = performance.now();
     let isLookedUp = false;
     let isInvalidKey = false;
     let identity: Identity | undefined;
     try {
-      identity = await authenticator.authenticate(singleHeader(request, 'authorization'), () => {
+      identity = await authenticator.authenticate(authorization, () => {
         enforceLimit(request, reply, false, () => takeLookup(address, nowMs));
         isLookedUp = true;
       });
@@ -145,31 +145,35 @@ export function addAccessControl(api: HttpServer, options: AccessOptions): void 
     } finally {
       if (isLookedUp && !isInvalidKey) lookups.refund(address);
     }
-    if (identity === undefined) {
-      enforceLimit(request, reply, false, () => failures.take(address, performance.now()));
-      reply.header('www-authenticate', 'Bearer');
-      throw new ZkraftError('unauthenticated', 'missing or invalid API key', {
-        remedy: 'send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY',
-      });
-    }
+    if (identity !== undefined) return identity;
+    enforceLimit(request, reply, false, () => failures.take(address, performance.now()));
+    reply.header('www-authenticate', 'Bearer');
+    throw refusal(settings, bearerKey(authorization) !== undefined);
+  };
+  const check = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
+    if (options.token && isBearerOf(options.token, request)) return;
+    const address = `address ${addressKey(request.ip)}`;
+    const scopes = await keylessScopes(request, settings);
+    // A probe without a key is not a failed guess.
+    if (options.isOptional && scopes === undefined && request.headers.authorization === undefined) return;
+    const identity: Identity = scopes ? { owner: ANONYMOUS_OWNER, scopes } : await identify(request, reply, address);
+    if (scopes) request.authentication = settings['auth.mode'];
     request.owner = identity.owner;
     request.keyId = identity.keyId;
     request.mayReadLeaves = hasScope(identity.scopes, 'leaves');
-    const grantsLocalScopes = !options.byKey && options.isLocal;
-    request.scopes = grantsLocalScopes ? [...identity.scopes, ...localScopes(request)] : identity.scopes;
+    request.scopes = identity.scopes;
     request.isAdmin = hasScope(request.scopes, 'admin');
     if (options.isOptional) return;
-    request.client = options.byKey ? `key ${identity.owner}` : address;
+    request.client = hasKeys ? `key ${identity.owner}` : address;
     const scope = requiredScope(request);
     // Count each scope separately, so that polling for results does not block submissions, and nothing blocks deletions.
     const bucketKey = `${request.client} ${isDeletion(request) ? 'cancel' : scope}`;
     enforceLimit(request, reply, true, () => buckets.take(bucketKey, performance.now()));
-    checkScope(request.scopes, scope, options.byKey);
+    checkScope(request, scope);
     const changesData = !['GET', 'HEAD'].includes(request.method);
-    if (!options.byKey && changesData) checkOrigin(request, reply);
+    if (scopes && changesData) checkOrigin(request, reply);
   };
   const tryCheck: typeof check = async (request, reply) => {
-    if (options.byKey && request.headers.authorization === undefined) return;
     await withTimeout(check(request, reply), OPTIONAL_CHECK_MS, () => new Error('timeout')).catch(() => {});
   };
   api.addHook('onRequest', options.isOptional ? tryCheck : check);
@@ -182,57 +186,21 @@ function requiredScope({ routeOptions, scopes }: FastifyRequest): Scope | 'any' 
   return scope.find((alternative) => hasScope(scopes, alternative)) ?? scope[0];
 }
 
-/**
- * Returns the additional scopes of a client of an unauthenticated loopback gateway. A key or a join token outlives the
- * request and gives access from elsewhere. `access` is therefore withheld from the pages of other origins, even those
- * that the CORS settings allow, and from requests that a proxy reports as forwarded.
- */
-function localScopes(request: FastifyRequest): Scope[] {
-  const isForwarded = ['forwarded', 'x-forwarded-for', 'x-real-ip'].some((name) => name in request.headers);
-  return isForwarded || isCrossOrigin(request) ? ['admin'] : ['admin', 'access'];
-}
-
-/** Returns whether a request comes from a web page other than the gateway's own, such as the console. */
-const isCrossOrigin = ({ headers: { origin }, protocol, host }: FastifyRequest): boolean =>
-  origin !== undefined && origin !== `${protocol}://${host}`;
-
-/**
- * Rejects a request from a web page whose origin the CORS settings do not allow. Browsers send a cross-origin POST that
- * has no body, or that submits a form, without a preflight request. Without this check, any page could therefore cancel a
- * task or suspend a circuit on an unauthenticated gateway.
- *
- * A proxy can replace the Host header or end TLS, so that the console's origin differs from the one that the gateway
- * sees. The browser then vouches for the page with Sec-Fetch-Site, which no script can set. It sends that header only
- * over HTTPS or to a loopback name, so a page cannot obtain it through DNS rebinding.
- */
-function checkOrigin(request: FastifyRequest, reply: FastifyReply): void {
-  const isOwnPage = request.headers['sec-fetch-site'] === 'same-origin';
-  if (isOwnPage || !isCrossOrigin(request) || reply.hasHeader('access-control-allow-origin')) return;
-  throw new ZkraftError(
-    'forbidden',
-    'authentication is disabled, so a web page can change data only if cors.enabled is true and cors.allowed_origins lists its origin',
-    {
-      remedy:
-        'change those settings, or set auth.mode to keys, which the console also needs behind a proxy without HTTPS',
-    },
-  );
-}
-
 const isBearerOf = (token: string, request: FastifyRequest): boolean =>
   timingSafeEqual(sha256(singleHeader(request, 'authorization') ?? ''), sha256(`Bearer ${token}`));
 
 const hasScope = (scopes: readonly Scope[], needed: Scope): boolean =>
   scopes.includes(needed) || (needed !== 'access' && scopes.includes('admin'));
 
-/** Throws `forbidden` unless `scopes` includes or implies the required scope. */
-function checkScope(scopes: readonly Scope[], needed: Scope | 'any' | undefined, byKey: boolean): void {
+/** Throws `forbidden` unless the request's scopes include or imply the required scope. */
+function checkScope({ scopes, authentication }: FastifyRequest, needed: Scope | 'any' | undefined): void {
   invariant(needed !== undefined, 'a route under /api/v1 must declare a scope');
   if (needed === 'any' || hasScope(scopes, needed)) return;
   throw new ZkraftError(
     'forbidden',
-    byKey
+    authentication === 'keys'
       ? `this API key lacks the scope ${needed}; use a key with that scope, which an administrator creates with zkraft admin keys create --owner OWNER --scopes ${[...scopes, needed].join()}`
-      : `without authentication, the scope ${needed} is not granted through a proxy or to another web page; connect to the gateway directly, or set auth.mode to keys`,
+      : `without an API key, the scope ${needed} is not granted through a proxy or to another web page; connect to the gateway directly, or set auth.mode to keys`,
   );
 }
 

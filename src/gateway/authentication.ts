@@ -11,12 +11,13 @@
 import { timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { DIGEST_HEX, fromHex, type Logger, sha256, toHex, ZkraftError } from '../common/index.ts';
-import { ANONYMOUS_OWNER, type ApiKeyStore, DEFAULT_SCOPES, KEY_PATTERN, type Scope } from '../store/index.ts';
+import { type ApiKeyStore, DEFAULT_SCOPES, KEY_PATTERN, type Scope } from '../store/index.ts';
 
 export type AuthenticationOptions =
   | { readonly mode: 'none' }
   | {
-      readonly mode: 'keys';
+      /** With `local`, `access.ts` also admits some requests without a key. */
+      readonly mode: 'keys' | 'local';
       /** Static keys from the settings. May be empty if `lookup` is set. */
       readonly keys: readonly ApiKey[];
       /** Access to the keys stored in the database. */
@@ -52,15 +53,17 @@ const CACHE_TTL_MS = 2_000;
 const CACHED_KEYS_MAX = 10_000;
 const RECORD_USE_INTERVAL_MS = 60_000;
 
+/** Returns the key in the value of an Authorization header. */
+export const bearerKey = (authorization: string | undefined): string | undefined =>
+  BEARER.exec(authorization ?? '')?.[1];
+
 export function createAuthenticator(options: AuthenticationOptions, logger: Logger): Authenticator {
-  if (options.mode === 'none') {
-    return { authenticate: async () => ({ owner: ANONYMOUS_OWNER, scopes: DEFAULT_SCOPES }) };
-  }
+  if (options.mode === 'none') return { authenticate: async () => undefined };
   const find = staticKeyMatcher(options.keys);
   const cache = options.lookup ? new KeyCache(options.lookup, logger) : undefined;
   return {
     authenticate: async (authorization, beforeLookup) => {
-      const key = BEARER.exec(authorization ?? '')?.[1];
+      const key = bearerKey(authorization);
       if (key === undefined) return undefined;
       const hash = sha256(key);
       const owner = find(hash);

@@ -34,7 +34,7 @@ import { addEventRoutes } from './notifications/event-routes.ts';
 import { WebhookDispatcher } from './notifications/webhook-dispatcher.ts';
 import { addWebhookRoutes } from './notifications/webhook-routes.ts';
 import { addOpenApiRoute } from './openapi.ts';
-import { checkBind, type GatewayOptions, isPlainLoopback, withDefaults } from './options.ts';
+import { checkBind, type GatewayOptions, withDefaults } from './options.ts';
 import { createQuotas } from './quotas.ts';
 import { addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
 import { addTaskRoutes } from './tasks/routes.ts';
@@ -67,21 +67,21 @@ export const gatewayName = (host: string, port: number): string =>
   `${isWildcard(host) || host === '127.0.0.1' ? hostname() : host}:${port}`;
 
 /**
- * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `port_in_use` or
- * `config_invalid`.
+ * Starts a gateway. On failure, leaves no port open and rejects with `bind_unauthenticated`, `plaintext_refused`,
+ * `port_in_use` or `config_invalid`.
  */
 export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   const options = withDefaults(given);
   const { 'server.host': host, 'server.trust_proxy': trustProxy } = options;
-  checkBind(host, options.authentication.mode);
-  const byKey = options.authentication.mode === 'keys';
+  checkBind(options, options.tls !== undefined);
+  const hasKeys = options['auth.mode'] !== 'none';
   const registry = createRegistry('gateway');
   if (options.tls) recordCertificateExpiry(registry, 'gateway', options.tls.cert);
   const app = createHttpServer({
     logger: options.logger,
     service: 'gateway',
     processRoutes: false,
-    isLocal: !byKey && trustProxy.length === 0,
+    isLocal: !hasKeys && trustProxy.length === 0,
     trustProxy,
     ...(options.tls ? { tls: options.tls } : {}),
     bodyLimitBytes: options['server.body_limit_bytes'],
@@ -93,8 +93,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   });
   const resources = createResources(options, (resource) => metrics.rejections.inc({ resource }));
   const metrics: GatewayMetrics = createGatewayMetrics(registry, resources, () => checks.health(true));
-  const isLocal = isPlainLoopback(host) && trustProxy.length === 0;
-  const allowsSingleParty = isLocal || options['circuits.allow_single_party_keys'];
+  const allowsSingleParty = options['circuits.allow_single_party_keys'];
   const circuits = new Circuits(options.artifacts, { keyProvider: options.keyProvider, allowsSingleParty });
   const checks = new HealthChecks(options, circuits, allowsSingleParty);
   const validators = new Validators({ ...options, metrics });
@@ -103,16 +102,16 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
     notifications &&
     new WebhookDispatcher(notifications, notificationLimits, resources.webhooks, options.logger, metrics);
   const authenticator = createAuthenticator(options.authentication, options.logger);
-  const access = { authenticator, byKey, isLocal, settings: options, metrics };
+  const access = { authenticator, settings: options, metrics };
 
   addRequestMetrics(app, metrics);
   if (options['cors.enabled']) await allowOrigins(app, options);
-  await addOpenApiRoute(app, byKey);
+  await addOpenApiRoute(app, options['auth.mode']);
   addLiveRoute(app, 'gateway', liveSchema);
   if (options['metrics.enabled']) {
     await app.register(async (scope) => {
       const { 'metrics.path': path, 'metrics.token': token } = options;
-      if (byKey) addAccessControl(scope as HttpServer, { ...access, token });
+      if (hasKeys) addAccessControl(scope as HttpServer, { ...access, token });
       addMetricsRoute(scope as HttpServer, registry, path, { schema: metricsSchema, config: { scope: 'admin' } });
     });
   }

@@ -4,6 +4,7 @@
  * The routes keep their schemas inline, which is the form that validation and serialization use. Client generators need
  * one named definition of each type instead, so this module moves the definitions to `components`.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import swagger from '@fastify/swagger';
 import type { FastifyContextConfig, FastifySchema } from 'fastify';
@@ -14,6 +15,7 @@ import { status as taskStatus } from '../api/tasks.ts';
 import { Type } from '../api/typebox.ts';
 import type { HttpServer } from '../common/http/index.ts';
 import { VERSION } from '../common/index.ts';
+import type { Settings } from '../config/index.ts';
 import { documentMetadataFilter } from './tasks/metadata.ts';
 
 type Content = Readonly<Record<string, { readonly schema: Schema }>>;
@@ -49,7 +51,7 @@ const ERROR_RESPONSE = Type.Object(
 ) as unknown as Schema;
 
 /** Adds `/openapi.json` (OpenAPI 3.1), generated from the schemas of all routes added after this call. */
-export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promise<void> {
+export async function addOpenApiRoute(app: HttpServer, mode: Settings['auth.mode']): Promise<void> {
   await app.register(swagger, {
     transform: ({ schema, url, route }) => ({
       schema: documentScope(documentMetadataFilter(schema), route.config),
@@ -79,10 +81,11 @@ export async function addOpenApiRoute(app: HttpServer, withKeys: boolean): Promi
         { name: 'workers', description: 'Invitations and the administration of workers' },
         { name: 'service', description: 'Service information, health and metrics' },
       ],
-      ...(withKeys
+      ...(mode !== 'none'
         ? {
             components: { securitySchemes: { apiKey: { type: 'http' as const, scheme: 'bearer' } } },
-            security: [{ apiKey: [] }],
+            // An empty requirement makes the key optional.
+            security: [{ apiKey: [] }, ...(mode === 'local' ? [{}] : [])],
           }
         : {}),
     },

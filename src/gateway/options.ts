@@ -1,7 +1,7 @@
 /** Gateway options, the limits that are not settings, and the bind address check. */
 
 import type { TlsIdentity } from '../common/http/index.ts';
-import { type Logger, ZkraftError } from '../common/index.ts';
+import { isLoopback, type Logger, ZkraftError } from '../common/index.ts';
 import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/internal.ts';
 import type {
@@ -130,7 +130,7 @@ export type NotificationLimits = Readonly<typeof NOTIFICATION_LIMITS> & {
 
 /** Completes the options with the default settings and limits. */
 export function withDefaults(given: GatewayOptions) {
-  const options = { ...DEFAULT_SETTINGS, ...LIMITS, ...given };
+  const options = { ...DEFAULT_SETTINGS, ...LIMITS, ...given, 'auth.mode': given.authentication.mode };
   const fittingRequests = Math.floor((given.connectionsMax ?? Number.POSITIVE_INFINITY) / CONNECTIONS_PER_REQUEST);
   const requestsMax = Math.min(options.requestsMax, fittingRequests);
   return {
@@ -154,23 +154,21 @@ export function withDefaults(given: GatewayOptions) {
   };
 }
 
-/** Throws `bind_unauthenticated` if authentication is disabled and `host` is not a loopback address. */
-export function checkBind(host: string, mode: AuthenticationOptions['mode']): void {
-  if (mode !== 'none' || isPlainLoopback(host)) return;
-  throw new ZkraftError(
-    'bind_unauthenticated',
-    `server.host is ${host || 'empty'}, which is not a recognized loopback address, and auth.mode is none`,
-    {
+/** Throws `bind_unauthenticated` or `plaintext_refused` if the gateway may not listen on `server.host`. */
+export function checkBind(settings: Settings, hasTls: boolean): void {
+  const host = settings['server.host'];
+  if (isLoopback(host)) return;
+  const problem = `server.host is ${host || 'empty'}, which is not a recognized loopback address`;
+  if (settings['auth.mode'] === 'none') {
+    throw new ZkraftError('bind_unauthenticated', `${problem}, and auth.mode is none`, {
       field: 'server.host',
       remedy: 'set auth.mode to keys and create API keys (zkraft admin keys create), or set server.host to 127.0.0.1',
-    },
-  );
-}
-
-/**
- * Returns whether `host` is `localhost`, `::1` or 127.x.x.x. Unlike `isLoopback` in src/common, this function returns
- * false for IPv4-mapped IPv6 addresses.
- */
-export function isPlainLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(host);
+    });
+  }
+  if (hasTls || settings['server.private_network'] || settings['server.trust_proxy'].length > 0) return;
+  throw new ZkraftError('plaintext_refused', `${problem}, and without TLS, API keys would arrive in plaintext`, {
+    field: 'server.host',
+    remedy:
+      'set tls.cert_file and tls.key_file, name a proxy that ends TLS in server.trust_proxy, or set server.private_network if you trust the network',
+  });
 }

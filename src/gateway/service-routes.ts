@@ -18,6 +18,7 @@ import {
   type Problem,
   type SubmissionOutage,
 } from './diagnosis.ts';
+import { needsNoKey } from './keyless.ts';
 import type { GatewayOptions } from './options.ts';
 import { sendConsole } from './web.ts';
 
@@ -118,7 +119,8 @@ export async function addServiceRoutes(app: HttpServer, checks: HealthChecks, ac
   };
   app.get('/', { schema: frontSchema }, async (request, reply) => {
     reply.header('vary', 'Accept');
-    if (/\btext\/html\b/i.test(request.headers.accept ?? '')) return sendConsole(reply, access.byKey);
+    if (/\btext\/html\b/i.test(request.headers.accept ?? ''))
+      return sendConsole(reply, !(await needsNoKey(request, access.settings)));
     const routes = Object.entries(app.swagger().paths ?? {}).flatMap(([path, operations]) =>
       Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
     );

@@ -6,12 +6,11 @@ import type { Config } from '../config/index.ts';
 import { CIRCUIT_LIMITS, checkBind, type GatewayOptions, startGateway } from '../gateway/index.ts';
 import { allowedThreads, TreeHasher } from '../prover/internal.ts';
 import type { Store } from '../store/index.ts';
-import { ANONYMOUS_OWNER } from '../store/index.ts';
 import type { RunningService } from './lifecycle.ts';
 import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { readTlsIdentity } from './tls.ts';
 
-export { gatewayName, type KeyProvider } from '../gateway/index.ts';
+export { admitsOwnUser, gatewayName, type KeyProvider } from '../gateway/index.ts';
 
 /** Threads with which a gateway hashes trees. The bound leaves CPUs for requests on a large machine. */
 const HASH_THREADS_MAX = 4;
@@ -78,9 +77,8 @@ export function validationMemoryBytes(config: Config, memoryBytes = availableMem
 
 /** Throws the error with which `launchGateway` would reject the settings, without opening anything. */
 export function checkGatewaySettings(config: Config): void {
-  readTlsIdentity(config);
   authenticationOf(config);
-  checkBind(config.get('server.host'), config.get('auth.mode'));
+  checkBind(config.settings, readTlsIdentity(config) !== undefined);
   // Fastify validates the proxy addresses. A server that never listens needs no closing.
   createHttpServer({ logger: silentLogger, service: 'gateway', trustProxy: config.get('server.trust_proxy') });
   for (const key of ['rate_limit.whitelist', 'webhooks.allowed_private_addresses'] as const)
@@ -94,7 +92,8 @@ const KEY_ENTRY = /^([A-Za-z0-9._-]{1,64}):([0-9a-fA-F]{64})$/;
 
 /** Configures authentication with the static keys in `auth.keys` and the keys in the database. */
 function authenticationOf(config: Config, store?: Store): GatewayOptions['authentication'] {
-  if (config.get('auth.mode') === 'none') return { mode: 'none' };
+  const mode = config.get('auth.mode');
+  if (mode === 'none') return { mode };
   const keys = config.get('auth.keys').map((entry, i) => {
     const match = KEY_ENTRY.exec(entry);
     if (!match?.[1] || !match[2]) {
@@ -106,10 +105,6 @@ function authenticationOf(config: Config, store?: Store): GatewayOptions['authen
         },
       );
     }
-    if (match[1] === ANONYMOUS_OWNER) {
-      const message = `auth.keys[${i}] uses the name ${ANONYMOUS_OWNER}, which owns everything submitted without authentication`;
-      throw new ZkraftError('config_invalid', message, { field: 'auth.keys', remedy: 'choose another name' });
-    }
     const sha256 = match[2].toLowerCase();
     if (sha256 === EMPTY_SHA256) {
       throw new ZkraftError('config_invalid', `auth.keys[${i}] is the hash of an empty key`, {
@@ -119,5 +114,5 @@ function authenticationOf(config: Config, store?: Store): GatewayOptions['authen
     }
     return { name: match[1], sha256 };
   });
-  return { mode: 'keys', keys, ...(store && { lookup: store.keys }) };
+  return { mode, keys, ...(store && { lookup: store.keys }) };
 }

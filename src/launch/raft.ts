@@ -85,6 +85,7 @@ export function configureRaftNode(
           : grpcTransport({
               listen: `${host}:${port}`,
               security,
+              otherUsersRemedy: mayLeaveLoopback ? undefined : TLS_REMEDY,
               logger,
               observer: metrics.transport,
               addServices: (server) =>

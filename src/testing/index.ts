@@ -7,7 +7,7 @@
  */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { rmSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -39,6 +39,8 @@ export interface NetworkOptions {
 export interface TestNetwork {
   /** The URL of the gateway, such as `http://127.0.0.1:41873`. */
   readonly url: string;
+  /** The API key that requests need on a system other than Linux. On Linux, this user needs none, and it is undefined. */
+  readonly apiKey: string | undefined;
   /** A client of `zkraft/client/node`, so `addCircuit` accepts file paths. */
   readonly client: Client;
   /** Stops the network, and resolves when its process has exited and its temporary directory is gone. Idempotent. */
@@ -73,7 +75,8 @@ export async function startNetwork(options: NetworkOptions = {}): Promise<TestNe
   // The child creates the directory, so it never exists without a process that will remove it.
   const temporaryDir = dataDir === undefined ? join(tmpdir(), `zkraft-test-${randomBytes(8).toString('hex')}`) : '';
   const program = fileURLToPath(new URL('../cli/test-network.js', import.meta.url));
-  const flags = flagsOf(options, resolve(dataDir ?? temporaryDir));
+  const dir = resolve(dataDir ?? temporaryDir);
+  const flags = flagsOf(options, dir);
   // Other users can read a command line, and the URL can contain a password.
   const env = { ...process.env, ZKRAFT_TESTING_DATABASE_URL: options.databaseUrl };
   const child = spawn(process.execPath, [program, temporaryDir, ...flags], { detached: true, env });
@@ -123,7 +126,9 @@ export async function startNetwork(options: NetworkOptions = {}): Promise<TestNe
   // Otherwise the tests would report only that the gateway cannot be reached.
   const report = (error: Error) => isStopping || process.stderr.write(`zkraft/testing: ${error.message}\n`);
   void exited.then(report, report);
-  return { url, client: createClient({ url }), stop, [Symbol.asyncDispose]: stop };
+  const keyFile = join(dir, 'api-key');
+  const apiKey = existsSync(keyFile) ? readFileSync(keyFile, 'utf8').trim() : undefined;
+  return { url, apiKey, client: createClient({ url, apiKey }), stop, [Symbol.asyncDispose]: stop };
 }
 
 function flagsOf({ databaseUrl, depths, settings }: NetworkOptions, dataDir: string): string[] {

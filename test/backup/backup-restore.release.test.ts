@@ -26,7 +26,7 @@ import { describePostgresBinaries } from '../../src/dev/postgres/index.ts';
 import { createVerifier, type Groth16Proof, type VerificationKey } from '../../src/prover/verifier/node.ts';
 import { inspectDirectory } from '../../src/raft/index.ts';
 import { MISCOUNTED_TASKS } from '../store/task-counts.ts';
-import { start as startCli, startService, zkraft } from '../support/cli.ts';
+import { LOCAL_GATEWAY, start as startCli, startService, zkraft } from '../support/cli.ts';
 import type { TestProcess } from '../support/network/process.ts';
 import { until } from '../support/polling.ts';
 import { execute, startTestPostgres, type TestPostgres } from '../support/postgres.ts';
@@ -68,7 +68,7 @@ describe('backup and restore of a network', () => {
   }
   async function startGateway(): Promise<void> {
     const quiet = ['--logging-level', 'warn', '--logging-output', at('services.log')];
-    gateway = await startService('gateway', ['--server-port', '0', ...quiet], env());
+    gateway = await startService('gateway', [...LOCAL_GATEWAY, ...quiet], env());
     gatewayUrl = gateway.ready.http as string;
     services.push(gateway);
   }

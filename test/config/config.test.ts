@@ -70,7 +70,7 @@ describe('loadConfig', () => {
 
   it('a ZKRAFT_ variable sets any setting and overrides the unprefixed one, which exists only for the listed settings', () => {
     assert.equal(loadConfig({ env: { SERVER_PORT: '1', ZKRAFT_SERVER_PORT: '2' } }).get('server.port'), 2);
-    assert.equal(loadConfig({ env: { ZKRAFT_AUTH_MODE: 'keys' } }).get('auth.mode'), 'keys');
+    assert.equal(loadConfig({ env: { ZKRAFT_AUTH_MODE: 'none' } }).get('auth.mode'), 'none');
     const foreign = loadConfig({ env: { AUTH_MODE: 'oauth', DATA_DIR: '/data', LOG_LEVEL: 'verbose' } });
     assert.deepEqual(foreign.settings, DEFAULT_SETTINGS);
     const unprefixed = SETTING_KEYS.filter((key) => envOf(key).includes(key.toUpperCase().replaceAll('.', '_')));
@@ -83,11 +83,6 @@ describe('loadConfig', () => {
     }
     const env = { ZKRAFT_URL: 'x', ZKRAFT_API_KEY: 'x', ZKRAFT_THREADS: '1', ZKRAFT_AUTH_MOD: '' };
     assert.deepEqual(loadConfig({ env }).settings, DEFAULT_SETTINGS);
-  });
-
-  it('AUTH_MODE=keys is rejected instead of leaving authentication disabled', () => {
-    assertRejected({ env: { AUTH_MODE: 'keys' } }, 'config_invalid', /set ZKRAFT_AUTH_MODE/);
-    assert.equal(loadConfig({ env: { AUTH_MODE: 'keys', ZKRAFT_AUTH_MODE: 'none' } }).get('auth.mode'), 'none');
   });
 
   it('loadConfig ignores the service links that Kubernetes puts in the environment', () => {

@@ -113,6 +113,7 @@ before(async () => {
       ...gatewayStores(store),
       hasher: closeLater(await TreeHasher.create({ threads: 0 })),
       authentication: { mode: 'none' },
+      'circuits.allow_single_party_keys': true,
       'zkp.merkle_tree_depth': DEPTH,
       logger,
     }),

@@ -20,7 +20,7 @@ const alice = { authorization: 'Bearer alice-key' };
 const bob = { authorization: 'Bearer bob-key' };
 
 describe('gateway bind address', () => {
-  for (const host of ['0.0.0.0', '::', '192.0.2.1', 'gateway.example', '', '127.0.0.1.example', '::ffff:127.0.0.1']) {
+  for (const host of ['0.0.0.0', '::', '192.0.2.1', 'gateway.example', '', '127.0.0.1.example']) {
     test(`the gateway refuses to listen on "${host}" without authentication, and the error names the settings to change`, async () => {
       await assert.rejects(
         testGateway({ 'server.host': host }),
@@ -29,10 +29,15 @@ describe('gateway bind address', () => {
     });
   }
 
-  test('the gateway can listen on 0.0.0.0 when API keys are enabled', () =>
-    withGateway({ 'server.host': '0.0.0.0', authentication: KEYS }, async ({ gateway }) => {
-      assert.equal((await get(gateway.url, '/livez')).status, 200);
-    }));
+  test('with API keys and without TLS, the gateway listens on 0.0.0.0 only behind a proxy or on a private network', async () => {
+    const exposed = { 'server.host': '0.0.0.0', authentication: KEYS };
+    await assert.rejects(testGateway(exposed), { code: 'plaintext_refused', remedy: /server\.private_network/ });
+    for (const declared of [{ 'server.private_network': true }, { 'server.trust_proxy': ['192.0.2.1'] }]) {
+      await withGateway({ ...exposed, ...declared }, async ({ gateway }) => {
+        assert.equal((await get(gateway.url, '/livez')).status, 200);
+      });
+    }
+  });
 
   test('the gateway fails to start if its port is in use, and the error names the port and its setting', () =>
     withGateway({}, async ({ gateway }) => {
@@ -45,7 +50,7 @@ describe('gateway bind address', () => {
 
   test('the gateway fails to start with config_invalid if its listen address does not belong to this machine', async () => {
     await assert.rejects(
-      testGateway({ 'server.host': '192.0.2.1', authentication: KEYS }),
+      testGateway({ 'server.host': '192.0.2.1', 'server.private_network': true, authentication: KEYS }),
       isCodedError('config_invalid', /192\.0\.2\.1/),
     );
   });

@@ -114,7 +114,11 @@ describe('scopes', () => {
   });
 
   test('without authentication, access is granted to local clients, but not to other pages, hosts or proxies', async () => {
-    const open = await startGateway({ ZKRAFT_CORS_ENABLED: 'true', ZKRAFT_CORS_ALLOWED_ORIGINS: '*' });
+    const open = await startGateway({
+      ZKRAFT_AUTH_MODE: 'none',
+      ZKRAFT_CORS_ENABLED: 'true',
+      ZKRAFT_CORS_ALLOWED_ORIGINS: '*',
+    });
     const create = async (headers: Record<string, string>) => {
       const init = { method: 'POST', headers: { 'content-type': 'application/json', ...headers } };
       return (await fetch(`${open}/api/v1/keys`, { ...init, body: '{"name":"local"}' })).status;

@@ -47,10 +47,6 @@ describe('database API keys', () => {
     return { id: row.id, key, headers: bearer(key) };
   };
 
-  test('no key can have the name that owns the tasks submitted without authentication', async () => {
-    await assert.rejects(createKey('anonymous'), { code: 'invalid_request', field: 'name' });
-  });
-
   test('a key with the admin scope can read the metrics', async () => {
     const { headers } = await createKey('operator', ['admin']);
     assert.equal((await fetch(`${gateway.url}/metrics`, { headers })).status, 200);

@@ -836,19 +836,14 @@ describe('circuits and versions', () => {
     assert.equal((await admin.setKey('merkle-4', 'ceremony')).json.circuit_version, staged);
   });
 
-  test('an exposed gateway requires allow_single_party_keys for tasks that use a single-party key, but not for export or set-key', async () => {
+  test('a gateway requires allow_single_party_keys for tasks that use a single-party key, but not for export or set-key', async () => {
     const old = await pinMerkle(store.artifacts, 5);
-    const allowed = admin.via(
-      await start({ 'server.trust_proxy': ['127.0.0.1'], 'circuits.allow_single_party_keys': true }),
-    );
+    const allowed = admin.via(await start({ 'circuits.allow_single_party_keys': true }));
     const { task_id: id } = await allowed.task(await allowed.merkle(5));
     await failTask(id);
-    const listening = await start({ 'server.host': '0.0.0.0' });
-    const exposed = admin.via({ ...listening, url: `http://127.0.0.1:${listening.port}` });
-    for (const caller of [exposed, admin.via(await start({ 'server.trust_proxy': ['127.0.0.1'] }))]) {
-      assertError(await caller.merkle(5), 409, 'single_party_key', /set-key.*circuits\.allow_single_party_keys/);
-      assertError(await caller.call(`POST /tasks/${id}/resubmit`), 409, 'single_party_key');
-    }
+    const exposed = admin.via(await start({ 'circuits.allow_single_party_keys': false }));
+    assertError(await exposed.merkle(5), 409, 'single_party_key', /set-key.*circuits\.allow_single_party_keys/);
+    assertError(await exposed.call(`POST /tasks/${id}/resubmit`), 409, 'single_party_key');
     await exposed.ok('GET /circuits/merkle-5/files/r1cs');
     await exposed.version(await exposed.setKey('merkle-5', 'ceremony'));
     assert.equal((await exposed.merkle(5)).status, 202);

@@ -119,6 +119,7 @@ export const gatewayOn = (store: Store, options: Partial<GatewayOptions> = {}): 
     logger: silentLogger,
     authentication: { mode: 'none' },
     'rate_limit.enabled': false,
+    'circuits.allow_single_party_keys': true,
     ...options,
   });
 

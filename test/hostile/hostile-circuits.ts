@@ -102,6 +102,7 @@ async function startNetwork(): Promise<void> {
       hasher: closeLater(await TreeHasher.create({ threads: 0 })),
       authentication: { mode: 'keys', keys: ['alice', 'mallory'].map((name) => ({ name, sha256: sha256Hex(name) })) },
       'rate_limit.enabled': false,
+      'circuits.allow_single_party_keys': true,
       validate: async (options) => {
         const valid = await validateCircuit(options);
         return options.circuitId === 'huge' ? { ...valid, cost: { ...valid.cost, keyBytes: 2 ** 41 } } : valid;

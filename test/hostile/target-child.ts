@@ -32,6 +32,7 @@ async function startService(): Promise<Record<string, number>> {
       ...gatewayStores(store),
       hasher,
       authentication: keyed ? { mode: 'keys', keys: [], lookup: store.keys } : { mode: 'none' },
+      'circuits.allow_single_party_keys': true,
       ...rest,
     };
     const gateway = await startGateway(given);

@@ -46,7 +46,7 @@ async function flood(t: TestContext, port: number): Promise<void> {
 const portOf = (address: string | undefined): number => Number(address?.split(':').at(-1));
 
 test('a gateway with idle connections still serves another address from its database', LINUX_ONLY, async (t) => {
-  const { ready } = await startLimited(t, ['gateway', '--server-port=0']);
+  const { ready } = await startLimited(t, ['gateway', '--server-port=0', '--auth-mode=local']);
   await flood(t, portOf(ready.http));
   assert.equal((await fetch(`${ready.http}/api/v1/tasks`)).status, 200);
 });

@@ -189,7 +189,7 @@ describe('--print-config', () => {
     ['gateway', { SERVER_HOST: '0.0.0.0' }, 'server.host'],
     ['gateway', { ZKRAFT_SERVER_TRUST_PROXY: 'proxy' }, 'server.trust_proxy'],
     ['gateway', { RATE_LIMIT_WHITELIST: 'office' }, 'rate_limit.whitelist'],
-    ['gateway', { ZKRAFT_AUTH_MODE: 'keys', ZKRAFT_AUTH_KEYS: `anonymous:${'a'.repeat(64)}` }, 'auth.keys'],
+    ['gateway', { ZKRAFT_AUTH_KEYS: 'acme:short' }, 'auth.keys'],
     ['worker', { WORKER_ID: 'a b' }, 'worker.id'],
     ['worker', { COORDINATOR_ADDRESS: 'no-port' }, 'worker.coordinator_address'],
     ['worker', { ZKRAFT_TLS_CA_FILE: '/missing' }, 'tls.ca_file'],

@@ -10,7 +10,7 @@ import { after, before, describe, it } from 'node:test';
 import { readLocalWorker } from '../../src/cli/shared/network/local-worker.ts';
 import { createClient } from '../../src/client/index.ts';
 import { encodeJoinToken, PACKAGE_ROOT } from '../../src/common/index.ts';
-import { start, startService, zkraft } from '../support/cli.ts';
+import { LOCAL_GATEWAY, start, startService, zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import { NATIVE_SKIP, NATIVE_TIER_NAMES } from '../support/kernels.ts';
 import type { TestProcess } from '../support/network/process.ts';
@@ -68,7 +68,7 @@ before(async () => {
   const setup = await zkraft(['setup', '--depth', DEPTH, '--publish', '--data-dir', join(dir, 'keys')], env());
   assert.equal(setup.code, 0, setup.stdout + setup.stderr);
   coordinator = await startCoordinator(String(await freePort()));
-  gateway = await startService('gateway', ['--server-port', '0', ...logging('gateway')], env());
+  gateway = await startService('gateway', [...LOCAL_GATEWAY, ...logging('gateway')], env());
 });
 after(async () => {
   await Promise.all([...workers.values(), gateway, coordinator].map((service) => service?.stop()));

@@ -7,7 +7,7 @@ import type { Problem } from '../../src/client/index.ts';
 import { createCa, issueCertificate } from '../../src/common/x509/index.ts';
 import { merkleCircuitId } from '../../src/prover/internal.ts';
 import { openStore } from '../../src/store/index.ts';
-import { startService, zkraft } from '../support/cli.ts';
+import { LOCAL_GATEWAY, startService, zkraft } from '../support/cli.ts';
 import { encryptionKeys } from '../support/encryption.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { putBuiltInKeys } from '../support/shared-keys.ts';
@@ -46,7 +46,7 @@ test('zkraft status names expiring and expired certificates', async (t) => {
     'worker',
     `--worker-id worker-1 --worker-coordinator-address ${grpc} --metrics-port 0 --tls-ca-file ${caFile}`,
   );
-  const { http } = await start('gateway', '--server-port 0');
+  const { http } = await start('gateway', LOCAL_GATEWAY.join(' '));
   /** Waits until the JSON of the problems matches `pattern`. */
   const diagnosed = (pattern: RegExp, gateway = http) =>
     until(`the diagnosis matches ${pattern}`, async () => {
@@ -64,7 +64,7 @@ test('zkraft status names expiring and expired certificates', async (t) => {
   await closeSnarkjs();
   assert.deepEqual(await diagnosed(allThree), [0, ...expiring]);
 
-  const { http: expired } = await start('gateway', '--server-port 0', daysAgo(20));
+  const { http: expired } = await start('gateway', LOCAL_GATEWAY.join(' '), daysAgo(20));
   await diagnosed(/A certificate has expired/);
   assert.deepEqual(await diagnosed(/gateway's certificate has expired.*--renew/, expired), [4, 'gateway_unavailable']);
 });

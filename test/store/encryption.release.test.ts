@@ -86,6 +86,8 @@ describe('a network with encrypted private data', () => {
     const service = await startService(name, [], {
       ...env(key),
       SERVER_PORT: '0',
+      ZKRAFT_AUTH_MODE: 'local',
+      ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: 'true',
       RATE_LIMIT_ENABLED: 'false',
       COORDINATOR_GRPC_PORT: String(grpcPort),
       COORDINATOR_HTTP_PORT: '0',

@@ -155,3 +155,6 @@ export async function zkraftThroughProxy(
   const running = promisify(execFile)(process.execPath, [MAIN, ...command.split(' '), '--url', url], { cwd });
   return await running.finally(() => proxy.close().closeAllConnections());
 }
+
+/** The flags of a `zkraft gateway` on a free port that has the defaults of a local network. */
+export const LOCAL_GATEWAY = ['--server-port=0', '--auth-mode=local', '--circuits-allow-single-party-keys=true'];

@@ -22,7 +22,7 @@ import {
 import { cliCommand } from '../framework/process-info.ts';
 import { runAsService } from '../framework/run.ts';
 import { table } from '../framework/terminal.ts';
-import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
+import { outsideDataNote, ownKeyNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const common = <T>(yargs: Argv<T>) =>
   yargs
@@ -309,7 +309,8 @@ const rowOf = ({ name, kind, pid, url, health, activity, problems, logFile }: Pr
   log_file: logFile,
 });
 
-function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster, depths: readonly number[]): string[] {
+function banner(cluster: RunningCluster, depths: readonly number[]): string[] {
+  const { processes, dir, databaseUrl, databaseDir } = cluster;
   const depth = depths.includes(DEFAULT_SETTINGS['zkp.merkle_tree_depth']) ? '' : ` --depth ${Math.max(...depths)}`;
   const flag = dir === resolve(CLUSTER_DIR) ? '' : ` --dir ${dir}`;
   return [
@@ -321,6 +322,7 @@ function banner({ processes, dir, databaseUrl, databaseDir }: RunningCluster, de
     `  ${'settings, logs'.padEnd(15)} ${dir}`,
     ...outsideDataNote(dir, databaseDir),
     '',
+    ...ownKeyNote(dir, cluster),
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
     `  echo '["11","22","33"]' > leaves.json`,

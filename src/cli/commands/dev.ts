@@ -3,12 +3,13 @@
 import { resolve } from 'node:path';
 import { shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
+import { withLocalDefaults } from '../../dev/local-network.ts';
 import type { DevNetwork } from '../../dev/network.ts';
 import { defineService, runUntilStopped } from '../framework/exit-log.ts';
 import { parseDepths, parseThreads } from '../framework/inputs.ts';
 import { printConfig, printConfigFlag, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { runAsService } from '../framework/run.ts';
-import { outsideDataNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
+import { outsideDataNote, ownKeyNote, ROOT_DATABASE_NOTE } from '../shared/network/local-data.ts';
 
 const SECTIONS = [
   'data',
@@ -72,11 +73,13 @@ export const dev = defineService(
       .example('$0 dev --port 0 --json', 'Use a free port, and print it in the gateway_url of the ready event')
       .epilogue(ROOT_DATABASE_NOTE),
   async (argv, { terminal, signal, log }) => {
-    const config = settingsOf({
-      ...argv,
-      ...(argv.port !== undefined && { 'server-port': argv.port }),
-      ...(argv.threads !== undefined && { 'worker-concurrency': parseThreads(argv.threads) }),
-    });
+    const config = withLocalDefaults(
+      settingsOf({
+        ...argv,
+        ...(argv.port !== undefined && { 'server-port': argv.port }),
+        ...(argv.threads !== undefined && { 'worker-concurrency': parseThreads(argv.threads) }),
+      }),
+    );
     const depths = depthsOf(argv.depths);
     if (argv['print-config'] === true) return await printConfig('dev', config, terminal);
     runAsService();
@@ -134,7 +137,7 @@ function keyInstructions({ database, dataDir }: DevNetwork): string[] {
 
 function banner(network: DevNetwork, depths: readonly number[] | undefined, config: Config): string[] {
   const needsKey = config.get('auth.mode') === 'keys';
-  const curl = needsKey ? 'curl -s -H "Authorization: Bearer $ZKRAFT_API_KEY"' : 'curl -s';
+  const curl = needsKey || network.apiKey ? 'curl -s -H "Authorization: Bearer $ZKRAFT_API_KEY"' : 'curl -s';
   const defaultDepth = config.get('zkp.merkle_tree_depth');
   const depth = depths === undefined || depths.includes(defaultDepth) ? undefined : Math.max(...depths);
   const isDefaultDir = network.dataDir === resolve(SETTINGS['data.dir'].default);
@@ -160,7 +163,7 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
     ...(network.databaseUrl ? [`                psql '${network.databaseUrl}'`] : []),
     ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
-    ...(needsKey ? keyInstructions(network) : []),
+    ...(needsKey ? keyInstructions(network) : ownKeyNote(network.dataDir, network)),
     ...(depths?.length === 0 ? [] : example),
     ...(depths === undefined ? ['The first task for each tree depth waits while its keys are generated.'] : []),
     `To see the network's status, run:  zkraft status${dirFlag}`,

@@ -368,8 +368,8 @@ export const ERROR_TABLE = {
     'PERMISSION_DENIED',
     false,
     2,
-    'A server that listens on loopback without authentication accepts only loopback names in the Host header.',
-    'use localhost or, on a gateway, enable authentication',
+    'Without an API key, a server on loopback accepts only loopback names in the Host header.',
+    'use localhost or, on a gateway, send an API key',
   ),
   forbidden: row(
     403,

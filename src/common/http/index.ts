@@ -4,6 +4,7 @@ export type { JsonLimits } from './json-body.ts';
 export {
   addLiveRoute,
   addMetricsRoute,
+  checkHostName,
   createHttpServer,
   type HttpServer,
   type Listening,

@@ -171,7 +171,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   app.addHook('preValidation', removeNullFields);
   addHeaders(app, writeTimeout);
   addRequestChecks(app, closing.signal);
-  if (options.isLocal) checkHostNames(app);
+  if (options.isLocal) app.addHook('onRequest', async (request) => checkHostName(request));
   addRequestLog(app);
   if (options.processRoutes !== false) {
     addLiveRoute(app, options.service);
@@ -387,18 +387,14 @@ function addRequestChecks(app: HttpServer, closing: AbortSignal): void {
   app.setNotFoundHandler(reject);
 }
 
-/** Prevents a web page from reaching an unauthenticated loopback server through DNS rebinding. */
-function checkHostNames(app: HttpServer): void {
-  app.addHook('onRequest', async (request) => {
-    // Accept a request without a Host header. Such a request cannot come from a browser, and HTTP/1.0 clients may omit
-    // the header.
-    const name = (request.headers.host || 'localhost').replace(/:\d*$/, '').toLowerCase();
-    if (isLoopback(name) || name.endsWith('.localhost')) return;
-    throw new ZkraftError(
-      'host_not_allowed',
-      'this server listens on loopback without authentication, so it accepts only loopback host names',
-      { remedy: 'use http://127.0.0.1 or, to serve other names on a gateway, set auth.mode to keys' },
-    );
+/** Throws `host_not_allowed` unless a request names a loopback host, so that no web page can send it through DNS rebinding. */
+export function checkHostName(request: FastifyRequest): void {
+  // Accept a request without a Host header. Such a request cannot come from a browser, and HTTP/1.0 clients may omit
+  // the header.
+  const name = (request.headers.host || 'localhost').replace(/:\d*$/, '').toLowerCase();
+  if (isLoopback(name) || name.endsWith('.localhost')) return;
+  throw new ZkraftError('host_not_allowed', 'without an API key, this server accepts only loopback host names', {
+    remedy: 'use http://127.0.0.1 or, on a gateway whose auth.mode is not none, send an API key',
   });
 }
 

@@ -1,6 +1,7 @@
-/** Files, locks, digests and resource limits on Node.js. */
+/** Files, locks, digests, resource limits and the users of connections on Node.js. */
 
 export * from './cgroup.ts';
+export * from './connection-user.ts';
 export * from './cpu-time.ts';
 export * from './digest.ts';
 export * from './dir-lock.ts';

@@ -75,6 +75,10 @@ export class Connections {
     if (sockets.size > max) this.#close(oldest);
   }
 
+  socketOf(endpoints: Endpoints): Socket | undefined {
+    return this.#open.get(keyOf(endpoints))?.socket;
+  }
+
   closeUnauthenticated(): void {
     for (const group of this.#byAddress.values()) for (const connection of group) this.#close(connection);
   }

@@ -15,6 +15,7 @@ export {
   type WorkerCertificate,
 } from './gen/zkraft/v1/join.ts';
 export * from './gen/zkraft/v1/worker.ts';
+export * from './own-user.ts';
 export * from './worker-key.ts';
 
 /**

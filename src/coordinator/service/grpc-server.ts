@@ -16,6 +16,7 @@ import {
   type CoordinatorServiceServer,
   type JoinServiceServer,
   JoinServiceService,
+  ownUserInterceptor,
 } from '../../common/rpc/index.ts';
 import { WorkerServiceDefinition } from './report-streams.ts';
 
@@ -34,6 +35,8 @@ export interface GrpcServerOptions {
   readonly connections: Connections;
   /** Sees every call, and tells `connections` which ones are authenticated. */
   readonly interceptor: ServerInterceptor;
+  /** Whether a worker without a certificate must run as this process's user or root. */
+  readonly isOwnUserOnly: boolean;
   /**
    * The join service. If this is set, the TLS handshake also succeeds for a client without a trusted certificate, and the
    * interceptor must reject its calls if a certificate is required.
@@ -60,6 +63,8 @@ const IDLE_MS_MAX = 30_000;
 
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
   const { joining } = options;
+  const remedy = 'give the coordinator and its workers the same worker.token';
+  const userCheck = options.isOwnUserOnly ? [ownUserInterceptor(options.connections, remedy, `/${SERVICE}/`)] : [];
   const server = new Server({
     'grpc.max_receive_message_length': options.receiveBytesMax,
     'grpc.max_send_message_length': SEND_BYTES_MAX,
@@ -69,7 +74,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     'grpc.keepalive_timeout_ms': 10_000,
     'grpc.keepalive_permit_without_calls': 1,
     'grpc.max_connection_idle_ms': IDLE_MS_MAX,
-    interceptors: [options.interceptor],
+    interceptors: [...userCheck, options.interceptor],
   });
   server.addService(WorkerServiceDefinition, options.service);
   if (joining !== undefined) server.addService(JoinServiceService, joining);

@@ -100,7 +100,11 @@ export function planCluster(topology: ClusterTopology): PlannedProcess[] {
     certificates: [],
     url: `http://127.0.0.1:${ports.gateway}`,
     ports: [ports.gateway],
-    settings: { server: { port: ports.gateway } },
+    settings: {
+      server: { port: ports.gateway },
+      auth: { mode: 'local' },
+      circuits: { allow_single_party_keys: true },
+    },
   };
   const workers = times(topology.workers, (i): PlannedProcess => {
     const name = `worker-${i + 1}`;

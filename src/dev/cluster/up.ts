@@ -19,9 +19,10 @@ import {
   serviceExitOf,
   ZkraftError,
 } from '../../common/index.ts';
-import { parseYaml, settingVariables } from '../../config/index.ts';
+import { loadConfig, parseYaml, settingVariables } from '../../config/index.ts';
 import { CLUSTER_DIR_VARIABLE, ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
+import { ensureOwnKey } from '../local-access.ts';
 import { encryptionKeyFile, settingsFile } from '../local-network.ts';
 import { chooseAccount } from '../postgres/account.ts';
 import { findBinaries } from '../postgres/binaries.ts';
@@ -48,6 +49,8 @@ export interface ClusterOptions extends ClusterTopology {
 export interface RunningCluster {
   readonly dir: string;
   readonly gatewayUrl: string;
+  /** The key of the cluster's own user, if that user needs one. */
+  readonly apiKey: string | undefined;
   readonly databaseUrl: string;
   /** Directory of PostgreSQL's files. It is outside `dir` if the server's account cannot reach `dir`. */
   readonly databaseDir: string | undefined;
@@ -103,6 +106,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
     const { postgres, store, failed } = await startDatabase(services, { ...options, dir, onProgress });
 
+    const apiKey = await ensureOwnKey(dir, store, loadConfig({ file: settingsFile(dir, 'gateway') }));
     const exits = new Map<string, ServiceExit>();
     const gatewayUrl = plan.find(({ kind }) => kind === 'gateway')?.url ?? '';
     const saveRecord = (): void => {
@@ -193,6 +197,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     return {
       dir,
       gatewayUrl,
+      apiKey,
       databaseUrl: postgres.connectionString,
       databaseDir: postgres.serverDir,
       processes: plan,

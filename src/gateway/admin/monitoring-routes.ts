@@ -14,7 +14,6 @@ import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 export interface MonitoringDependencies {
   readonly monitoring: MonitoringStore;
   readonly tasks: TaskStore;
-  readonly authentication: { readonly mode: 'none' | 'keys' };
 }
 
 /** The step in seconds and the number of steps of each window. */
@@ -25,7 +24,7 @@ const MATCHES_SHOWN_MAX = 3;
 const COUNT_MAX = 10_000;
 
 export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencies): void {
-  addIdentityRoute(api, deps);
+  addIdentityRoute(api);
   addStatisticsRoute(api, deps, 'read');
   addStatisticsRoute(api, deps, 'admin');
   addSubmissionsRoute(api, deps);
@@ -35,7 +34,7 @@ export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencie
   addClusterRoute(api, deps);
 }
 
-function addIdentityRoute(api: HttpServer, { authentication }: MonitoringDependencies): void {
+function addIdentityRoute(api: HttpServer): void {
   const schema = {
     operationId: 'getIdentity',
     summary: 'Get the owner and the scopes of your API key',
@@ -50,7 +49,7 @@ function addIdentityRoute(api: HttpServer, { authentication }: MonitoringDepende
   };
   api.get('/identity', { config: { scope: 'any' }, schema }, async (request) =>
     successBody(request, {
-      authentication: authentication.mode,
+      authentication: request.authentication,
       owner: request.owner,
       scopes: [...request.scopes],
       is_admin: request.isAdmin,

@@ -64,7 +64,8 @@ export function addEventRoutes(api: HttpServer, options: EventRouteOptions): voi
         const read = await request.admission.inSlot('handlers', () =>
           events.read(request.owner, position, PAGE_EVENTS),
         );
-        if ((await authenticator.authenticate(request.headers.authorization, () => {})) === undefined) return;
+        const hasKey = request.authentication === 'keys';
+        if (hasKey && (await authenticator.authenticate(request.headers.authorization, () => {})) === undefined) return;
         page = read;
       } catch (thrown) {
         // Stay connected during a database outage. After another error, the client reconnects and receives that error.

@@ -8,7 +8,7 @@
  */
 import { Metadata, Server, type ServerInterceptingCall } from '@grpc/grpc-js';
 import { hostOf, isLoopback, type Logger, ZkraftError } from '../../common/index.ts';
-import { ConnectionListener, Connections, raftPeer } from '../../common/rpc/index.ts';
+import { ConnectionListener, Connections, ownUserInterceptor, raftPeer } from '../../common/rpc/index.ts';
 import type { PeerMessage, SnapshotMessage } from '../core/index.ts';
 import type { Member } from '../membership/members.ts';
 import type { ConnectTransport, NodeTransport, PeerIdentity, PeerLink, Refusal, TransportHost } from '../node/ports.ts';
@@ -34,6 +34,8 @@ export interface GrpcTransportOptions {
   /** The host:port to listen on. Port 0 selects a free port, which is passed to `onListening`. */
   readonly listen: string;
   readonly security: TransportSecurity;
+  /** If set, a caller without a certificate must run as this process's user or root, and others get this remedy. */
+  readonly otherUsersRemedy?: string | undefined;
   readonly limits?: Partial<TransportLimits>;
   readonly observer?: TransportObserver;
   readonly logger: Logger;
@@ -91,6 +93,7 @@ class GrpcTransport implements NodeTransport {
         Math.max(this.#limits.messageBytesMax, SNAPSHOT_CHUNK_BYTES_MAX) + FRAME_OVERHEAD_BYTES,
       'grpc.max_concurrent_streams': STREAMS_MAX,
       interceptors: [
+        ...(options.otherUsersRemedy ? [ownUserInterceptor(connections, options.otherUsersRemedy)] : []),
         (_method, call) => {
           const context = call.getAuthContext() as AuthContext;
           if (isAdministrator(security, context)) connections.authenticated(call.getConnectionInfo());

@@ -27,7 +27,7 @@ export const DEFAULT_SCOPES = ['submit', 'read', 'cancel', 'trees', 'leaves', 'c
 export const SCOPES = [...DEFAULT_SCOPES, 'admin', 'access'] as const;
 export type Scope = (typeof SCOPES)[number];
 
-/** Owner of everything that is submitted while authentication is disabled. No API key can have this name. */
+/** Owner of everything that is submitted without an API key. */
 export const ANONYMOUS_OWNER = 'anonymous';
 
 /** Metadata of an API key. The key itself and its hash are not included. */
@@ -230,9 +230,6 @@ function check({ name, hash, scopes, expiresInMs }: NewApiKey): void {
     throw new ZkraftError('invalid_request', message, { field, remedy });
   };
   if (!NAME.test(name)) reject('name', 'a key name must be 1 to 64 letters, digits, dots, underscores or hyphens');
-  if (name === ANONYMOUS_OWNER) {
-    reject('name', `the name ${name} owns everything submitted without authentication`, 'choose another name');
-  }
   if (hash.length !== 32) reject('hash', `the key hash is ${hash.length} bytes; expected 32`);
   const unknown = scopes.find((scope) => !SCOPES.includes(scope));
   if (unknown !== undefined) reject('scopes', `unknown scope "${unknown}"; valid scopes are ${SCOPES.join(', ')}`);

@@ -146,7 +146,7 @@ export class Network {
         ...gateway,
         name: `gateway-${i + 1}`,
         url: `http://127.0.0.1:${port}`,
-        settings: { server: { port } },
+        settings: { ...gateway.settings, server: { port } },
       });
     }
     this.dir = dir;

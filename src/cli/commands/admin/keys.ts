@@ -1,5 +1,5 @@
 /**
- * `zkraft admin keys`: manages the API keys that a gateway requires when `auth.mode` is `keys`. The commands use the
+ * `zkraft admin keys`: manages the API keys of a gateway. The commands use the
  * gateway, or the database if they are given database settings, which is how a network gets its first key.
  */
 import type { Arguments, Argv, CommandModule } from 'yargs';

@@ -2,6 +2,7 @@
 import type { Argv, CommandModule } from 'yargs';
 import type { Client } from '../../../client/index.ts';
 import { ZkraftError } from '../../../common/index.ts';
+import { readOwnKey } from '../../../dev/local-network.ts';
 import { type CommandBody, defineCommand } from '../../framework/command.ts';
 import { JSON_OPTION, usageError } from '../../framework/options.ts';
 import type { CommandContext } from '../../framework/run.ts';
@@ -59,7 +60,7 @@ export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | u
   const gateway = findGateway(argv);
   if (gateway.dir === undefined || process.env.ZKRAFT_API_KEY) return await clientOf(gateway);
   // Ignore a saved key: logging in as an ordinary owner must not lock the operator out of their own network.
-  const client = await clientOf({ ...gateway, apiKey: undefined });
+  const client = await clientOf({ ...gateway, apiKey: readOwnKey(gateway.dir) });
   try {
     await client.identity();
     return client;

@@ -1,5 +1,7 @@
-/** What `zkraft dev` and `zkraft cluster up` tell the user about the location of their database. */
+/** What `zkraft dev` and `zkraft cluster up` tell the user about their files. */
 import { realpathSync } from 'node:fs';
+import { shellWord } from '../../../common/index.ts';
+import { apiKeyFile } from '../../../dev/local-network.ts';
 
 export const ROOT_DATABASE_NOTE =
   'A PostgreSQL server does not run as root. Under root, its files are therefore in /var/lib/zkraft, and a copy of the ' +
@@ -12,4 +14,17 @@ export const outsideDataNote = (dir: string, databaseDir: string | undefined): s
     : [
         '',
         `The database's files are in ${databaseDir}, outside that directory. Save them with zkraft admin backup --to DIR.`,
+      ];
+
+/** Returns the lines of a banner that give the user the network's API key, if it needs one. */
+export const ownKeyNote = (dir: string, network: { gatewayUrl: string; apiKey: string | undefined }): string[] =>
+  network.apiKey === undefined
+    ? []
+    : [
+        'This network cannot tell which user connects, so it needs an API key. The zkraft commands find it themselves.',
+        '',
+        // A browser does not send the fragment to the server.
+        `  console         ${network.gatewayUrl}/#key=${network.apiKey}`,
+        `  other programs  export ZKRAFT_API_KEY=$(cat ${shellWord(apiKeyFile(dir))})`,
+        '',
       ];

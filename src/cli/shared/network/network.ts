@@ -24,6 +24,7 @@ import {
   type LocalNetwork,
   postgresDir,
   readLocalNetwork,
+  readOwnKey,
 } from '../../../dev/local-network.ts';
 import { storedKind } from '../../../dev/postgres/layout.ts';
 import { CLUSTER_DIR, settingsOf, stringOption, usageError } from '../../framework/options.ts';
@@ -70,14 +71,15 @@ export function findGateway(argv: NetworkArgs): GatewayAddress {
   const login = ownKey && !urls.some((url) => /^https:/i.test(url)) ? undefined : readLogin();
   const others = urls.filter((url) => !login?.urls.some((saved) => isSameUrl(saved, url)));
   const dir = isLocal ? found.dir : undefined;
-  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key, ca: login?.ca, dir };
+  const localKey = dir && readOwnKey(dir);
+  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key ?? localKey, ca: login?.ca, dir };
   // Such a list would work only until the first failover.
   if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
     const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL`;
     const remedy = 'remove it, or run zkraft login with the whole list';
     throw usageError(message, 'url', remedy);
   }
-  return { urls, apiKey: ownKey, dir };
+  return { urls, apiKey: ownKey ?? localKey, dir };
 }
 
 /** Returns the URLs of the gateways, or the local network to which the gateway belongs. */
