@@ -326,9 +326,12 @@ export interface RegisterOptions extends CallOptions {
  */
 export interface CircuitClient {
   /**
-   * Calls `checkRegistration`, uploads the files, waits for their validation and returns the ready version, or rejects with the reason for which
+   * Calls `checkRegistration`, uploads the files, waits for their validation and returns the version, or rejects with the reason for which
    * validation failed. Repeating the call sends only the parts that the gateway lacks. Aborting cancels the validation
    * and keeps the uploaded parts.
+   *
+   * Adding a version again, or a key that was staged or replaced, changes neither the default nor a retirement. The
+   * result's `is_default` and `status` show that, and `activateCircuitVersion` makes the version the default.
    *
    * If a proxy refuses a part as too large, that file's upload starts again with smaller parts. Rejects with
    * `body_too_large` if the gateway cannot store smaller ones.
@@ -374,7 +377,7 @@ export interface CircuitClient {
    * `options.version` to any version of that circuit.
    */
   resumeCircuit(circuitId: string, options?: CallOptions & { readonly version?: string | undefined }): Promise<Circuit>;
-  /** Makes a version the default. */
+  /** Makes a version the default. The files of a retired version must have been added again within the last day. */
   activateCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
   /** Makes the gateway reject new tasks for a version. Tasks that were already accepted still finish. */
   retireCircuitVersion(circuitId: string, version: string, options?: CallOptions): Promise<Circuit>;
@@ -387,9 +390,14 @@ export interface CircuitClient {
   verificationKey(circuitId: string, version?: string, options?: CallOptions): Promise<VerificationKey>;
   /**
    * Returns the source of the `Groth16Verifier` contract, which is generated from snarkjs's template and licensed under
-   * GPL-3.0. Rejects with `verifier_unavailable` unless the circuit has 1 to 243 public signals.
+   * GPL-3.0. Rejects with `verifier_unavailable` unless the circuit has 1 to 243 public signals. The contract of a
+   * `single-party` key can be deployed only on the chain IDs 31337 and 1337, unless `options.allowSinglePartyKeys` is true.
    */
-  solidityVerifier(circuitId: string, version?: string, options?: CallOptions): Promise<string>;
+  solidityVerifier(
+    circuitId: string,
+    version?: string,
+    options?: CallOptions & { readonly allowSinglePartyKeys?: boolean | undefined },
+  ): Promise<string>;
   /** Yields the bytes of a file without checking its digest. `exportCircuit` of `zkraft/client/node` checks digests. */
   circuitFile(
     circuitId: string,

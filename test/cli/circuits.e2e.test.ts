@@ -8,6 +8,7 @@ import { Terminal } from '../../src/cli/framework/terminal.ts';
 import { ProofCollector } from '../../src/cli/shared/proofs/proof-collector.ts';
 import { type Client, createClient, exportCircuit, proveRows, readExport, rowRef } from '../../src/client/node.ts';
 import { PACKAGE_ROOT, sha256Hex } from '../../src/common/index.ts';
+import { forDevelopmentChains } from '../../src/gateway/circuits/solidity-verifier.ts';
 import { contributeToKey, initCeremony, singlePartySetup } from '../../src/prover/internal.ts';
 import { areaCircuit } from '../support/area-circuit.ts';
 import { writeR1cs } from '../support/chain-circuit.ts';
@@ -155,7 +156,7 @@ describe('registered circuits', () => {
     }
   });
 
-  it('circuits export writes the registered files and the Solidity verifier that snarkjs generates', async () => {
+  it('circuits export writes the registered files and the Solidity verifier that snarkjs generates, with a check of the chain', async () => {
     const { stderr } = await run(`circuits export product --circuit-version ${firstVersion.slice(0, 8)} --out first`);
     assert.match(stderr, /Warning: version \w{8} of product has single-party keys/);
     const binaries = ['circuit.r1cs', 'circuit.wasm', 'circuit.zkey'];
@@ -176,7 +177,7 @@ describe('registered circuits', () => {
       '// Setup status: single-party',
     ]);
     assert.match(header[3] ?? '', /^\/\/ WARNING: For development only/);
-    assert.equal(lines.join('\n'), expected);
+    assert.equal(lines.join('\n'), forDevelopmentChains(expected));
   });
 
   it('an export removes the downloads of an earlier export, and warns of other files that look like its own', async () => {
@@ -398,6 +399,6 @@ describe('registered circuits', () => {
     assert.equal(stdout, read('first/verification_key.json').toString());
     const verifier = await run(`circuits verifier product --circuit-version ${firstVersion.slice(0, 8)}`);
     assert.equal(verifier.stdout.trim(), read('first/Verifier.sol').toString().trim());
-    assert.match(verifier.stderr, /Warning: .* single-party keys.*\nWarning: .* is retired/);
+    assert.match(verifier.stderr, /development key.*\nWarning: .* is retired/);
   });
 });
