@@ -37,7 +37,7 @@ services:
       - prometheus:/prometheus
     networks: [work, edge]
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:9095:9090'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:9095:9090'
 
   grafana:
     <<: *process
@@ -58,7 +58,7 @@ services:
       - grafana:/var/lib/grafana
     networks: [edge]
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:3000:3000'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:3000:3000'
 
 volumes:
   prometheus: {}

@@ -1,8 +1,8 @@
 # A single-machine cluster: PostgreSQL, three coordinators, a gateway and two workers. Generate the secrets first with
 # `zkraft cluster init --containers --out docker/secrets`; see README.md.
 #
-# Published ports bind to loopback unless ZKRAFT_BIND is set: gateway (8080), coordinator gRPC (9090-9092) and
-# coordinator health and metrics (8090-8092). PostgreSQL and the Raft port (7000) are not published.
+# Published ports bind to loopback. ZKRAFT_BIND exposes those with TLS: coordinator gRPC (9090-9092). ZKRAFT_PLAINTEXT_BIND
+# exposes the others: gateway (8080), and coordinator health and metrics (8090-8092). PostgreSQL and the Raft port (7000) are not published.
 name: zkraft
 
 x-process: &process
@@ -26,6 +26,8 @@ x-process: &process
 
 x-database: &database
   DATABASE_HOST: postgres
+  # Only for the service postgres, on its internal network. Remove this line if you use another server.
+  DATABASE_SSL_MODE: disable
   DATABASE_DATABASE: zkp_network
   DATABASE_USER: zkp_user
   DATABASE_PASSWORD_FILE: /run/secrets/database-password
@@ -218,7 +220,7 @@ services:
     volumes:
       - raft-1:/var/lib/zkp/raft
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:8090:8090'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:8090:8090'
       - '${ZKRAFT_BIND:-127.0.0.1}:9090:9090'
 
   coordinator-2:
@@ -242,7 +244,7 @@ services:
     volumes:
       - raft-2:/var/lib/zkp/raft
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:8091:8090'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:8091:8090'
       - '${ZKRAFT_BIND:-127.0.0.1}:9091:9090'
 
   coordinator-3:
@@ -266,7 +268,7 @@ services:
     volumes:
       - raft-3:/var/lib/zkp/raft
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:8092:8090'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:8092:8090'
       - '${ZKRAFT_BIND:-127.0.0.1}:9092:9090'
 
   gateway:
@@ -279,10 +281,12 @@ services:
     environment:
       <<: *database
       SERVER_HOST: 0.0.0.0
+      # Only the other containers and, through the published port, this machine reach the gateway.
+      ZKRAFT_SERVER_PRIVATE_NETWORK: 'true'
       ZKRAFT_AUTH_MODE: keys
       ZKRAFT_AUTH_FIRST_KEY_SHA256_FILE: /run/secrets/api-key-sha256
-      # The setup job generates single-party keys. Set to false after installing ceremony keys; see README.md.
-      ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-true}'
+      # The setup job generates single-party keys. Accept them only for an evaluation; see README.md.
+      ZKRAFT_CIRCUITS_ALLOW_SINGLE_PARTY_KEYS: '${ZKRAFT_ALLOW_SINGLE_PARTY_KEYS:-false}'
       # Circuit validation copies the uploaded files here, because /tmp is small and counts as memory.
       TMPDIR: /var/lib/zkp/data
       ZKRAFT_ENCRYPTION_KEY_FILE: /run/secrets/encryption-key
@@ -295,7 +299,7 @@ services:
         condition: service_completed_successfully
     networks: [database, edge]
     ports:
-      - '${ZKRAFT_BIND:-127.0.0.1}:8080:8080'
+      - '${ZKRAFT_PLAINTEXT_BIND:-127.0.0.1}:8080:8080'
     deploy:
       resources:
         # One CPU and all but 1 GiB are for the two processes that validate circuits (circuits.validation_memory_bytes_max).

@@ -10,7 +10,8 @@ image:
   pullSecrets: []
 
 database:
-  # Existing Secret whose entry `url` holds the URL of a PostgreSQL database. The URL's sslrootcert can name another entry.
+  # Existing Secret whose entry `url` holds the URL of a PostgreSQL database. The server's certificate is verified unless the
+  # URL has another sslmode. Its sslrootcert can name another entry.
   secret: ''
   # One PostgreSQL pod without a standby or TLS, in place of `secret`.
   trial:
@@ -75,8 +76,10 @@ ingress:
   host: ''
   className: ''
   annotations: {}
-  # Secret with the host's certificate. If empty, something else must terminate TLS, because requests carry private inputs.
+  # Secret with the host's certificate. Requests carry API keys and private inputs.
   tlsSecret: ''
+  # In place of `tlsSecret`, if something else terminates TLS, such as a cloud's load balancer, or the network is private.
+  allowPlaintext: false
   # Addresses of the ingress controller's pods, whose X-Forwarded-For header the gateways trust.
   proxyRanges: [10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, 'fc00::/7']
 

@@ -26,7 +26,7 @@ import {
 } from '../store/index.ts';
 import { type ChartPool, reconcileInvitations } from './invitations.ts';
 import { clusterSecrets } from './secret-store.ts';
-import { ensureSecrets, MASTER_KEY } from './secrets.ts';
+import { ensureSecrets, MASTER_KEY, trialUrl } from './secrets.ts';
 
 const BACKUPS = '/backups';
 const INVITATIONS_INTERVAL_MS = 5_000;
@@ -62,7 +62,7 @@ async function prepare({ settings, databaseSecret, isTrial, s3Secret, restore }:
   for (const [path, values] of settings) checkSettings(path, values);
   if (s3Secret) await requireSecret('s3.secret', s3Secret, ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']);
   if (!isTrial) await requireSecret('database.secret', databaseSecret, ['url']);
-  const found = await inspectDatabase(databaseSecret).catch((thrown: unknown) => {
+  const found = await inspectDatabase(databaseSecret, isTrial).catch((thrown: unknown) => {
     const { code, message } = ZkraftError.from(thrown);
     // The trial profile's PostgreSQL is installed after this job, so the services create the schema when they start.
     if (isTrial && code === 'database_unavailable') return undefined;
@@ -97,11 +97,13 @@ async function requireSecret(field: string, name: string, keys: readonly string[
 }
 
 /** Describes the database whose URL is in a Secret, with the IDs of its master keys. Undefined if the Secret is missing. */
-async function inspectDatabase(secretName: string) {
+async function inspectDatabase(secretName: string, isTrial: boolean) {
   const secret = await clusterSecrets.read(secretName);
   if (secret === undefined) return undefined;
+  // The trial's Secret may still hold the URL of an earlier release, which `ensureSecrets` replaces later.
+  const entries = isTrial ? { url: trialUrl(secret) } : secret;
   // Write each entry of the Secret to a file, because the URL's sslrootcert can name a CA file that is stored beside it.
-  for (const [key, text] of Object.entries(secret)) await writeFile(join(tmpdir(), key), text);
+  for (const [key, text] of Object.entries(entries)) await writeFile(join(tmpdir(), key), text);
   const database = databaseOptions(loadConfig({ env: { ZKRAFT_DATABASE_URL_FILE: join(tmpdir(), 'url') } }));
   return await withConnection(database, 'checking the database', async (run) => {
     const hasSchema = (await readSchemaVersion(run)) > 0;

@@ -10,6 +10,10 @@ import type { SecretData, SecretStore } from './secret-store.ts';
 export const MASTER_KEY = 'master-key';
 const TRIAL_DATABASE = 'trial-database';
 
+/** Returns the URL of the trial's PostgreSQL. That server has no TLS, and a network policy admits only the release's pods. */
+export const trialUrl = ({ password }: SecretData): string =>
+  `postgres://zkraft:${password}@postgres/zkraft?sslmode=disable`;
+
 const named = (...paths: string[]): SecretData =>
   Object.fromEntries(paths.map((path) => [path.replace('/', '-'), path]));
 const ofBothCas = (...names: string[]): string[] =>
@@ -71,7 +75,7 @@ export async function ensureSecrets(store: SecretStore, { now, isTrial, hasData 
         const text = tryReadFile(join(out, path));
         if (text !== undefined) data[key] = text;
       }
-      if (name === TRIAL_DATABASE) data.url = `postgres://zkraft:${data.password}@postgres/zkraft`;
+      if (name === TRIAL_DATABASE) data.url = trialUrl(data);
       if (isDeepStrictEqual(data, stored ?? {})) continue;
       await (stored === undefined ? store.create(name, data) : store.replace(name, data));
       written.push(name);

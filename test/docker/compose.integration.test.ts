@@ -172,6 +172,21 @@ describe('Compose networking', () => {
     for (const name of others) assert.deepEqual(published[name], [], name);
   });
 
+  it('ZKRAFT_BIND exposes only the ports that have TLS', () => {
+    const text = [COMPOSE, MONITORING].map((path) => readFileSync(join(PACKAGE_ROOT, path), 'utf8')).join('');
+    assert.deepEqual(text.match(/(?<=\$\{ZKRAFT_BIND:-[\d.]+\}:)\d+/g), ['9090', '9091', '9092']);
+  });
+
+  it('the inner connections are declared private, and development keys are not accepted', () => {
+    for (const [name, service] of zkraft) {
+      const config = configOf(service);
+      if (service.networks?.includes('database')) assert.equal(config.get('database.ssl_mode'), 'disable', name);
+      assert.equal(config.get('server.private_network'), name === 'gateway', name);
+      assert.equal(config.get('coordinator.private_network'), false, name);
+      assert.equal(config.get('circuits.allow_single_party_keys'), false, name);
+    }
+  });
+
   it('PostgreSQL and the workers use internal networks, and no worker shares a network with PostgreSQL', () => {
     const internal = (name: string): boolean => compose.networks[name]?.internal === true;
     for (const name of ['postgres', ...WORKERS]) assert.ok(services[name]?.networks?.every(internal), name);

@@ -140,9 +140,9 @@ async function setUp(engine: Engine): Promise<void> {
   await buildImages(engine.prebuilt);
   sandbox = await Sandbox.start();
   await configurePodman(sandbox);
-  const isSource = (path: string): boolean => !path.endsWith('docker/secrets');
+  const isSource = (path: string): boolean => !/docker\/(secrets|\.env)$/.test(path);
   const context = readFileSync(join(PACKAGE_ROOT, '.dockerignore'), 'utf8').match(/(?<=^!).+/gm) ?? [];
-  for (const path of ['docker', '.dockerignore', ...context]) {
+  for (const path of ['docker', 'examples/leaves.json', '.dockerignore', ...context]) {
     cpSync(join(PACKAGE_ROOT, path), join(sandbox.dir, path), { recursive: true, filter: isSource });
   }
   sandbox.env.PATH = `${join(sandbox.dir, 'bin')}:${sandbox.env.PATH}`;
@@ -163,9 +163,11 @@ function describeCluster(engine: Engine): void {
     await sandbox?.close();
   });
 
-  it('the documented commands start a cluster that proves a task, and that rejects a request without a key', async () => {
+  it('the documented commands start a cluster that proves a task once development keys are accepted, and that rejects a request without a key', async () => {
     await follow('mkdir -p docker/secrets');
     await follow('zkraft login http://127.0.0.1:8080');
+    await assert.rejects(prove(), /single_party_key/);
+    await follow('ZKRAFT_ALLOW_SINGLE_PARTY_KEYS=true');
     assert.match((await prove()).worker_id, /^worker-[12]$/);
     assert.equal(
       await shell('curl --silent --output /dev/null --write-out %{http_code} 127.0.0.1:8080/api/v1/tasks'),

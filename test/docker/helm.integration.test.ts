@@ -219,6 +219,15 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.ok(isPermitted(closed, from as Endpoint, to as Endpoint, 8080));
   });
 
+  it('the gateway is declared private, and leaves the cluster without TLS only if that is declined', async () => {
+    assert.equal(named(podsOf(trial), 'gateway').env.ZKRAFT_SERVER_PRIVATE_NETWORK, 'true');
+    assert.equal(named(podsOf(full), 'follower-pool').env.ZKRAFT_ALLOW_PLAINTEXT, 'true');
+    assert.equal(Object(named(full, 'Service/gateway').spec).type, 'ClusterIP');
+    const declined = await render(...FULL, '--set=ingress.tlsSecret=,ingress.allowPlaintext=true');
+    const hasTls = (manifests: Manifest[]): boolean => 'tls' in named(manifests, 'Ingress/gateway').spec;
+    assert.deepEqual([full, declined].map(hasTls), [true, false]);
+  });
+
   it('a restore or a recovery runs without any service or backup', () => {
     const names = (manifests: Manifest[]) => podsOf(manifests).map(({ name }) => name.replace(/-\w{8}$/, ''));
     assert.deepEqual(names(restore).sort(), ['backup-volume', 'prepare', 'restore', 'test']);
@@ -279,6 +288,7 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
       'poolDefaults.backend=null': /poolDefaults.*backend/,
       'followers.pool.flags={--once}': /followers\/pool.*secret/,
       'ingress.enabled=true': /ingress\.host is required/,
+      'ingress.enabled=true,ingress.host=zk.example': /ingress\.tlsSecret is required.*ingress\.allowPlaintext/,
       'restore.from=../monday': /restore\/from/,
     };
     const check = ([set, error]: [string, RegExp]) => assert.rejects(render(...TRIAL, '--set', set), error, set);

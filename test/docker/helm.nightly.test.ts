@@ -159,7 +159,11 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await sh(documented('zkraft login'));
     await forward.kill();
     await sh(`echo ${await secret('api-key')} > api-key; ${documented('> master.key')}`);
-    Object.assign(cluster.env, { ZKRAFT_URL: 'http://gateway.zkraft', ZKRAFT_API_KEY: await secret('api-key') });
+    Object.assign(cluster.env, {
+      ZKRAFT_URL: 'http://gateway.zkraft',
+      ZKRAFT_ALLOW_PLAINTEXT: 'true',
+      ZKRAFT_API_KEY: await secret('api-key'),
+    });
   });
 
   it('a follower runs its mapping, reaches the root and serves its lag', async () => {
@@ -308,7 +312,7 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
       kubectl create secret generic db --from-file=db/db.crt --from-file=db/db.key`);
     await apply(DATABASE);
     await sh(`kubectl expose pod db --port 5432; kubectl wait pod/db --for condition=Ready --timeout 5m
-      echo 'postgres://zkraft:pw@db.default/zkraft?sslmode=verify-full&sslrootcert=ca.crt' > database-url
+      echo 'postgres://zkraft:pw@db.default/zkraft?sslrootcert=ca.crt' > database-url
       ${documented('create namespace').split('\n').slice(0, 2).join('\n')} --from-file=db/ca.crt`);
     await apply(SMALL_CLAIM);
     setValues({ ...TRIAL, database: { secret: 'database' }, backup: { existingClaim: 'small' } });

@@ -6,6 +6,9 @@
 {{- if and .ingress.enabled (not .ingress.host) }}
 {{- fail "ingress.host is required with ingress.enabled; set it to the gateway's host name" }}
 {{- end }}
+{{- if and .ingress.enabled (not .ingress.tlsSecret) (not .ingress.allowPlaintext) }}
+{{- fail "ingress.tlsSecret is required with ingress.enabled, because requests carry API keys and private inputs; name a Secret with the host's certificate, or set ingress.allowPlaintext to true if something else terminates TLS" }}
+{{- end }}
 {{- if and .coordinator.external.enabled (not .coordinator.external.sourceRanges) }}
 {{- fail "coordinator.external.sourceRanges is required with coordinator.external.enabled; list the workers' address ranges, or 0.0.0.0/0" }}
 {{- end }}

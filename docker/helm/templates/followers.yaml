@@ -51,6 +51,7 @@ spec:
           args: {{ concat $args .flags | toJson }}
           env:
             - { name: ZKRAFT_URL, value: 'http://gateway' }
+            - { name: ZKRAFT_ALLOW_PLAINTEXT, value: 'true' }
             {{- range list "ZKRAFT_API_KEY" "ETH_RPC_URL" }}
             - name: {{ . }}
               valueFrom:

@@ -7,6 +7,8 @@ metadata:
   name: gateway
   labels: {{- $labels | nindent 4 }}
 spec:
+  # The gateways have no TLS, so only the ingress may expose them beyond the cluster.
+  type: ClusterIP
   selector: {{- $labels | nindent 4 }}
   ports:
     - { name: http, port: 80, targetPort: http }
@@ -81,6 +83,7 @@ spec:
             {{- $fixed := dict
               "server.host" "0.0.0.0"
               "server.port" 8080
+              "server.private_network" true
               "auth.mode" "keys"
               "auth.first_key_sha256_file" "/etc/zkraft/tokens/api-key.sha256"
               "metrics.token_file" "/etc/zkraft/tokens/metrics-token"
