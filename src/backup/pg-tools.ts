@@ -3,10 +3,9 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { rootCertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
-import { tryReadFile, ZkraftError } from '../common/index.ts';
+import { ZkraftError } from '../common/index.ts';
 import { binDirectories } from '../deploy/postgres-programs.ts';
 import { type DatabaseOptions, type Host, MAINTENANCE_CONNECTION, parseDatabaseOptions } from '../store/index.ts';
 
@@ -135,9 +134,10 @@ export function libpqEnvironment(
   { host, port }: Host,
   base: NodeJS.ProcessEnv,
 ): NodeJS.ProcessEnv {
-  const { user, database, password } = new Client(parseDatabaseOptions(options).config);
+  const { config, tls } = parseDatabaseOptions(options, undefined, base);
+  const { user, database, password } = new Client(config);
   const query = new URLSearchParams(options.connectionString?.split('?')[1] ?? '');
-  const sslMode = options.connectionString === undefined ? (options.sslMode ?? 'disable') : query.get('sslmode');
+  const sslMode = tls.modeOf(host);
   const variables: readonly (readonly [string, string | null | undefined])[] = [
     ['PGHOST', host],
     ['PGPORT', String(port)],
@@ -145,41 +145,32 @@ export function libpqEnvironment(
     ['PGDATABASE', database],
     ['PGPASSWORD', password],
     ['PGSSLMODE', sslMode],
-    ['PGSSLROOTCERT', query.get('sslrootcert') ?? caFileFor(sslMode, base)],
-    ['PGSSLCERT', query.get('sslcert')],
-    ['PGSSLKEY', query.get('sslkey')],
+    // Always a file, because libpq does not know the CAs of Node.js, nor before version 16 the value `system`.
+    ['PGSSLROOTCERT', sslMode.startsWith('verify-') ? caFile(tls.cas()) : undefined],
+    ['PGSSLCERT', tls.certFile],
+    ['PGSSLKEY', tls.keyFile],
+    ['PGCHANNELBINDING', tls.needsChannelBinding ? 'require' : query.get('channel_binding')],
     ['PGOPTIONS', query.get('options')],
     ['PGAPPNAME', MAINTENANCE_CONNECTION],
     // The tools set their own formats and timeouts, but pg_dump would convert text to the role's default encoding.
     ['PGCLIENTENCODING', 'UTF8'],
   ];
-  const env = { ...base };
+  // With these, libpq would connect to another server, or in another way, than zkraft itself.
+  const { PGHOSTADDR: _address, PGSERVICE: _service, PGSSLROOTCERT: _rootCert, ...env } = base;
   for (const [name, value] of variables) if (value) env[name] = value;
   return env;
 }
 
-/**
- * Returns a CA file for sslmode verify-ca or verify-full, unless PGSSLROOTCERT is already set. The file is needed
- * because libpq uses neither Node's built-in CAs nor NODE_EXTRA_CA_CERTS.
- */
-const caFileFor = (sslMode: string | null | undefined, base: NodeJS.ProcessEnv): string | undefined =>
-  sslMode?.startsWith('verify-') === true && base.PGSSLROOTCERT === undefined
-    ? caBundleFile(base.NODE_EXTRA_CA_CERTS)
-    : undefined;
+const caFiles = new Map<string, string>();
 
-const caBundles = new Map<string, string>();
-
-/**
- * Writes Node's root CAs and the PEM file `extra` to a temporary file that is removed on exit, and returns the path of
- * the temporary file. Like Node.js, this function ignores an unreadable `extra` file.
- */
-function caBundleFile(extra = ''): string {
-  const cached = caBundles.get(extra);
+/** Returns the path of a temporary file that holds `pem`, and is removed on exit. */
+function caFile(pem: string): string {
+  const cached = caFiles.get(pem);
   if (cached !== undefined) return cached;
   const dir = mkdtempSync(join(tmpdir(), 'zkraft-ca-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   const file = join(dir, 'ca.pem');
-  writeFileSync(file, [...rootCertificates, tryReadFile(extra) ?? ''].join('\n'));
-  caBundles.set(extra, file);
+  writeFileSync(file, pem);
+  caFiles.set(pem, file);
   return file;
 }

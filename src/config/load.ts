@@ -104,12 +104,14 @@ function findValue(
   return { raw: SETTINGS[key].default, origin: 'default' };
 }
 
-/** Matches the path of the CA file in a database URL. */
-export const ROOT_CERT = /(?<=[?&]sslrootcert=)[^&]+/;
+/** Matches the path of the CA file in a database URL. The value `system` names no file. */
+export const ROOT_CERT = /(?<=[?&]sslrootcert=)(?!system(?:&|$))[^&]+/;
 
-/** Makes the path of the CA file in a database URL absolute. */
+/** Makes the path of the CA file in a database URL absolute, unless that would hide an initial `~` from the validation. */
 export const resolveRootCert = (url: string, directory: string): string =>
-  url.replace(ROOT_CERT, (path) => encodeURIComponent(resolve(directory, decode(path))));
+  url.replace(ROOT_CERT, (path) =>
+    findPathViolation(decode(path)) === undefined ? encodeURIComponent(resolve(directory, decode(path))) : path,
+  );
 
 /**
  * Reads a secret from the file that the variable or key `name` gives as `path`, relative to `directory`. If the secret is a

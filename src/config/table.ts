@@ -217,9 +217,9 @@ export const SETTINGS = {
   'database.user': setting(text(), 'zkp_user', 'PostgreSQL user name.'),
   'database.password': setting(text(1024), '', 'Password for database.user.', { secret: true }),
   'database.ssl_mode': setting(
-    oneOf('disable', 'require', 'verify-full'),
-    'disable',
-    'TLS mode for PostgreSQL: disable (no TLS), require (TLS without certificate verification) or verify-full (verify the certificate and host name).',
+    oneOf('auto', 'disable', 'require', 'verify-full'),
+    'auto',
+    'TLS mode for PostgreSQL: disable (no TLS), require (TLS without certificate verification) or verify-full (verify the certificate and host name). auto, like a URL without sslmode, means verify-full beyond loopback, and disable on loopback and Unix sockets.',
   ),
   'database.max_open_conns': setting(
     count(2, 1000),

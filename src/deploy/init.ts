@@ -237,9 +237,6 @@ function warningsFor(choices: Choices, previous: Choices | undefined, databaseUr
   const isLocal = serversOf(databaseUrl).every((host) => host.startsWith('/') || isLoopback(host));
   const removed = previous?.hosts.filter((host) => !hosts.includes(host)) ?? [];
   return [
-    !isLocal &&
-      !/[?&]sslmode=verify-/.test(databaseUrl) &&
-      'The connections to the database are not verified with TLS. Add sslmode=verify-full to --database-url, and sslrootcert=FILE for a private CA.',
     isLocal &&
       hosts.length > 1 &&
       !hosts.every(isLoopback) &&
@@ -251,7 +248,6 @@ function warningsFor(choices: Choices, previous: Choices | undefined, databaseUr
     ),
     previous === undefined &&
       !choices.allow_single_party_keys &&
-      !hosts.every(isLoopback) &&
       'The gateways will reject every task for the development keys of zkraft setup, with single_party_key. After publishing those keys, replace them through a ceremony (docs/guides/production-keys.md). If every verifier trusts you, repeat this command with --allow-single-party-keys instead.',
   ].filter((warning) => warning !== false);
 }

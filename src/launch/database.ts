@@ -60,5 +60,10 @@ export const openServiceStore = (config: Config, logger: Logger): Promise<Store>
     initialize: { firstKeyHash: config.get('auth.first_key_sha256') },
   });
 
-const describeAddress = (config: Config): string =>
-  config.get('database.url') === '' ? `${config.get('database.host')}:${config.get('database.port')}` : 'DATABASE_URL';
+/** A value from a settings file is not shown, because YAML joins a wrongly indented line, such as a password, to it. */
+function describeAddress(config: Config): string {
+  if (config.get('database.url') !== '') return 'DATABASE_URL';
+  const origin = config.sourceOf('database.host');
+  if (origin.startsWith('file ')) return `database.host of the ${origin}`;
+  return `${config.get('database.host')}:${config.get('database.port')}`;
+}

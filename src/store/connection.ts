@@ -15,6 +15,7 @@ import {
   parseDatabaseOptions,
   type Target,
 } from './connection-options.ts';
+import { protect } from './connection-tls.ts';
 import { ConnectionFailure, mapPgError, noPrimaryError } from './pg-errors.ts';
 import { SERVER_STATE, type ServerColumns, type Settings, selectWithoutSession, startSession } from './session.ts';
 import { type Run, runOn, sql } from './sql.ts';
@@ -127,7 +128,7 @@ export class Connector {
     client.once('end', () => this.#open.delete(client));
     this.#searchLater();
     try {
-      await connectTo(client, host);
+      await this.#connectTo(client, host);
       // A pooler makes the first query wait until a server connection is free.
       const state = await startSession(client, settings, this.connectMs);
       if (state.read_only && this.#target.needsPrimary) throw new ConnectionFailure(READ_ONLY);
@@ -138,6 +139,12 @@ export class Connector {
       client.connection.stream.destroy();
       throw error;
     }
+  }
+
+  /** Connects to `host`, whatever host the client was created with. TLS verifies the certificate against that host. */
+  #connectTo(client: Client, host: Host): Promise<unknown> {
+    protect(client, host.host, this.#target.tls);
+    return (Client.prototype.connect as () => Promise<unknown>).call(Object.assign(client, host));
   }
 
   #searchLater(): void {
@@ -209,7 +216,7 @@ export class Connector {
       if (signal.aborted) throw new ConnectionFailure('the server did not respond in time');
       const client = new Client(this.#config(PROBE_CONNECTION)).on('error', () => {});
       clients.push(client);
-      await connectTo(client, host);
+      await this.#connectTo(client, host);
       return client;
     };
     signal.addEventListener('abort', () => {
@@ -232,10 +239,6 @@ export class Connector {
     }
   }
 }
-
-/** Connects to `host`, whatever host the client was created with. TLS verifies the certificate against that host. */
-const connectTo = (client: Client, host: Host): Promise<unknown> =>
-  (Client.prototype.connect as () => Promise<unknown>).call(Object.assign(client, host));
 
 /** A pooler announces a process ID of its own invention, because it must route cancellation requests. */
 const isPooled = (client: Client, backendPid: number): boolean =>

@@ -63,6 +63,9 @@ const POOLER_TEXTS: readonly Cause[] = [
   [/cannot connect to server|server login|server conn crashed/i, 'the pooler cannot reach PostgreSQL'],
 ];
 
+const WITHOUT_TLS =
+  'on a private network, add sslmode=disable to the database URL (without a URL, set database.ssl_mode to disable)';
+
 /** Driver errors that have no code, by message. */
 const DRIVER_TEXTS: readonly Cause[] = [
   [/timeout exceeded when trying to connect|connection timeout|timeout expired/i, 'timed out waiting for a connection'],
@@ -71,12 +74,12 @@ const DRIVER_TEXTS: readonly Cause[] = [
   [/Query read timeout/i, 'the query timed out without a response'],
   [
     /does not support SSL/i,
-    'the server does not support TLS: enable TLS on the server, or set database.ssl_mode to disable',
+    `the server does not support TLS: enable TLS on the server or, ${WITHOUT_TLS}`,
     'database.ssl_mode',
   ],
   [
     /self-signed certificate|unable to (get|verify)|certificate|altnames/i,
-    "the server's TLS certificate could not be verified: check the certificate's expiry date and host name, and that this process trusts the issuing CA",
+    `the server's TLS certificate could not be verified: check its expiry date and host name, and name its CA with sslrootcert=FILE in the database URL or with PGSSLROOTCERT; or, ${WITHOUT_TLS}`,
     'database.ssl_mode',
   ],
   [

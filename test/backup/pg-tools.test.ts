@@ -45,7 +45,8 @@ describe('PostgreSQL tool execution', () => {
     const recorded = (sslMode: 'disable' | 'verify-full', base: NodeJS.ProcessEnv) =>
       libpqEnvironment({ host: 'h', database: 'd', user: 'u', sslMode }, { host: 'h', port: 5432 }, base).PGSSLROOTCERT;
     assert.match(readFileSync(recorded('verify-full', extra) ?? '', 'utf8'), /BEGIN CERTIFICATE[\s\S]*MIT License/);
-    assert.equal(recorded('verify-full', { ...extra, PGSSLROOTCERT: '/etc/theirs.pem' }), '/etc/theirs.pem');
+    const theirs = recorded('verify-full', { ...extra, PGSSLROOTCERT: join(PACKAGE_ROOT, 'NOTICE') });
+    assert.equal(readFileSync(theirs ?? '', 'utf8'), readFileSync(join(PACKAGE_ROOT, 'NOTICE'), 'utf8'));
     assert.equal(recorded('disable', extra), undefined);
     const own = readFileSync(recorded('verify-full', { NODE_EXTRA_CA_CERTS: '/nowhere.pem' }) ?? '', 'utf8');
     assert.equal(own.match(/BEGIN CERTIFICATE/g)?.length, rootCertificates.length);

@@ -161,15 +161,16 @@ it("the operator's settings, choices and master keys reach every host and persis
 });
 
 it('a new cluster whose gateways accept development keys gives no warning about them', async () => {
-  for (const choices of [{ hosts: HOSTS, allow_single_party_keys: true }, { hosts: ['127.0.0.1'] }]) {
-    const options = { out: join(root, String(count++)), now: new Date(), choices, databaseUrl: DATABASE_URL };
-    assert.deepEqual((await initHosts(options)).warnings, []);
-  }
+  const choices = { hosts: HOSTS, allow_single_party_keys: true };
+  const options = { out: join(root, String(count++)), now: new Date(), choices, databaseUrl: DATABASE_URL };
+  assert.deepEqual((await initHosts(options)).warnings, []);
 });
 
-it("the database's CA is copied to every folder, and an unverified connection gives a warning", async () => {
-  const plain = await newCluster('postgres://db.example/zk?sslmode=require');
-  assert.match(plain.result.warnings.join(), /sslmode=verify-full/);
+it("the database's CA is copied to every folder, unless it is the system's", async () => {
+  const plain = await newCluster('postgres://db.example/zk?sslrootcert=system');
+  assert.doesNotMatch(plain.result.warnings.join(), /database/);
+  const { settings } = loadConfig({ file: join(plain.out, 'a.example/settings.yaml') });
+  assert.equal(settings['database.url'], 'postgres://db.example/zk?sslrootcert=system');
   const ca = join(root, 'database ca.crt');
   cpSync(join(plain.out, 'operator/ca.crt'), ca);
   const { out, again } = await newCluster(`${DATABASE_URL}&sslrootcert=${ca}`);
@@ -199,7 +200,8 @@ it('invalid input names its flag, never quotes the password, and writes nothing'
     ]),
     ['a', '', 'database-url', /is required/],
     ['a', 'mysql://zk:hunter2@db/zk', 'database-url', /must begin with postgres/],
-    ['a', `${DATABASE_URL}&sslrootcert=/absent`, 'database-url', /must be readable/],
+    ['a', `${DATABASE_URL}&sslrootcert=/absent`, 'database-url', /sslrootcert that cannot be read/],
+    ['a', `${DATABASE_URL}&sslrootcert=~/ca.crt`, 'database-url', /begins with ~/],
   ];
   for (const [hosts, databaseUrl, field, message] of cases) {
     const run = initHosts({ out, now: new Date(), choices: { hosts: hosts?.split(',') }, databaseUrl });

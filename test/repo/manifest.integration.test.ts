@@ -13,7 +13,7 @@ const PINNED = {
     'connectors, servers and streams, in channel-sockets.ts, rejections.ts and artifact-sender.ts, and a subclass of ServerCredentials, in grpc-server.ts',
   circom2: 'circom.wasm and the bindings of its runner, in compile.ts',
   circomlib: 'the text of the Poseidon templates, in compile.ts',
-  pg: "a client's connection, host and process ID, in store/connection.ts, and a query's handler of COPY data, in store/database.ts",
+  pg: "a client's connection, host and process ID, in store/connection.ts, its TLS option and authentication events, in store/connection-tls.ts, and a query's handler of COPY data, in store/database.ts",
   piscina: "a running pool's options and the order of its events, in thread-pool.ts",
   snarkjs: 'its templates and the layout of its files, in solidity-verifier.ts and scripts/pack.mjs',
 };
