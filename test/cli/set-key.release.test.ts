@@ -60,7 +60,7 @@ it('set-key folds the key of a built-in circuit, and for another circuit prints 
   await contributeToKey({ zkey, out: { replace: out } }, { threads: 0 });
   const upgrade = await run(`circuits set-key square --zkey m2.zkey --ptau ${PTAU}`, env);
   const repeated = await run(`circuits set-key square --zkey m1.zkey --ptau ${PTAU}`, env);
-  assert.match(repeated.stderr, /already had this key, so new tasks still use version \w{8} \(setup: ceremony/);
+  assert.match(repeated.stderr, /already had this version, so new tasks still use version \w{8} \(setup: ceremony/);
   assert.equal(await keyDigest('square'), sha256Hex(read('m2.zkey')));
   const downgrade = await run(/run: zkraft (circuits activate .*)/.exec(repeated.stderr)?.[1] ?? '', env);
   assert.doesNotMatch(upgrade.stderr, /single_party_key/);

@@ -605,9 +605,10 @@ async function register(
   if (circuit.is_default) return circuit;
   const kept = circuit.versions.find(({ is_default }) => is_default);
   if (kept && !stage) {
+    const isKnown = before?.versions.some(({ circuit_version }) => circuit_version === circuit.circuit_version);
     const status = circuit.status === 'ready' ? '' : `, and this version stays ${circuit.status}`;
     terminal.warn(
-      `${id} already had this key, so new tasks still use version ${shortVersion(kept)} (setup: ${setupLabel(kept)})${status}`,
+      `${id} already had this ${isKnown ? 'version' : 'key'}, so new tasks still use version ${shortVersion(kept)} (setup: ${setupLabel(kept)})${status}`,
     );
   }
   const resume = circuit.status === 'suspended' ? `zkraft circuits resume ${id} && ` : '';
