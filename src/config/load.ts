@@ -310,7 +310,10 @@ function derivedDefaults(config: Config): Map<SettingKey, string> {
   };
   if (config.get('coordinator.private_network')) {
     derive('coordinator.grpc_host', '0.0.0.0');
-    derive('metrics.host', '0.0.0.0');
+    // A coordinator with a token and its own gRPC address may need the declaration only because it has no certificate.
+    const isOnlyForWorkers =
+      config.get('worker.token') !== '' && config.sourceOf('coordinator.grpc_host') !== 'default';
+    if (!isOnlyForWorkers) derive('metrics.host', '0.0.0.0');
   }
   const name = config.get('coordinator.raft.node_id') || config.get('coordinator.id');
   const peer = config.get('coordinator.raft.peers').find(({ id }) => id === name);

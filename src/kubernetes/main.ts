@@ -191,7 +191,8 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
 
 /** Submits a Merkle task with a random statement, so that no earlier proof can answer it, and verifies the proof. */
 async function test({ url, depth }: { url: string; depth: number }): Promise<void> {
-  const client = createClient({ url, apiKey: process.env.ZKRAFT_API_KEY?.trim() });
+  // The chart declares the connections within the cluster private.
+  const client = createClient({ url, apiKey: process.env.ZKRAFT_API_KEY?.trim(), allowPlaintext: true });
   const externalHash = String(Math.floor(Math.random() * 2 ** 52));
   const request = { leaves: ['1', '2'], leaf_index: 1, depth, external_hash: externalHash };
   const { task_id: id } = await client.submitMerkleTask(request, { signal }).catch((error: ZkraftError) => {
