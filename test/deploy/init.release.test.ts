@@ -54,7 +54,7 @@ it('one command starts a copied folder, and the first API key and the private CA
   writeFileSync(join(dir, 'old.crt'), await constrainCa(ca, ['10.0.0.1'], new Date()));
   assert.match((await run(`${login} --ca-file old.crt`, key)).stderr, /not from a trusted CA.*--ca-file/);
   assert.match(await succeed(`${login} --ca-file out/operator/ca.crt`, key), /as operator \(admin, access\)/);
-  await eventually(async () => assert.match(await succeed('admin workers invite'), /^zkraft worker --join zkj1\./));
+  await eventually(async () => assert.match(await succeed('admin workers invite'), /^env ZKRAFT_WORKER_TOKEN=zkj1\./));
   const { code, stdout, stderr } = await run('status', { ZKRAFT_API_KEY: 'wrong' });
   assert.deepEqual(
     [code, /No worker is available/.test(stdout), /figures are unavailable/.test(stderr)],

@@ -313,7 +313,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await operator.run(guide('Start the hosts', 1));
     await operator.run(guide('Publish circuit keys'));
     joinCommand = await operator.run(guide('Add workers'));
-    assert.match(joinCommand, /^zkraft worker --join \S+$/);
+    assert.match(joinCommand, /^env ZKRAFT_WORKER_TOKEN=\S+ zkraft worker$/);
     worker = await workerMachine.start(`exec ${joinCommand}`).untilReady();
     await untilWorkerIsPublished();
     await operator.run(guide('Connect clients'));
@@ -530,7 +530,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await worker.closed;
     const output = worker.stdout + worker.stderr;
     assert.match(output, /"level":"fatal".*"code":"worker_revoked"/);
-    assert.ok(!output.includes(joinCommand.split('.')[1] ?? ''));
+    assert.ok(!output.includes(joinCommand.split(/[. ]/)[2] ?? ''));
   });
 
   it('after a migration that the old release refuses, the backup brings that release back', async () => {
@@ -572,7 +572,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await assert.rejects(lost.run(administer), /certificate/);
     // The new CA's fingerprint is public, so an intruder can put it in a token.
     joinCommand = await operator.run(guide('Add workers'));
-    const forged = encodeJoinToken({ ...parseJoinToken(joinCommand.split(' ').at(-1) ?? ''), secret: stolen.secret });
+    const forged = encodeJoinToken({ ...parseJoinToken(joinCommand.split(/[= ]/)[2] ?? ''), secret: stolen.secret });
     await assert.rejects(lost.run(`exec zkraft worker --join ${forged}`), /join_token_rejected/);
 
     await workerMachine.start(`exec ${joinCommand}`).untilReady();

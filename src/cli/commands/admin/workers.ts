@@ -98,7 +98,9 @@ const invite = gatewayCommand(
     }
     const { id, uses_left: uses, expires_at } = invitation;
     const limits = limitsText(invitation.owners, invitation.slots);
-    const command = out === undefined ? `zkraft worker --join ${token}` : `zkraft worker --join-file ${out}`;
+    // Other users of the worker's machine could read the token in its arguments.
+    const command =
+      out === undefined ? `env ZKRAFT_WORKER_TOKEN=${token} zkraft worker` : `zkraft worker --join-file ${out}`;
     const terms = [uses === 1 ? 'one worker' : `${uses} workers`];
     if (ephemeral) terms.push('at a time');
     terms.push(`until ${expires_at ?? 'it is cancelled'}`);

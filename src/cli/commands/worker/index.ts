@@ -47,7 +47,7 @@ export const worker = serviceCommand({
     return { ...settings, 'worker-token': token };
   },
   examples: [
-    ['$0 worker --join TOKEN', 'Join a cluster over mutual TLS'],
+    ['$0 worker --join-file join-token', 'Join a cluster over mutual TLS'],
     ['$0 worker --worker-coordinator-address 127.0.0.1:9090', 'Connect to a local coordinator'],
     ['$0 worker --threads 4 --worker-memory-mb 8192', 'Leave CPUs and memory to other programs'],
   ],
