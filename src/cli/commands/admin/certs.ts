@@ -1,6 +1,7 @@
 /** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
 import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
+import { shellWord } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
 import { type ArgsOf, defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, JSON_OPTION, stringOption, usageError } from '../../framework/options.ts';
@@ -34,7 +35,7 @@ const init = defineCommand(
         ? 'It can certify any site, so clients should not import it. For them, create a CA with --hosts.'
         : `${files.certFile} is for clients to import. It permits only ${argv.hosts}, including subdomains.`,
       `${files.keyFile} is the CA private key. Keep it secret: it can issue certificates for any node.`,
-      `Next: zkraft admin certs issue NODE --role ROLE --dir ${argv.dir}`,
+      `Next: zkraft admin certs issue NODE --role ROLE --dir ${shellWord(argv.dir)}`,
     ]);
   },
 );
