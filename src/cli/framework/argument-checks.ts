@@ -3,6 +3,7 @@
  * `--dry-run=1` as false and `--to ""` as 0, and it drops a flag that lacks its value. The command would then do something
  * else than the user asked for, and exit with 0. The parsed values no longer show these mistakes, so the checks read the words.
  */
+import { lstatSync } from 'node:fs';
 import type { Argv } from 'yargs';
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../config/index.ts';
 import { usageError } from './options.ts';
@@ -77,5 +78,23 @@ export function checkArguments(
       throw usageError(`--${flag} was specified several times but is allowed only once`, flag);
     }
     given.push(flag);
+  }
+}
+
+/**
+ * Throws `usage` if an option is also the name of a file in the working directory. A pattern such as `*` has then probably
+ * produced it, and whoever named the file would choose the key or the network, or get the exit code 0 of `--help`.
+ */
+export function checkFileNames(words: readonly string[]): void {
+  if (!words.some((word) => /^-./s.test(word) && isEntry(word))) return;
+  const message = 'an option is also the name of a file in the working directory, so a pattern may have produced it';
+  throw usageError(message, undefined, 'write ./* in place of *, or rename the file whose name begins with -');
+}
+
+function isEntry(path: string): boolean {
+  try {
+    return Boolean(lstatSync(path));
+  } catch {
+    return false;
   }
 }

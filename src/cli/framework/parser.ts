@@ -4,7 +4,7 @@ import type { Argv, CommandModule, FallbackCompletionFunction } from 'yargs';
 // `yargs/yargs` loads the CommonJS build of yargs. The ES module build wraps help text in the middle of words.
 import yargs from 'yargs/yargs';
 import { VERSION, ZkraftError } from '../../common/index.ts';
-import { checkArguments } from './argument-checks.ts';
+import { checkArguments, checkFileNames } from './argument-checks.ts';
 import { type ParentCommand, selectCommand } from './command.ts';
 import { usageError } from './options.ts';
 import { type Parsed, report } from './run.ts';
@@ -31,6 +31,7 @@ export const commandName = ({ command }: Pick<CommandModule, 'command'>): string
 /** Parses `args`, which exclude the program name. Prints the help, completions or usage error that they call for. */
 export function parse(sections: CommandSections, args: readonly string[]): Parsed {
   try {
+    checkFileNames(args);
     return selectCommand(createParser(sections, args), args);
   } catch (thrown) {
     return report(new Terminal(args.includes('--json')), ZkraftError.from(thrown));
