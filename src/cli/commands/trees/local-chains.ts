@@ -6,7 +6,14 @@ import { describeJsonError, hasFields, plural, THREADS_MAX, writeOutputs, Zkraft
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../../framework/command.ts';
 import { checkOut, jsonText, parseDepth, readBytes, readJson } from '../../framework/inputs.ts';
-import { JSON_OPTION, requiredOption, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
+import {
+  JSON_OPTION,
+  requiredOption,
+  settingsFlags,
+  settingsOf,
+  stringOption,
+  usageError,
+} from '../../framework/options.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { integerFlag } from '../../shared/network/gateway-calls.ts';
 import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.ts';
@@ -52,10 +59,13 @@ const verifyFlags = (yargs: Argv<object>) =>
     .option('chain', requiredOption('JSON Lines file with one {"link","proof"} per line, in order'))
     .option('depth', { ...stringOption('Start from the empty tree of this depth'), conflicts: 'state' })
     .option('state', stringOption('Start from this state file, which an earlier --out wrote'))
-    .option('vkey', stringOption('Comma-separated CIRCUIT_ID=FILE [default: the keys in the data directory]'))
+    .option('vkey', stringOption('Keys to trust, as comma-separated CIRCUIT_ID=FILE, in place of --data-dir'))
     .option('out', stringOption('Write the resulting state to this JSON file'))
     .option('json', JSON_OPTION)
-    .example('$0 trees verify --chain chain.jsonl --depth 20 --out state.json', 'Verify a first chain');
+    .example(
+      '$0 trees verify --chain chain.jsonl --depth 20 --data-dir .zkraft --out state.json',
+      'Verify a first chain with your own keys',
+    );
 
 type VerifyArgs = ArgsOf<typeof verifyFlags>;
 
@@ -190,6 +200,13 @@ async function readEdits({ append, changes }: LocalChainArgs): Promise<TreeEdit[
 async function readKeys(argv: VerifyArgs): Promise<Record<string, VerificationKeyLike>> {
   const keys: Record<string, VerificationKeyLike> = {};
   if (argv.vkey === undefined) {
+    // The default data directory is a hidden part of the working directory, which can have come with the chain.
+    const settings = settingsOf(argv);
+    if (settings.sourceOf('data.dir') === 'default') {
+      const message = 'specify --vkey or --data-dir, because whoever chooses the keys can forge a chain';
+      const remedy = `if you generated the keys in this directory yourself, add --data-dir ${settings.get('data.dir')}`;
+      throw usageError(message, 'vkey', remedy);
+    }
     const { blobs, circuits } = await localArtifacts(argv);
     for (const { circuitId, manifest } of await circuits.list()) {
       keys[circuitId] = JSON.parse(new TextDecoder().decode(await blobs.get(manifest.files.vkey.digest)));
