@@ -15,6 +15,7 @@ import {
   ELEMENT_BYTES,
   fromBytesBE,
   packElements,
+  parseElement,
   sha256Hex,
   toBytesBE,
   unpackElements,
@@ -67,6 +68,10 @@ export type EncodedSignals = readonly (GivenSignal & { readonly record: Buffer }
 
 /** Values that the public signals must have, by position. A null entry accepts any value. */
 export type ExpectedSignals = readonly (bigint | null)[];
+
+/** Parses one entry of `ExpectedSignals` from JSON. Throws `invalid_input`, naming `field`. */
+export const parseExpectedSignal = (value: unknown, field: string): bigint | null =>
+  value === null ? null : parseElement(Number.isSafeInteger(value) ? String(value) : value, field);
 
 interface BoundSignal {
   readonly position: number;

@@ -4,7 +4,14 @@ import { type MerkleDescription, type MerklePayload, merkleOperations } from './
 import type { TaskOperations } from './operations.ts';
 import { type TransitionDescription, type TransitionPayload, transitionOperations } from './transition.ts';
 
-export { circuitTask, type ExpectedSignals, encodeSignals, SIGNALS_BYTES_MAX, witnessTask } from './circuit.ts';
+export {
+  circuitTask,
+  type ExpectedSignals,
+  encodeSignals,
+  parseExpectedSignal,
+  SIGNALS_BYTES_MAX,
+  witnessTask,
+} from './circuit.ts';
 export * from './faults.ts';
 export { inputLength, listInputs } from './input-signals.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';

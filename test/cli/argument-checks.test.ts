@@ -56,10 +56,10 @@ test('a path whose ~ the shell has not expanded is rejected', () => {
 });
 
 test('help and list are ordinary values of positional arguments', () => {
-  for (const line of ['verify help', 'verify a help', 'trees rm help']) {
+  for (const line of ['verify help --saved-keys', 'verify a help --saved-keys', 'trees rm help']) {
     assert.equal(typeof select(line), 'function', line);
   }
-  assert.equal(typeof select('verify list --paths list'), 'function');
+  assert.equal(typeof select('verify list --paths list --saved-keys'), 'function');
 });
 
 test('lists, explicit switches, standard input and values that clear a setting are accepted', () => {

@@ -138,7 +138,16 @@ describe('registered circuits', () => {
   });
 
   it("verify does not take a registered circuit's first signal for a root", async () => {
-    assert.match((await callCli(['verify', taskId, '--root', '42'], {}, dir)).stderr, /another circuit/);
+    for (const keys of ['--saved-keys', '--circuit product']) {
+      assert.match((await cli(`verify ${taskId} ${keys} --root 42`)).error.message, /named root/);
+    }
+  });
+
+  it('verify finds the names of the signals on the network, and in the files of submit', async () => {
+    writeJson('named.json', { a: '6' });
+    for (const keys of ['--saved-keys', '--circuit product']) {
+      await run(`verify ${taskId} ${keys} --expected-public-signals named.json`);
+    }
   });
 
   it("a tree's name stands for its circuit, but only in commands that change nothing", async () => {

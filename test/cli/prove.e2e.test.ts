@@ -35,7 +35,7 @@ describe('zkraft prove and verify', () => {
     const run = await callCli(files.proveArgs());
     assert.equal(run.code, 0, run.stdout + run.stderr);
     assert.equal((run.json().public_signals as string[])[0], input.root);
-    const asMerkle = await callCli(['verify', files.pathOf('generic'), '--root', String(input.root)]);
+    const asMerkle = await callCli(['verify', files.pathOf('generic'), '--saved-keys', '--root', String(input.root)]);
     assert.match(asMerkle.stderr, /another circuit/);
     await files.assertWrittenProof([input.root, '0']);
   });
@@ -117,7 +117,7 @@ describe('zkraft prove and verify', () => {
 describe('zkraft verify', () => {
   const skip = process.platform !== 'linux' || process.arch !== 'x64';
   it('zkraft verify names the Node option that lets the command run under an address-space limit', { skip }, (t) => {
-    const command = [process.execPath, MAIN, 'verify', files.pathOf('out')];
+    const command = [process.execPath, MAIN, 'verify', files.pathOf('out'), '--saved-keys'];
     const runLimited = (options: string) =>
       spawnSync('sh', ['-c', 'ulimit -v 8000000 && exec "$@"', 'sh', ...command], {
         encoding: 'utf8',

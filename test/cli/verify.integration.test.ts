@@ -1,11 +1,13 @@
 /** Tests `zkraft verify` and `zkraft calldata` with saved, forged and foreign files, and with insecure keys. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { dirname, join } from 'node:path';
-import { describe, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { formatCalldata, toCalldata } from '../../src/common/index.ts';
 import { callCli } from '../support/cli.ts';
 import { forge } from '../support/forged-proofs.ts';
+import { listen } from '../support/listen.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { type SimulatedKey, simulatedKey } from '../support/simulated-proofs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -37,16 +39,22 @@ function write(name: string, files: Record<string, unknown>): void {
   }
 }
 
+/** Adds `--saved-keys` to a `verify` command that chooses no key. */
+const withKeys = (words: string[]): string[] =>
+  words[0] === 'verify' && !words.some((word) => /^--(vkey|circuit|(no-)?saved-keys)$/.test(word))
+    ? [...words, '--saved-keys']
+    : words;
+
 /** Writes a directory with a key, and verifies `path` in it. */
 function verifyDirectory(name: string, files: Record<string, unknown>, path = '', ...flags: string[]) {
   write(name, { 'verification_key.json': key, ...files });
-  return callCli(['verify', join(dir, name, path), ...flags]);
+  return callCli(withKeys(['verify', join(dir, name, path), ...flags]));
 }
 
 /** Runs a command in the test's directory, and expands a final `/*` as a shell does. */
 const runInDir = (command: string) =>
   callCli(
-    command.split(' ').flatMap((word) => {
+    withKeys(command.split(' ')).flatMap((word) => {
       const parent = word.slice(0, -2);
       return word.endsWith('/*') ? readdirSync(join(dir, parent)).map((name) => join(parent, name)) : word;
     }),
@@ -92,11 +100,11 @@ async function assertRuns(cases: readonly (readonly [command: string, code: numb
 describe('zkraft verify DIRECTORY', () => {
   const [good, bad] = [proof, { ...proof, pi_a: proof.pi_c }].map((each) => ({ proof: each, public_signals: [] }));
 
-  it("the command names the directory's key, and --vkey replaces it", async () => {
+  it("--saved-keys names the directory's key, which --vkey ignores", async () => {
     const files = { 'proof.json': proof, 'public.json': [], 'other.json': simulatedKey(random, 0).key };
     const own = await verifyDirectory('one', files);
     assert.match(own.stdout, /^The proof verifies/);
-    assert.match(own.stderr, /key in \S+one.verification_key\.json.*--vkey/);
+    assert.match(own.stderr, /key in \S+one.verification_key\.json/);
     assert.equal((await verifyDirectory('one', files, '', '--vkey', join(dir, 'one/other.json'))).code, 3);
   });
 
@@ -222,8 +230,8 @@ describe('several paths', () => {
     await assertRuns([
       ['verify alone/proofs.json', 0, /root = 7/],
       ['verify alone/task.json', 2, /does not exist.*--vkey/s],
-      ['verify alone/task.json --vkey out/a/verification_key.json', 0, /externalHash = 2/],
-      ['verify alone/submitted.json --vkey out/a/verification_key.json', 0, /externalHash = 3/],
+      ['verify alone/task.json --vkey out/a/verification_key.json', 0, /public signals: 7, 2/],
+      ['verify alone/submitted.json --vkey out/a/verification_key.json --root 7', 0, /externalHash = 3/],
       ['verify alone/batch.json --vkey out/a/verification_key.json --root 7', 3, /results\[1\]/],
     ]);
   });
@@ -349,6 +357,133 @@ describe('public signals', () => {
       const listed = summary[list] as { proofs: number }[];
       assert.deepEqual([listed.length, listed[0]?.proofs, summary.unlisted], [shown, 2, 102 - shown]);
     }
+  });
+});
+
+describe('the choice of keys', () => {
+  const [current, older, retired] = [merkle, simulatedKey(random, 3), otherMerkle];
+  const versions = [
+    { circuit: older, status: 'suspended', public_signals: ['total', 'min', 'max'] },
+    { circuit: current, status: 'ready', public_signals: ['min', 'total'] },
+    { circuit: retired, status: 'retired', public_signals: ['min', 'total'] },
+  ].map((version, i) => ({
+    ...version,
+    circuit_id: 'sum',
+    circuit_version: `${i}`.repeat(64),
+    verification_key_id: `key-${i}`,
+    trusted_setup: 'ceremony',
+  }));
+  const gateway = createServer((request, response) => {
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://localhost');
+    const version = versions[Number(searchParams.get('version')?.[0] ?? 1)];
+    const summaries = versions.map((each) => ({ ...each, circuit: undefined }));
+    const body = pathname.endsWith('/verification-key')
+      ? version?.circuit.key
+      : { success: true, circuit: { ...version, circuit: undefined, versions: summaries } };
+    response.setHeader('content-type', 'application/json').end(JSON.stringify(body));
+  });
+  let network: string;
+  before(async () => {
+    network = `--circuit sum --url ${(await listen(gateway)).url}`;
+  });
+  after(() => gateway.close().closeAllConnections());
+  writeProof('sum/current', current, [7, 9], { circuit_id: 'sum', named_public_signals: { total: '9', min: '7' } });
+  writeProof('sum/older', older, [9, 7, 8], { circuit_id: 'sum' });
+  writeProof('retired', retired, [7, 9], { circuit_id: 'sum' });
+  let files = 0;
+  function expecting(json: unknown): string {
+    files += 1;
+    write('expected', { [`${files}.json`]: json });
+    return `--expected-public-signals expected/${files}.json`;
+  }
+
+  it('exactly one source of keys is required', async () => {
+    const run = await callCli(['verify', 'retired', '--root', '7'], {}, dir);
+    assert.match(run.stderr, /exactly one of.*add --saved-keys/s);
+    assert.equal(run.code, 2);
+    await assertRuns([
+      ['verify retired --no-saved-keys', 2, /exactly one of/],
+      ['verify retired --saved-keys --vkey retired/verification_key.json', 2, /exactly one of/],
+      [`verify retired --saved-keys ${network}`, 2, /exactly one of/],
+    ]);
+  });
+
+  it('--circuit accepts the key of each version that is not retired, and no saved key', async () => {
+    writeProof('foreign', simulatedKey(random, 2), [7, 9], { circuit_id: 'sum' });
+    const [a, b] = [resultOf(current, 7, 9), resultOf(older, 9, 7, 8)];
+    write('mixed', { 'results.jsonl': [b, a, a, b], 'bad.jsonl': [a, b, resultOf(retired, 7, 9), a] });
+    await assertRuns([
+      [`verify sum ${network}`, 0, /Verified 2 proofs.*version 00000000.*version 11111111/s],
+      [`verify mixed/results.jsonl ${network}`, 0, /Verified 4 proofs/],
+      [`verify mixed/bad.jsonl ${network}`, 3, /line 3 of .* does NOT/],
+      [`verify sum retired ${network}`, 3, /retired does NOT verify.*retired versions/s],
+      [`verify foreign ${network}`, 3, /foreign does NOT/],
+      [`verify --proof sum/older/proof.json --public sum/older/public.json ${network}`, 0, /total = 9/],
+    ]);
+  });
+
+  it('a list of expected signals applies to every proof, with any source of keys', async () => {
+    const vkey = '--vkey sum/current/verification_key.json';
+    for (const keys of [vkey, network, '--saved-keys']) {
+      await assertRuns([
+        [`verify sum/current ${keys} ${expecting([null, '0x9'])}`, 0, /The proof verifies/],
+        [`verify sum/current ${keys} ${expecting([7, '8'])}`, 3, /NOT for the value 8 at position 1/],
+        [`verify sum/current ${keys} ${expecting(['7'])}`, 2, /lists 1 value, .* has 2/],
+      ]);
+    }
+    write('last', { 'results.jsonl': [...Array(70).fill(resultOf(current, 7, 9)), resultOf(current, 7, 8)] });
+    await assertRuns([[`verify last ${vkey} ${expecting([7, 9])}`, 3, /line 71 .* NOT/]]);
+  });
+
+  it('a file that gives no value does not turn the check off', async () => {
+    for (const json of [null, {}, { total: null }, '9', [[7, 9]], [2 ** 53, null]]) {
+      await assertRuns([[`verify sum/current ${expecting(json)}`, 2, /--expected-public-signals/]]);
+    }
+  });
+
+  it("names come from the version whose key verified the proof, or from one's own files", async () => {
+    await assertRuns([
+      [`verify sum ${network} ${expecting({ total: 9, min: '7' })}`, 0, /Verified 2 proofs/],
+      [`verify sum ${network} ${expecting({ total: '7' })}`, 3, /NOT for total = 7/],
+      [`verify sum ${network} ${expecting({ max: '8' })}`, 2, /named max.*sum.current has none/],
+      [`verify sum ${network} ${expecting({ constructor: '8' })}`, 2, /named constructor/],
+      [`verify sum/current ${expecting({ total: '9' })}`, 0, /total = 9/],
+      [`verify sum/current ${expecting({ total: '7' })}`, 3, /NOT for total = 7/],
+      [`verify sum/older ${expecting({ total: '9' })}`, 2, /saved without names.*--circuit/s],
+      [`verify sum/current --vkey sum/current/verification_key.json ${expecting({ total: '9' })}`, 2, /by position/],
+    ]);
+  });
+
+  it("the sender's files neither name a signal nor make a proof a Merkle proof", async () => {
+    writeProof('posing', current, [7, 9]);
+    writeProof('swapped', current, [7, 9], { circuit_id: 'sum', named_public_signals: { total: '7', min: '9' } });
+    writeProof('raised', current, [7, 9], { circuit_id: 'sum', named_public_signals: { total: '1000' } });
+    const vkey = '--vkey sum/current/verification_key.json';
+    await assertRuns([
+      [`verify posing ${network} --root 7`, 2, /named root/],
+      [`verify posing ${network}`, 0, /min = 7/],
+      [`verify posing ${vkey}`, 0, /public signals: 7, 9/],
+      [`verify swapped ${vkey}`, 0, /public signals: 7, 9/],
+      [`verify swapped ${network}`, 2, /named_public_signals in swapped differ/],
+      [`verify raised ${vkey}`, 2, /named_public_signals in raised differ/],
+      [`verify raised ${expecting({ total: '1000' })}`, 2, /named_public_signals in raised differ/],
+    ]);
+  });
+
+  it('the name of a received file cannot act as an option', async () => {
+    for (const [i, name] of ['--help', '--saved-keys'].entries()) {
+      writeProof(`option-${i}`, retired, [7, 9]);
+      write(`option-${i}`, { [name]: {} });
+      const run = await callCli(['verify', name, 'proof.json'], {}, join(dir, `option-${i}`));
+      assert.match(run.stderr, /also the name of a file/);
+      assert.equal(run.code, 2);
+    }
+  });
+
+  it('trees verify does not take its keys from the working directory unasked', async () => {
+    const run = await runInDir('trees verify --depth 4 --chain chain.jsonl');
+    assert.match(run.stderr, /--vkey or --data-dir.*add --data-dir \.\/\.zkraft/s);
+    assert.equal(run.code, 2);
   });
 });
 

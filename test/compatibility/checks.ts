@@ -196,7 +196,7 @@ function checkClusterFiles(opened: Opened): void {
   it('verifies the saved proofs, and gives their calldata', async () => {
     const { network, expected } = opened;
     const { proofs: verified } = JSON.parse(
-      await network.run(`verify ${SAVED_PROOFS.map(([dir]) => dir).join(' ')} --json`),
+      await network.run(`verify ${SAVED_PROOFS.map(([dir]) => dir).join(' ')} --saved-keys --json`),
     );
     assert.equal(
       verified,

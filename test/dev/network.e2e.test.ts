@@ -188,7 +188,7 @@ describe('zkraft dev', () => {
       tasks.map((task) => task.status),
       ['completed', 'completed'],
     );
-    assert.match(succeeded(await zkraft(['verify', out])).stdout, /2 proofs for the root \d+/);
+    assert.match(succeeded(await zkraft(['verify', out, '--saved-keys'])).stdout, /2 proofs for the root \d+/);
   });
 
   it('zkraft submit --indices writes a valid proof for each batch item, in request order', async () => {

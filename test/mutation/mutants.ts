@@ -1203,9 +1203,9 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'The circuit that untrusted files name decides which public signal zkraft verify compares.',
     edits: [
       {
-        file: 'src/cli/commands/verify.ts',
-        find: 'layouts.find(({ length }) => length === signals.length)',
-        replace: "layouts[Number(String(circuitId).includes('sparse'))]",
+        file: 'src/cli/shared/proofs/signal-checks.ts',
+        find: 'MERKLE_LAYOUTS.find(({ length }) => length === signals.length)',
+        replace: "MERKLE_LAYOUTS[Number(String(circuitId).includes('sparse'))]",
       },
     ],
   },

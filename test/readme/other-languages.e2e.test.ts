@@ -91,7 +91,7 @@ describe('from the shell and from Python', { skip: skipWithout('python3', 'curl'
     const faults = ['lost', 'busy'];
     const url = await proxy(t, (path, body) => (path.endsWith('/leaves') && faults.shift()) || body);
     const [command] = blocksOf(readFileSync(join(dir, 'README.md'), 'utf8'), 'sh');
-    const { stdout, stderr } = await shell(`${command}zkraft verify python-proofs`, { ZKRAFT_URL: url });
+    const { stdout, stderr } = await shell(`${command}zkraft verify python-proofs --saved-keys`, { ZKRAFT_URL: url });
     assert.match(stderr, /^Retrying in 0.25 s: no response.*\nRetrying in 0 s: HTTP 503\n/);
     assert.match(stdout, new RegExp(`list: ${root}\nCurrent root: (?!${root}).*Verified 2 proofs`, 's'));
     await assert.rejects(shell(`${command}`), { stderr: /holds earlier proofs/ });

@@ -18,6 +18,7 @@ import {
   plural,
   type Replaceable,
   setupStatusOf,
+  shellWord,
   startsLike,
   writeOutputs,
   ZkraftError,
@@ -187,7 +188,7 @@ export const prove = defineCommand(
         `Proved and verified (${circuit.circuitId}, ${describeBackend([result.backend], prover.kernel)}, ${time}).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
-        `Check: zkraft verify ${argv.out}${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
+        `Check: zkraft verify ${shellWord(argv.out.replace(/^-/, './-'))} --saved-keys${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
       ],
     );
     return 0;

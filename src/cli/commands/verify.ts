@@ -1,112 +1,90 @@
-/** `zkraft verify`: verifies proofs, prints their public signals and compares them with the expected values. */
-import { parseElement, plural, ZkraftError } from '../../common/index.ts';
-import type { VerificationKeyLike } from '../../prover/internal.ts';
-import type { ProofVerifier } from '../../prover/verifier/node.ts';
+/** `zkraft verify`: verifies proofs with keys that the user chose, and prints and checks their public signals. */
+import type { Circuit } from '../../client/index.ts';
+import { plural } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
-import { readJson } from '../framework/inputs.ts';
-import {
-  ALLOW_INSECURE_KEY_OPTION,
-  INSECURE_KEY_WARNING,
-  JSON_OPTION,
-  stringOption,
-  usageError,
-} from '../framework/options.ts';
-import {
-  PATHS_ARGUMENT,
-  printable,
-  readSavedKey,
-  type SavedProof,
-  SavedProofs,
-} from '../shared/proofs/saved-proofs.ts';
+import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, stringOption, usageError } from '../framework/options.ts';
+import { connect, gatewayFlags } from '../shared/network/gateway-calls.ts';
+import { circuitKeys, keyInFile, savedKeys, verifyEach } from '../shared/proofs/chosen-keys.ts';
+import { PATHS_ARGUMENT, printable, SavedProofs } from '../shared/proofs/saved-proofs.ts';
+import type { CheckedSignals, NamedSignals } from '../shared/proofs/signal-checks.ts';
 
-const BATCH_PROOFS = 64;
 const ROOTS_SHOWN_MAX = 100;
 const SIGNAL_LISTS_SHOWN_MAX = 5;
-
-/** The flag that gives the expected value of each public signal of a Merkle circuit. */
-const SIGNAL_FLAGS = { root: 'root', externalHash: 'external-hash' } as const;
 
 export const verify = defineCommand(
   'verify [paths..]',
   'Verify proofs (exit code 0: valid, 3: invalid, 2: malformed input)',
   (yargs) =>
-    yargs
+    gatewayFlags(yargs)
       .positional('paths', PATHS_ARGUMENT)
-      .option('vkey', stringOption('Verification key file, in snarkjs format [default: the one saved with each proof]'))
-      .option('root', stringOption('Root that every Merkle proof must have'))
-      .option('external-hash', stringOption('External hash that every Merkle proof must have'))
+      .option('vkey', stringOption('Trust this verification key file, in snarkjs format'))
+      .option('circuit', stringOption("Trust the network's keys of this circuit, except retired ones"))
+      .option('saved-keys', { type: 'boolean', describe: 'Trust the key beside each proof: only for your own files' })
+      .option('root', stringOption('Root that every proof must have'))
+      .option('external-hash', stringOption('External hash that every proof must have'))
+      .option('expected-public-signals', stringOption('File with a JSON array (null: any), or an object by name'))
       .option('proof', stringOption('Proof file (proof.json), in place of paths'))
       .option('public', stringOption('Public signals file (public.json), in place of paths'))
       .option('allow-insecure-key', ALLOW_INSECURE_KEY_OPTION)
-      .option('json', JSON_OPTION)
-      .check(({ paths = [], vkey, proof, public: signals }) => {
-        if (paths.length > 0 ? (proof ?? signals) === undefined : vkey && proof && signals) return true;
-        throw usageError('specify either paths, or --vkey, --proof and --public (see zkraft verify --help)');
+      .check(({ paths = [], proof, public: signals, vkey, circuit, 'saved-keys': usesSavedKeys }) => {
+        const hasOneSource = paths.length > 0 ? (proof ?? signals) === undefined : proof && signals;
+        if (!hasOneSource) throw usageError('specify either paths, or --proof and --public (see zkraft verify --help)');
+        const choices = [vkey, circuit, usesSavedKeys].filter(Boolean).length;
+        if (choices === 1) return true;
+        throw usageError(
+          'specify exactly one of --vkey FILE, --circuit ID and --saved-keys, because whoever chooses the key can forge proofs',
+          'vkey',
+          choices === 0 ? 'if you wrote these files yourself, add --saved-keys' : undefined,
+        );
       })
-      .example('$0 verify proofs', 'Verify your own proofs with the keys that were saved beside them')
+      .example('$0 verify proofs --saved-keys', 'Verify your own proofs')
       .example(
         '$0 verify received --vkey trusted.json --root 0x1f --external-hash 1001',
-        "Verify someone else's Merkle proofs with the key and the values that you trust",
+        "Verify someone else's proofs with the key and the values that you trust",
       )
-      .example('$0 verify --vkey verification_key.json --proof proof.json --public public.json', ''),
-  async (argv, { terminal, signal }) => {
-    const { paths = [], vkey } = argv;
-    const expected = new Map<string, string>();
-    for (const [name, flag] of Object.entries(SIGNAL_FLAGS)) {
-      if (argv[flag] !== undefined) expected.set(name, String(parseElement(argv[flag], `--${flag}`, 'usage')));
-    }
-    // The key of the current batch. It is kept, because a saved key can be part of a bundle of many megabytes.
-    let key = vkey === undefined ? undefined : { path: vkey, json: await readJson(vkey, 'vkey') };
+      .example('$0 verify received --circuit range --expected-public-signals expected.json', ''),
+  async (argv, context) => {
+    const { terminal, signal } = context;
+    const { paths = [], vkey, circuit } = argv;
+    const { signalChecker } = await import('../shared/proofs/signal-checks.ts');
+    const checkSignals = await signalChecker(argv);
     const saved =
       paths.length > 0
         ? await SavedProofs.find(paths, signal)
         : SavedProofs.ofFiles(argv.proof as string, argv.public as string, signal);
+    let keys = savedKeys();
+    if (vkey !== undefined) keys = await keyInFile(vkey);
+    if (circuit !== undefined) keys = await circuitKeys(circuit, { ...context, client: await connect(argv) });
     const policy = { allowInsecureKey: argv['allow-insecure-key'] };
     if (policy.allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
     const { createVerifier } = await import('../../prover/verifier/node.ts');
-    const { builtInCircuit, parsePublicSignals } = await import('../../prover/internal.ts');
-    const layouts = ['merkle-2', 'merkle-sparse-2'].map((id) => builtInCircuit(id)?.publicSignals ?? []);
     const summary = new SignalSummary();
-    let hasSeveralKeys = false;
+    const usedVersions = new Set<Circuit>();
     const report = (valid: boolean, lines: readonly string[], fields: object): void => {
-      if (vkey === undefined) {
-        const used = hasSeveralKeys ? 'the key that was saved with each proof' : `the key in ${key?.path}`;
-        terminal.note(printable(`Using ${used}. If someone else wrote it, pass a key that you trust with --vkey.`));
-      }
-      const keyField = paths.length > 0 && { vkey: hasSeveralKeys ? null : key?.path };
-      terminal.result({ success: true, valid, ...keyField, ...fields }, lines.map(printable));
+      const used = keys.describe(usedVersions);
+      for (const note of used.notes) terminal.note(printable(note));
+      const keyFields = (paths.length > 0 || vkey === undefined) && used.fields;
+      terminal.result({ success: true, valid, ...keyFields, ...fields }, lines.map(printable));
     };
     const progress = terminal.progress('Verifying');
     const verifier = await createVerifier();
     try {
-      for await (const batch of batchesOf(saved, vkey === undefined)) {
-        const { keyPath, fraction } = batch[0] as SavedProof;
+      for await (const { proof, key } of verifyEach(saved.read(), keys, verifier, policy)) {
+        const { place, fraction } = proof;
         progress.update(fraction, 'verifying');
-        if (vkey === undefined && keyPath !== key?.path) {
-          hasSeveralKeys = key !== undefined;
-          key = { path: keyPath, json: await readSavedKey(keyPath) };
-        }
-        const invalid = await firstInvalid(verifier, key?.json, batch, policy);
-        if (invalid !== undefined) {
-          report(false, [`The proof in ${invalid} does NOT verify.`], paths.length > 0 ? { invalid } : {});
+        if (key === undefined) {
+          report(false, [`The proof in ${place} does NOT verify.`], paths.length > 0 ? { invalid: place } : {});
           return 3;
         }
-        for (const proof of batch) {
-          // The verifier has checked that the number of signals is that of the key.
-          const signals = parsePublicSignals(proof.publicSignals ?? []);
-          const named = merkleSignals(signals, proof, layouts, expected.size > 0);
-          for (const [name, value] of expected) {
-            if (named?.[name] === value) continue;
-            const flag = SIGNAL_FLAGS[name as keyof typeof SIGNAL_FLAGS];
-            if (named === undefined) throw notMerkle(proof.place, flag);
-            const mismatch = { signal: name, expected: value, actual: named[name] };
-            const noun = flag.replace('-', ' ');
-            const line = `The proof in ${proof.place} is NOT for the ${noun} ${value}. Its public signals are:`;
-            report(false, [line, ...namedLines(named)], { invalid: proof.place, mismatch, public_signals: signals });
-            return 3;
-          }
-          summary.add(signals, named);
+        if (key.circuit) usedVersions.add(key.circuit);
+        const checked = checkSignals(proof, key);
+        const { signals, mismatch } = checked;
+        if (mismatch) {
+          const line = `The proof in ${place} is NOT for ${expectationOf(mismatch)}. Its public signals are:`;
+          report(false, [line, ...signalLines(checked)], { invalid: place, mismatch, public_signals: signals });
+          return 3;
         }
+        summary.add(signals, checked.named);
       }
     } finally {
       verifier.close();
@@ -121,73 +99,24 @@ export const verify = defineCommand(
   },
 );
 
-/** Groups consecutive proofs that can be verified together. */
-async function* batchesOf(saved: SavedProofs, usesSavedKeys: boolean): AsyncGenerator<SavedProof[]> {
-  const batch: SavedProof[] = [];
-  for await (const proof of saved.read()) {
-    const hasOtherKey = usesSavedKeys && batch.length > 0 && proof.keyPath !== batch[0]?.keyPath;
-    if (hasOtherKey || batch.length === BATCH_PROOFS) yield batch.splice(0);
-    batch.push(proof);
-  }
-  yield batch;
+function expectationOf({ signal, expected }: NonNullable<CheckedSignals['mismatch']>): string {
+  if (signal === 'root') return `the root ${expected}`;
+  if (signal === 'externalHash') return `the external hash ${expected}`;
+  return typeof signal === 'number' ? `the value ${expected} at position ${signal}` : `${signal} = ${expected}`;
 }
 
-/** Returns the place of the first invalid proof. Rejects if that proof is malformed. */
-async function firstInvalid(
-  verifier: ProofVerifier,
-  key: unknown,
-  batch: readonly SavedProof[],
-  policy: { readonly allowInsecureKey: boolean },
-) {
-  // The cast is safe, because the verifier validates the key.
-  const [bad] = await verifier.verifyBatch(key as VerificationKeyLike, batch, policy);
-  const place = bad && batch[bad.index]?.place;
-  if (bad?.error === undefined) return place;
-  throw new ZkraftError(bad.error.code, printable(`${place}: ${bad.error.message}`), { field: bad.error.field });
-}
-
-type NamedSignals = Readonly<Record<string, string>>;
-
-/**
- * Names the public signals of a verified membership or sparse proof. Returns undefined for a proof of another circuit.
- *
- * A key does not name its circuit, and the files are not trusted. So only the number of signals, which the key fixes,
- * selects their names. The circuit in the files can only rule the names out. If the files name no circuit, the signals
- * are named only if the user expects a Merkle proof.
- */
-function merkleSignals(
-  signals: readonly string[],
-  { circuitId }: SavedProof,
-  layouts: readonly (readonly string[])[],
-  expectsMerkle: boolean,
-): NamedSignals | undefined {
-  const isMerkle =
-    circuitId === undefined
-      ? expectsMerkle
-      : typeof circuitId === 'string' && /^merkle((-sparse)?-\d+)?$/.test(circuitId);
-  const names = isMerkle ? layouts.find(({ length }) => length === signals.length) : undefined;
-  return names && Object.fromEntries(names.map((name, i) => [name, signals[i] as string]));
-}
-
-const notMerkle = (place: string, flag: string) =>
-  usageError(
-    printable(
-      `--${flag} applies only to the circuits merkle-DEPTH and merkle-sparse-DEPTH, but the proof in ${place} is of another circuit`,
-    ),
-    flag,
-    `omit --${flag}, and compare the public signals that the command prints`,
-  );
-
-const namedLines = (named: NamedSignals): string[] =>
-  Object.entries(named).map(([name, value]) => `  ${name} = ${value}`);
+const signalLines = ({ signals, named = {} }: CheckedSignals): string[] =>
+  Object.keys(named).length > 0
+    ? Object.entries(named).map(([name, value]) => `  ${name} = ${value}`)
+    : [`  public signals: ${signals.join(', ') || 'none'}`];
 
 /** What the verified proofs have as public signals. Its size does not grow with their number. */
 class SignalSummary {
   #count = 0;
-  #first: { readonly signals: readonly string[]; readonly named: NamedSignals | undefined } | undefined;
-  /** The Merkle proofs by root. `absent` counts the sparse proofs that show that their key is not in the tree. */
+  #first: CheckedSignals | undefined;
+  /** The proofs that have a signal `root`, by its value. `absent` counts the sparse proofs that show that their key is not in the tree. */
   readonly #roots = new Map<string, { proofs: number; absent: number }>();
-  /** The number of proofs of other circuits, by their joined signals. */
+  /** The number of other proofs, by their joined signals. */
   readonly #lists = new Map<string, number>();
   /** The number of proofs for which those maps had no room. */
   #unlisted = 0;
@@ -203,9 +132,10 @@ class SignalSummary {
       else this.#lists.set(list, count + 1);
       return;
     }
+    const isAbsence = named?.key !== undefined && named.exists === '0';
     const { proofs, absent } = this.#roots.get(root) ?? { proofs: 0, absent: 0 };
     if (proofs === 0 && this.#roots.size === ROOTS_SHOWN_MAX) this.#unlisted += 1;
-    else this.#roots.set(root, { proofs: proofs + 1, absent: absent + Number(named?.exists === '0') });
+    else this.#roots.set(root, { proofs: proofs + 1, absent: absent + Number(isAbsence) });
   }
 
   toJSON(): object {
@@ -222,8 +152,7 @@ class SignalSummary {
 
   lines(): string[] {
     const single = this.#count === 1 ? this.#first : undefined;
-    if (single?.named) return namedLines(single.named);
-    if (single) return [`  public signals: ${single.signals.join(', ') || 'none'}`];
+    if (single) return signalLines(single);
     const absence = (count: number) => (count === 0 ? '' : ` (${count} of an absent key)`);
     return [
       ...[...this.#roots].map(

@@ -7,7 +7,6 @@ import {
   ELEMENT_BYTES,
   type ErrorCode,
   messageOf,
-  parseElement,
   plural,
   witnessTooLarge,
   ZkraftError,
@@ -21,6 +20,7 @@ import {
   type ExpectedSignals,
   encodeSignals,
   inputLength,
+  parseExpectedSignal,
   SIGNALS_BYTES_MAX,
   witnessTask,
 } from '../../tasks/index.ts';
@@ -221,9 +221,7 @@ function readExpected(list: unknown): ExpectedSignals | undefined {
   if (!Array.isArray(list) || list.length > PUBLIC_SIGNALS_MAX) {
     throw requestError(field, `${field} must have a list of at most ${PUBLIC_SIGNALS_MAX} values for each input`);
   }
-  return list.map((value, i) =>
-    value === null ? null : parseElement(Number.isSafeInteger(value) ? String(value) : value, `${field}[${i}]`),
-  );
+  return list.map((value, i) => parseExpectedSignal(value, `${field}[${i}]`));
 }
 
 const requestError = (field: string, message: string, remedy?: string): ZkraftError =>

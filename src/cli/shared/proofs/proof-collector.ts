@@ -340,7 +340,7 @@ export class ProofCollector {
 }
 
 const proofFiles = (result: Task | BatchResult, info: object) => ({
-  [PROOF_INFO]: info,
+  [PROOF_INFO]: { ...info, named_public_signals: result.named_public_signals },
   proof: result.proof,
   public: result.public_signals,
 });

@@ -29,17 +29,19 @@ export interface SavedProof {
   readonly keyPath: string;
   /** The circuit that the files name, if any. */
   readonly circuitId: unknown;
+  /** The `named_public_signals` in the files, if any. */
+  readonly namedSignals: unknown;
   /** The part of all results that precedes this one, from 0 to 1. */
   readonly fraction: number;
 }
 
 /** A result as the files have it. If it has no proof, it has an error. */
-interface SavedResult extends Omit<SavedProof, 'proof' | 'publicSignals' | 'keyPath'> {
+interface SavedResult extends Omit<SavedProof, 'proof' | 'publicSignals' | 'namedSignals' | 'keyPath'> {
   readonly json: unknown;
   readonly keyPath?: string;
 }
 
-/** The name, without `.json`, of the file beside a `proof.json` that has `circuit_id` and, in a batch, `batch_size`. */
+/** The name, without `.json`, of the file beside a `proof.json` that has `circuit_id` and, if known, `named_public_signals` and `batch_size`. */
 export const PROOF_INFO = 'proof-info';
 
 export const PATHS_ARGUMENT = {
@@ -116,13 +118,24 @@ export class SavedProofs {
       let unproved = 0;
       for await (const { json, fraction, ...origin } of this.#resultsIn(path)) {
         this.#signal.throwIfAborted();
-        const { proof, public_signals: publicSignals } = checkResult(json, origin.place);
+        const {
+          proof,
+          public_signals: publicSignals,
+          named_public_signals: namedSignals,
+        } = checkResult(json, origin.place);
         if (proof === undefined) {
           unproved += 1;
           continue;
         }
         this.counts.proofs += 1;
-        yield { proof, publicSignals, keyPath: savedKey, fraction: (done + fraction) / this.#files.size, ...origin };
+        yield {
+          proof,
+          publicSignals,
+          namedSignals,
+          keyPath: savedKey,
+          fraction: (done + fraction) / this.#files.size,
+          ...origin,
+        };
       }
       this.counts.unproved += unproved;
       if (unproved > 0) this.#noteLack(`${path} has ${plural(unproved, 'result')} without a proof`);
@@ -251,9 +264,10 @@ export class SavedProofs {
       yield { json, place: path, circuitId: undefined, fraction: 0 };
     } else if (basename(path) === 'proof.json') {
       const proof = await readJson(path, 'paths');
-      const json = { proof, public_signals: await readJson(join(directory, 'public.json'), 'paths') };
-      const { circuit_id: circuitId } = await readOptional(join(directory, `${PROOF_INFO}.json`));
-      yield { json, place: directory, circuitId, fraction: 0 };
+      const signals = await readJson(join(directory, 'public.json'), 'paths');
+      const info = await readOptional(join(directory, `${PROOF_INFO}.json`));
+      const json = { proof, public_signals: signals, named_public_signals: info.named_public_signals };
+      yield { json, place: directory, circuitId: info.circuit_id, fraction: 0 };
     } else if (/\.(jsonl|ndjson)$/.test(path)) yield* this.#resultsInLines(path);
     else yield* resultsInDocument(path);
   }
@@ -296,7 +310,7 @@ export async function readSavedKey(path: string): Promise<unknown> {
   if (!existsSync(path)) {
     throw new ZkraftError('file_not_found', printable(`the key ${path} does not exist`), {
       field: 'vkey',
-      remedy: 'pass a key that you trust with --vkey',
+      remedy: 'replace --saved-keys with --vkey FILE or --circuit ID',
     });
   }
   const json = (await bundleHead(path)) ?? (await readJson(path, 'paths'));
@@ -362,7 +376,7 @@ function checkResult(json: unknown, place: string) {
   if (link !== undefined) {
     throw malformed(
       `${place} is a link of a transition chain`,
-      'check the chain with zkraft trees verify --chain FILE --depth N',
+      'check the chain with zkraft trees verify --chain FILE --depth N --vkey CIRCUIT_ID=FILE',
     );
   }
   if ((proof ?? error) === undefined) {
