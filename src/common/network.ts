@@ -1,6 +1,9 @@
 /** Network helpers: client address normalization, CIDR ranges, bind address checks and free port discovery. */
 import { BlockList, createServer, isIP } from 'node:net';
 import { ZkraftError } from './core/errors.ts';
+import { isLoopback } from './core/plaintext.ts';
+
+export { isLoopback };
 
 /** Converts an IPv4-mapped IPv6 address to IPv4. Other addresses are returned unchanged. */
 export const unmapAddress = (address: string): string => /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1] ?? address;
@@ -28,17 +31,6 @@ export function addressKey(address: string): string {
   return `${prefix.join(':')}::/64`;
 }
 
-/** Returns true if a listener on `host` is reachable only from this machine. */
-export function isLoopback(host: string): boolean {
-  const plain = host.replace(/^\[|\]$/g, '').toLowerCase();
-  if (plain === 'localhost') return true;
-  if (isIP(plain) === 4) return plain.startsWith('127.');
-  return plain === '::1' || /^::ffff:127\.\d+\.\d+\.\d+$/.test(plain);
-}
-
-/** Returns true if a listener on `host` accepts connections on every interface. */
-export const isWildcard = (host: string): boolean => ['0.0.0.0', '::', '[::]', ''].includes(host);
-
 /**
  * Throws `bind_unauthenticated` if an unauthenticated listener would bind to a non-loopback `host`. The message names
  * `setting` and suggests `remedy`.
@@ -47,7 +39,7 @@ export function checkBindAddress(host: string, setting: string, isAuthenticated:
   if (isAuthenticated || isLoopback(host)) return;
   throw new ZkraftError(
     'bind_unauthenticated',
-    `${setting} is ${host}, which other machines can reach, but authentication is disabled`,
+    `${setting} is an address that other machines can reach, but authentication is disabled`,
     { field: setting, remedy: `${remedy}, or use 127.0.0.1` },
   );
 }

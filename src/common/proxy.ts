@@ -10,7 +10,8 @@ import { connect, isIP, type Socket } from 'node:net';
 import { unescape as percentDecode } from 'node:querystring';
 import { type Duplex, Readable } from 'node:stream';
 import { systemCodeOf, ZkraftError } from './core/errors.ts';
-import { isInRange, isWildcard } from './network.ts';
+import { isRemote } from './core/plaintext.ts';
+import { isInRange } from './network.ts';
 
 export interface HttpProxy {
   readonly host: string;
@@ -39,7 +40,6 @@ const VARIABLES = {
   https: ['https_proxy', 'HTTPS_PROXY'],
   grpc: ['https_proxy', 'HTTPS_PROXY', 'http_proxy', 'HTTP_PROXY'],
 } as const;
-const ALWAYS_DIRECT = ['localhost', '127.0.0.1', '::1'];
 const TUNNEL_MS = 10_000;
 
 /**
@@ -51,8 +51,8 @@ export function proxyFor(protocol: keyof typeof VARIABLES, address: string, env 
   if (variable === undefined) return undefined;
   const [host, port] = splitAddress(address);
   const exemptions = (env.no_proxy || env.NO_PROXY || '').match(/[^\s,]+/g) ?? [];
-  if (isWildcard(host) || [...ALWAYS_DIRECT, ...exemptions].some((entry) => matches(entry, host, port)))
-    return undefined;
+  // A connection to loopback may lack TLS, so a proxy must never carry it.
+  if (!isRemote(host) || exemptions.some((entry) => matches(entry, host, port))) return undefined;
 
   const value = env[variable] as string;
   const text = value.includes('://') ? value : `http://${value}`;
@@ -166,7 +166,9 @@ export function proxiedRequest(url: URL, options: https.RequestOptions): http.Cl
 export function proxiedFetch(ca?: string, { abortsConnecting = false } = {}): typeof fetch {
   return async (input, init = {}) => {
     const url = new URL(input as string | URL);
-    if (!ca && !abortsConnecting && proxyForUrl(url) === undefined) return await fetch(url, init);
+    // With NODE_USE_ENV_PROXY, the built-in `fetch` would send even a request for loopback to the proxy.
+    const hasProxy = VARIABLES.grpc.some((name) => process.env[name]);
+    if (!ca && !abortsConnecting && !hasProxy) return await fetch(url, init);
     const { method, headers, body, signal } = init;
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       proxiedRequest(url, { ca, method, headers: headers as Record<string, string>, signal: signal ?? undefined })

@@ -13,6 +13,7 @@ export * from './field.ts';
 export * from './file-formats.ts';
 export * from './limits.ts';
 export * from './merkle.ts';
+export * from './plaintext.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';
 export * from './ppot-files.ts';
