@@ -2167,6 +2167,8 @@ export interface WebhookSettings {
    * total; the values are stored encrypted and never returned, and a change replaces all headers.
    */
   headers?: Readonly<Record<string, string>>;
+  /** Allows headers or a query with an http:// URL beyond loopback. */
+  allow_plaintext?: boolean;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];
   /** A note of at most 256 printable characters. */
@@ -2276,7 +2278,7 @@ export interface Webhook {
   event_types: readonly EventType[];
   description: string;
   enabled: boolean;
-  /** Present if the gateway will not deliver to the address in the URL. */
+  /** Present if the gateway will not deliver, with the reason. */
   warning?: string;
   /** Time until which the previous secret also signs requests (UTC). */
   previous_secret_expires_at?: string;
@@ -2302,6 +2304,8 @@ export interface WebhookChanges {
    * total; the values are stored encrypted and never returned, and a change replaces all headers.
    */
   headers?: Readonly<Record<string, string>>;
+  /** Allows headers or a query with an http:// URL beyond loopback. */
+  allow_plaintext?: boolean;
   /** The event types to deliver; by default, all task.* and batch.* types. */
   event_types?: readonly EventType[];
   /** A note of at most 256 printable characters. */

@@ -13,7 +13,8 @@ import type { Client, ClientOptions } from './types.ts';
 
 /**
  * Creates a client, without contacting the gateway. Throws `invalid_request` if `url` is not an HTTP(S) URL or contains
- * credentials, or is a list that mixes HTTP and HTTPS.
+ * credentials, or is a list that mixes HTTP and HTTPS. Throws `plaintext_refused` for an HTTP URL beyond loopback, unless
+ * `allowPlaintext` is true.
  *
  * @example
  * const client = createClient({ url: 'https://prove.example:8080', apiKey });

@@ -484,6 +484,11 @@ export interface ClientOptions {
   readonly url: string | readonly string[];
   /** The API key, if the gateway requires one. It is sent as a bearer token. */
   readonly apiKey?: string;
+  /**
+   * Allows an http:// URL beyond loopback, although others on the network can then read and alter the API key, private
+   * inputs and leaves. A web page does not need it for its own origin. Default false.
+   */
+  readonly allowPlaintext?: boolean | undefined;
   /** Replacement for the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch;
   /**

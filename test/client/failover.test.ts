@@ -53,6 +53,7 @@ function setUp(t: TestContext, initial: Record<string, Handler> = {}) {
   const probed: string[] = [];
   const client = createClient({
     url: ['http://a', 'http://b', 'http://c'],
+    allowPlaintext: true,
     retry: { retriesMax: 0 },
     async fetch(input, init = {}) {
       const url = input as URL;

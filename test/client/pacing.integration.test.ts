@@ -53,6 +53,7 @@ function setUp(t: TestContext, limit = { requestsPerSecond: 10, burst: 20 }) {
   const connect = (options: Partial<ClientOptions> = {}) =>
     createClient({
       url: 'http://gateway',
+      allowPlaintext: true,
       async fetch(input, init = {}) {
         const response = await respond(input as URL, init);
         gateway.statuses.push(response.status);

@@ -21,7 +21,7 @@ it('local addresses and the entries of no_proxy are reached directly', () => {
     'a.example, .b.example,*.c.example,d.example:80,10.0.0.0/8,192.0.2.1,fd00::/8,[fe80::1]:80,1.1.1.1/99';
   const env = { https_proxy: 'proxy', NO_PROXY };
   const direct =
-    'LOCALHOST:1 127.0.0.1:1 [::1]:1 x.a.example:1 b.example.:1 x.c.example:1 d.example:80 10.9.9.9:1 192.0.2.1:1 [fd00::5]:1 [fe80::1]:80';
+    'LOCALHOST:1 127.0.0.1:1 127.0.0.2:1 [::ffff:7f00:1]:1 [::1]:1 x.a.example:1 b.example.:1 x.c.example:1 d.example:80 10.9.9.9:1 192.0.2.1:1 [fd00::5]:1 [fe80::1]:80';
   const proxied = 'localhost.example:1 xa.example:1 d.example:81 11.0.0.1:1 192.0.2.11:1 [fe80::1]:81 1.1.1.1:1';
   for (const address of direct.split(' ')) assert.equal(proxyFor('grpc', address, env), undefined, address);
   for (const address of proxied.split(' ')) assert.ok(proxyFor('grpc', address, env), address);

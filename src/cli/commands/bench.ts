@@ -5,7 +5,7 @@ import { BENCHMARKS, type Benchmark, type Report, reportHtml, reportLines, timin
 import { diskFailure, writeOutputs, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
 import { checkOut, jsonText, makeOutDirectory } from '../framework/inputs.ts';
-import { JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
+import { ALLOW_PLAINTEXT_OPTION, JSON_OPTION, settingsFlags, settingsOf, stringOption } from '../framework/options.ts';
 import { cliCommand } from '../framework/process-info.ts';
 import { type CommandContext, stopped } from '../framework/run.ts';
 import { connect } from '../shared/network/gateway-calls.ts';
@@ -84,6 +84,7 @@ export const commandOf = (benchmark: Benchmark): CommandModule =>
     benchmark.summary,
     (yargs) => {
       for (const [flag, { describe }] of Object.entries(benchmark.options)) yargs.option(flag, stringOption(describe));
+      if ('url' in benchmark.options) yargs.option('allow-plaintext', { ...ALLOW_PLAINTEXT_OPTION, hidden: true });
       return settingsFlags(yargs, ['data', ...(benchmark.settings ?? [])])
         .option('details', {
           type: 'boolean',
@@ -136,8 +137,10 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
     clearInterval(reminder);
     reminder = setInterval(() => progress.update(fraction, stage), REMINDER_MS);
   };
+  const allowPlaintext = argv['allow-plaintext'] as boolean | undefined;
+  const connectTo = (url: string) => connect({ url, 'allow-plaintext': allowPlaintext });
   const report = await benchmark
-    .run(argv, { main: cliCommand(), dataDir, config, connect: (url) => connect({ url }), signal, onProgress }, save)
+    .run(argv, { main: cliCommand(), dataDir, config, connect: connectTo, signal, onProgress }, save)
     .finally(() => {
       clearInterval(reminder);
       progress.stop();

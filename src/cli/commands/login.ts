@@ -2,9 +2,15 @@
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { Identity } from '../../client/index.ts';
-import { certificateFault, isLoopback, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { certificateFault, tryReadFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
-import { JSON_OPTION, stringOption, usageError } from '../framework/options.ts';
+import {
+  ALLOW_PLAINTEXT_OPTION,
+  allowsPlaintext,
+  JSON_OPTION,
+  stringOption,
+  usageError,
+} from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
 import { clientOf } from '../shared/network/gateway-calls.ts';
 import { type GatewayAddress, splitUrls } from '../shared/network/network.ts';
@@ -20,6 +26,7 @@ export const login = defineCommand(
     yargs
       .positional('url', { type: 'string', describe: 'URLs of the gateways of one network, comma-separated' })
       .option('ca-file', stringOption('PEM certificate of a private CA, to be trusted for these URLs only'))
+      .option('allow-plaintext', ALLOW_PLAINTEXT_OPTION)
       .option('forget', { type: 'boolean', default: false, describe: 'Delete the saved login' })
       .option('json', JSON_OPTION)
       .example('$0 login https://zk.example', 'Ask for the API key')
@@ -27,6 +34,7 @@ export const login = defineCommand(
       .example('$0 login https://a.example,https://b.example', 'Use whichever gateway works')
       .epilogue(
         'If the gateway requires an API key, the command reads it from ZKRAFT_API_KEY or from standard input. ' +
+          'The login keeps --allow-plaintext for these URLs. ' +
           'Commands use the login unless --url, --dir or ZKRAFT_URL is set, or the working directory has a local network.',
       ),
   async (argv, { terminal, signal }) => {
@@ -44,7 +52,9 @@ export const login = defineCommand(
       throw usageError(message, 'ca-file');
     }
     const urls = splitUrls(url);
-    const identify = async (apiKey?: string) => (await clientOf({ urls, apiKey, ca })).identity({ signal });
+    const allowPlaintext = allowsPlaintext(argv) || undefined;
+    const identify = async (apiKey?: string) =>
+      (await clientOf({ urls, apiKey, ca, allowPlaintext })).identity({ signal });
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;
     const identity = await identify(apiKey).catch(async (error: unknown) => {
       checkTrust(ZkraftError.from(error), url);
@@ -53,16 +63,13 @@ export const login = defineCommand(
       return await identify(apiKey);
     });
     if (urls.length > 1) {
-      await Promise.all(urls.map((one) => checkGateway({ urls: [one], apiKey, ca }, identity, { terminal, signal })));
+      await Promise.all(
+        urls.map((one) => checkGateway({ urls: [one], apiKey, ca, allowPlaintext }, identity, { terminal, signal })),
+      );
     }
     const { authentication, owner, scopes } = identity;
     const needsKey = authentication === 'keys';
-    await saveLogin({ urls, api_key: needsKey ? apiKey : undefined, ca });
-    if (
-      urls.map((one) => new URL(one)).some(({ protocol, hostname }) => protocol === 'http:' && !isLoopback(hostname))
-    ) {
-      terminal.note('Warning: this URL does not use TLS, so the API key and private inputs are sent unencrypted.');
-    }
+    await saveLogin({ urls, api_key: needsKey ? apiKey : undefined, ca, allow_plaintext: allowPlaintext });
     terminal.result({ success: true, url, owner, scopes, file: loginFile() }, [
       needsKey ? `Logged in to ${url} as ${owner} (${scopes.join(', ')}).` : `Logged in to ${url}, which needs no key.`,
       `Saved in ${loginFile()}.`,

@@ -3,6 +3,7 @@ import type { Argv } from 'yargs';
 import { ZkraftError } from '../../common/index.ts';
 import {
   type Config,
+  findPathViolation,
   flagOf,
   loadConfig,
   SETTING_KEYS,
@@ -19,6 +20,32 @@ export const usageError = (message: string, field?: string, remedy?: string): Zk
   new ZkraftError('usage', message, { field, remedy });
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
+
+/** It has no default, so that `allowsPlaintext` can tell whether it was given. */
+export const ALLOW_PLAINTEXT_OPTION = {
+  type: 'boolean',
+  describe: 'Send secrets without TLS beyond loopback [env: ZKRAFT_ALLOW_PLAINTEXT]',
+} as const;
+
+export interface PlaintextArgs {
+  readonly 'allow-plaintext'?: boolean | undefined;
+}
+
+/** Returns the choice of `--allow-plaintext` or else of its variable, if either is given. Throws `config_invalid`. */
+export function allowsPlaintext(argv: PlaintextArgs): boolean | undefined {
+  const field = 'ZKRAFT_ALLOW_PLAINTEXT';
+  const text = process.env[field];
+  if (argv['allow-plaintext'] !== undefined || !text) return argv['allow-plaintext'];
+  if (/^(true|1|false|0)$/.test(text)) return text === 'true' || text === '1';
+  throw new ZkraftError('config_invalid', `${field} must be true or false`, { field });
+}
+
+/** Returns the path in an environment variable, unless it is unset or empty. Throws `config_invalid`. */
+export function pathVariable(name: string, env: NodeJS.ProcessEnv = process.env): string | undefined {
+  const violation = findPathViolation(env[name] ?? '');
+  if (violation === undefined) return env[name] || undefined;
+  throw new ZkraftError('config_invalid', `${name} ${violation}`, { field: name });
+}
 
 /** Default directory of `zkraft cluster`. */
 export const CLUSTER_DIR = './.zkraft-cluster';
@@ -98,7 +125,7 @@ export function printConfigFlag<T>(yargs: Argv<T>): Argv<T & { 'print-config'?: 
 /** Loads the settings from the flags, the environment and the file named by `--config` or ZKRAFT_CONFIG. */
 export function settingsOf(argv: object, env: NodeJS.ProcessEnv = process.env): Config {
   const flags: Record<string, unknown> = { ...argv };
-  const file = typeof flags.config === 'string' ? flags.config : env.ZKRAFT_CONFIG;
+  const file = typeof flags.config === 'string' ? flags.config : pathVariable('ZKRAFT_CONFIG', env);
   return loadConfig({ flags, env, file: file === '' ? undefined : file });
 }
 

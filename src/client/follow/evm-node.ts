@@ -3,7 +3,14 @@
  *
  * The node's URL usually contains a key. No error of this module contains the URL, its credentials or a cause that might.
  */
-import { AbortScope, backoffMs, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
+import {
+  AbortScope,
+  backoffMs,
+  isPlaintextUrl,
+  plaintextRefused,
+  systemCodeOf,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import { cancelled, parseObject, pause, proxyProblemOf, readText, retryAfterMs } from '../transport/transport.ts';
 
 const TIMEOUT_MS = 30_000;
@@ -121,13 +128,22 @@ export class EvmNode {
   #head = 0;
 
   /** `retryMs` is the longest delay before the first retry of a call. */
-  constructor(rpcUrl: string, retryMs: number, signal: AbortSignal | undefined, send = fetch) {
+  constructor(rpcUrl: string, retryMs: number, signal: AbortSignal | undefined, send = fetch, allowPlaintext = false) {
     const url = URL.canParse(rpcUrl) ? new URL(rpcUrl) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol)) {
       const message = 'rpcUrl (--rpc-url) must be a URL that starts with http:// or https://';
       throw new ZkraftError('invalid_request', message, { field: 'rpcUrl' });
     }
     const { username, password, hostname, pathname, search } = url;
+    const mayHoldKey = `${username}${password}${pathname}${search}` !== '/';
+    if (mayHoldKey && isPlaintextUrl(url) && allowPlaintext !== true) {
+      throw plaintextRefused({
+        field: 'rpcUrl',
+        exposure: 'rpcUrl (--rpc-url) has a user name, path or query, which can hold a key and would reach the node',
+        secure: 'use https://',
+        allow: 'give --allow-plaintext, or pass allowPlaintext: true to followTree',
+      });
+    }
     const basic = Buffer.from(`${unescaped(username)}:${unescaped(password)}`).toString('base64');
     if (username || password) this.#headers.authorization = `Basic ${basic}`;
     const keys = [pathname + search, ...(hostname.replace(/\..*/, '') + pathname + search).split(/[/?&=]/), basic];

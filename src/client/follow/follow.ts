@@ -25,6 +25,8 @@ import { BULK_CHANGES, TreeWriter } from './tree-writer.ts';
 export type FollowOptions = ContractSource & {
   /** HTTP(S) URL of a JSON-RPC node. A user name and password in it are sent with Basic authentication. */
   readonly rpcUrl: string;
+  /** Allows an http:// `rpcUrl` beyond loopback that has a user name, path or query, any of which can hold a key. */
+  readonly allowPlaintext?: boolean | undefined;
   /** Replacement for the global `fetch` in the calls to the node, for example to use a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /**
@@ -91,7 +93,7 @@ export async function followTree(client: TreeClient, tree: string, options: Foll
   checkInteger(confirmations, 'confirmations', 0, Number.MAX_SAFE_INTEGER);
   checkInteger(pollMs, 'pollMs', 1, 3_600_000);
   checkInteger(blockRange, 'blockRange', 1, Number.MAX_SAFE_INTEGER);
-  const node = new EvmNode(options.rpcUrl, pollMs / 4, signal, options.fetch);
+  const node = new EvmNode(options.rpcUrl, pollMs / 4, signal, options.fetch, options.allowPlaintext);
   const found = await client.getTree(tree, { signal });
   const mapping = await compileMapping(options, found, options.hashLeaf);
   return await new Follower(client, node, mapping, found, { ...options, confirmations, pollMs, rootCheck }).run();

@@ -23,6 +23,8 @@ import {
   type ErrorCode,
   formatBytes,
   isErrorCode,
+  isPlaintextUrl,
+  plaintextRefused,
   readErrorData,
   systemCodeOf,
   timerMs,
@@ -53,6 +55,22 @@ const LOSSES_MAX = 3;
 
 /** Returns the origin of the web page or web worker in which the client runs, if any. */
 const pageOrigin = (): string | undefined => (globalThis as { location?: { origin?: string } }).location?.origin;
+
+/**
+ * Throws `plaintext_refused` if any gateway is reached without TLS, so that a list does not first fail during a failover.
+ * Whoever can read a page's requests to its own origin could also have altered the page, so that origin is exempt.
+ */
+function refusePlaintext(gateways: readonly URL[]): void {
+  const exposed = gateways.find((url) => isPlaintextUrl(url) && url.origin !== pageOrigin());
+  if (exposed === undefined) return;
+  throw plaintextRefused({
+    field: 'url',
+    exposure: `API keys and private inputs would reach ${exposed.origin}`,
+    secure: 'use https://',
+    allow:
+      'give --allow-plaintext to the command or to zkraft login, set ZKRAFT_ALLOW_PLAINTEXT=true for commands, or pass allowPlaintext: true to createClient',
+  });
+}
 
 /** The errors that another gateway of the same network may not have. A rate limit is not a reason to switch. */
 const GATEWAY_FAULTS: readonly ErrorCode[] = [
@@ -223,6 +241,7 @@ export class Transport {
   constructor(options: ClientOptions) {
     this.#selector = new GatewaySelector(options.url, (gateway, signal) => this.#probe(gateway, signal));
     this.gateways = this.#selector.urls;
+    if (options.allowPlaintext !== true) refusePlaintext(this.gateways);
     this.#options = options;
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));

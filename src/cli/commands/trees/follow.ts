@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { FollowOptions, FollowProgress, Mapping } from '../../../client/node.ts';
 import { messageOf, parseDurationMs, plural } from '../../../common/index.ts';
-import { argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
+import { allowsPlaintext, argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
 import { runAsService } from '../../framework/run.ts';
 import type { Progress, Terminal } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
@@ -103,6 +103,7 @@ export const follow = gatewayCommand(
       rootCheck: argv['root-check'],
       blockRange: integerFlag(argv, 'block-range'),
       rpcUrl,
+      allowPlaintext: allowsPlaintext(argv),
       fetch: proxiedFetch(),
       address,
       fromBlock: integerFlag(argv, 'from-block'),

@@ -35,13 +35,17 @@ function showPreparing(): (progress: string) => void {
   };
 }
 
-export async function clientOf({ urls, apiKey, ca }: GatewayAddress, timeoutMs?: number): Promise<Client> {
+export async function clientOf(
+  { urls, apiKey, ca, allowPlaintext }: GatewayAddress,
+  timeoutMs?: number,
+): Promise<Client> {
   const { createClient } = await import('../../../client/node.ts');
   const { proxiedFetch, proxyForUrl } = await import('../../../common/proxy.ts');
   const fetch = proxiedFetch(ca, { abortsConnecting: urls.length > 1 });
   const client = createClient({
     url: urls,
     apiKey: apiKey || undefined,
+    allowPlaintext,
     timeoutMs,
     fetch,
     onPreparing: showPreparing(),

@@ -15,7 +15,7 @@ import { statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { directoryAndParents, tryReadFile, ZkraftError } from '../../../common/index.ts';
+import { directoryAndParents, isRemote, tryReadFile, ZkraftError } from '../../../common/index.ts';
 import { type Config, flagOf, SETTINGS, type SettingKey } from '../../../config/index.ts';
 import {
   coordinatorSettings,
@@ -27,12 +27,21 @@ import {
   readOwnKey,
 } from '../../../dev/local-network.ts';
 import { storedKind } from '../../../dev/postgres/layout.ts';
-import { CLUSTER_DIR, settingsOf, stringOption, usageError } from '../../framework/options.ts';
+import {
+  ALLOW_PLAINTEXT_OPTION,
+  allowsPlaintext,
+  CLUSTER_DIR,
+  type PlaintextArgs,
+  pathVariable,
+  settingsOf,
+  stringOption,
+  usageError,
+} from '../../framework/options.ts';
 import type { Terminal } from '../../framework/terminal.ts';
 import { isWorkerDirectory, readLocalWorker } from './local-worker.ts';
 import { readLogin } from './saved-login.ts';
 
-export interface NetworkArgs {
+export interface NetworkArgs extends PlaintextArgs {
   readonly url?: string | undefined;
   readonly dir?: string | undefined;
 }
@@ -42,6 +51,7 @@ export interface GatewayAddress {
   readonly apiKey: string | undefined;
   /** PEM certificates of the CAs to trust instead of the usual ones. */
   readonly ca?: string | undefined;
+  readonly allowPlaintext?: boolean | undefined;
   /** The directory of the local network through which the gateway was found, if any. */
   readonly dir?: string | undefined;
 }
@@ -50,11 +60,11 @@ export interface GatewayAddress {
 export const dirFlag = <T>(yargs: Argv<T>) =>
   yargs.option('dir', stringOption('Directory of a local network [default: the one in the working directory]'));
 
-/** Adds `--url` and `--dir`, for a command that uses the gateway. */
+/** Adds `--url` and `--dir`, for a command that uses the gateway, and `--allow-plaintext`, which its error names. */
 export const networkFlags = <T>(yargs: Argv<T>) =>
   dirFlag(
     yargs.option('url', { ...stringOption('Gateway URLs, comma-separated [env: ZKRAFT_URL]'), conflicts: 'dir' }),
-  );
+  ).option('allow-plaintext', { ...ALLOW_PLAINTEXT_OPTION, hidden: true });
 
 /** Splits a comma-separated list of URLs. The client validates them. */
 export const splitUrls = (text: string): string[] => text.split(',').map((url) => url.trim());
@@ -68,18 +78,24 @@ export function findGateway(argv: NetworkArgs): GatewayAddress {
   const isLocal = 'dir' in found;
   const urls = isLocal ? [addressesOf(found).gatewayUrl] : found;
   const ownKey = process.env.ZKRAFT_API_KEY || undefined;
-  const login = ownKey && !urls.some((url) => /^https:/i.test(url)) ? undefined : readLogin();
+  const allowPlaintext = allowsPlaintext(argv);
+  const mayNeedLogin = (url: string): boolean =>
+    /^https:/i.test(url) || (allowPlaintext === undefined && URL.canParse(url) && isRemote(new URL(url).hostname));
+  const login = ownKey && !urls.some(mayNeedLogin) ? undefined : readLogin();
   const others = urls.filter((url) => !login?.urls.some((saved) => isSameUrl(saved, url)));
   const dir = isLocal ? found.dir : undefined;
   const localKey = dir && readOwnKey(dir);
-  if (others.length === 0) return { urls, apiKey: ownKey ?? login?.api_key ?? localKey, ca: login?.ca, dir };
+  if (others.length === 0) {
+    const apiKey = ownKey ?? login?.api_key ?? localKey;
+    return { urls, apiKey, ca: login?.ca, allowPlaintext: allowPlaintext ?? login?.allow_plaintext, dir };
+  }
   // Such a list would work only until the first failover.
   if (others.length < urls.length && (login?.ca || (login?.api_key && !ownKey))) {
     const message = `the saved login applies only to ${login.urls.join()}, but the list has another URL`;
     const remedy = 'remove it, or run zkraft login with the whole list';
     throw usageError(message, 'url', remedy);
   }
-  return { urls, apiKey: ownKey ?? localKey, dir };
+  return { urls, apiKey: ownKey ?? localKey, allowPlaintext, dir };
 }
 
 /** Returns the URLs of the gateways, or the local network to which the gateway belongs. */
@@ -114,8 +130,7 @@ export async function findWorker(
   signal: AbortSignal,
 ): Promise<string | undefined> {
   if (url !== undefined || (!worker && dir === undefined && process.env.ZKRAFT_URL)) return undefined;
-  const candidates =
-    dir === undefined ? candidatesIn('.', process.env.ZKRAFT_DATA_DIR || undefined) : candidatesIn(dir);
+  const candidates = dir === undefined ? candidatesIn('.', pathVariable('ZKRAFT_DATA_DIR')) : candidatesIn(dir);
   const found = candidates.find(isWorkerDirectory);
   if (found === undefined && worker) {
     throw usageError(
@@ -267,7 +282,7 @@ function discoverNetworks(): LocalNetwork[] {
     // A directory such as /tmp is not part of the project, and any user could block commands by adding a network to it.
     if (level > 0 && (isForbidden(dir) || (statSync(dir).mode & SHARED_MODE) === SHARED_MODE)) break;
     if (level > 0 && dir === resolve(homedir()) && readLogin() !== undefined) break;
-    const candidates = candidatesIn(dir, process.env.ZKRAFT_DATA_DIR || undefined);
+    const candidates = candidatesIn(dir, pathVariable('ZKRAFT_DATA_DIR'));
     // After sudo -u, the working directory itself may be forbidden, which is no sign of a network.
     const networks = candidates
       .filter((path) => !(isForbidden(dir) && path.startsWith(dir)))

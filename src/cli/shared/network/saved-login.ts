@@ -10,6 +10,7 @@ import {
   tryReadFile,
   ZkraftError,
 } from '../../../common/index.ts';
+import { pathVariable } from '../../framework/options.ts';
 
 export interface Login {
   readonly urls: readonly string[];
@@ -17,10 +18,12 @@ export interface Login {
   readonly api_key?: string | undefined;
   /** PEM certificates of a private CA, which are trusted only for `urls`. */
   readonly ca?: string | undefined;
+  /** Whether the user has allowed `urls` without TLS. The choice applies to no other connection. */
+  readonly allow_plaintext?: boolean | undefined;
 }
 
 export const loginFile = (): string =>
-  join(process.env.XDG_CONFIG_HOME || join(homedir(), '.config'), 'zkraft', 'login.json');
+  join(pathVariable('XDG_CONFIG_HOME') ?? join(homedir(), '.config'), 'zkraft', 'login.json');
 
 /** Returns the saved login, if there is one. Throws `config_invalid` if its file is damaged. */
 export function readLogin(): Login | undefined {
