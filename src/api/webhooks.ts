@@ -37,6 +37,9 @@ export const createBody = Type.Object(
           'total; the values are stored encrypted and never returned, and a change replaces all headers',
       }),
     ),
+    allow_plaintext: Type.Optional(
+      Type.Boolean({ description: 'allows headers or a query with an http:// URL beyond loopback' }),
+    ),
     event_types: Type.Optional(
       Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType', description: `one of ${EVENT_TYPES.join(', ')}` }), {
         minItems: 1,
@@ -62,9 +65,7 @@ const webhookFields = {
   event_types: Type.Array(Type.Enum(EVENT_TYPES, { title: 'EventType' })),
   description: Type.String(),
   enabled: Type.Boolean(),
-  warning: Type.Optional(
-    Type.String({ description: 'present if the gateway will not deliver to the address in the URL' }),
-  ),
+  warning: Type.Optional(Type.String({ description: 'present if the gateway will not deliver, with the reason' })),
   previous_secret_expires_at: Type.Optional(time('time until which the previous secret also signs requests')),
   created_at: time('creation time'),
 };

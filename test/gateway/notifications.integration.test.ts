@@ -470,6 +470,43 @@ describe('webhooks', () => {
     );
   });
 
+  test('headers or a query need allow_plaintext for each http:// origin beyond loopback', async (t) => {
+    const { alice } = await (await setUp(t)).gateway();
+    const [url, headers] = ['http://hooks.invalid/', { authorization: 'hidden' }];
+    const refused = { code: 'plaintext_refused', field: 'url', message: /^(?!.*hidden).*allow_plaintext/ };
+    await assert.rejects(alice.createWebhook({ url, headers }), refused);
+    await assert.rejects(alice.createWebhook({ url: `${url}?token=hidden` }), refused);
+    const { webhook_id: id } = await alice.createWebhook({ url, enabled: false });
+    await assert.rejects(alice.updateWebhook(id, { headers }), refused);
+    assert.equal((await alice.updateWebhook(id, { headers, allow_plaintext: true })).warning, undefined);
+    assert.equal((await alice.updateWebhook(id, { url: `${url}2`, headers })).warning, undefined);
+    await assert.rejects(alice.updateWebhook(id, { allow_plaintext: false }), refused);
+    await assert.rejects(alice.updateWebhook(id, { url: 'http://other.invalid/', headers }), refused);
+    await alice.createWebhook({ url, headers, allow_plaintext: true, enabled: false });
+  });
+
+  test('a stored webhook that would expose its headers keeps its deliveries until it is corrected', async (t) => {
+    const db = await setUp(t);
+    const { alice } = await db.gateway({ retryDelayMs: HOUR_MS });
+    const receiver = await db.receiver();
+    const headers = { authorization: 'hidden' };
+    const { webhook_id: id } = await alice.createWebhook({ url: 'http://a.invalid/', headers, allow_plaintext: true });
+    // Earlier releases stored no such field.
+    await db.store.notifications.webhooks.update({ owner: 'alice', requestId: 'r' }, id, { allowPlaintext: undefined });
+    await db.finish();
+    const latest = async () => (await alice.webhookDeliveries(id)).deliveries[0];
+    await until(async () => ((await latest())?.attempt_count ?? 0) > 0);
+    const held = (await latest()) ?? assert.fail();
+    assert.equal(held.status, 'pending');
+    assert.match(held.attempts[0]?.error ?? '', /^not sent, .* without TLS/);
+    assert.match((await alice.updateWebhook(id, { description: 'old' })).warning ?? '', /held back.*allow_plaintext/);
+    await assert.rejects(alice.updateWebhook(id, { enabled: true }), { code: 'plaintext_refused' });
+
+    await alice.updateWebhook(id, { url: receiver.url, headers });
+    await alice.retryDelivery(id, held.delivery_id);
+    assert.equal((await settled(alice, id))[0]?.status, 'succeeded');
+  });
+
   test('invalid and reserved headers are rejected without their values', async (t) => {
     const { alice } = await (await setUp(t)).gateway();
     const url = 'https://hooks.invalid/';

@@ -23,7 +23,7 @@ const EMPTY_ENDINGS = [['\r\n'], ['Content-Length: 0\r\n\r\n'], [`${CHUNKED}0\r\
 const SUBMISSION = ['priority', 'fresh', 'metadata'];
 const SELECTION = ['leaf_index', 'leaf', 'row', 'key'];
 const REGISTRATION = ['wasm', 'signal_declarations', 'public_inputs', 'sample_input', 'sample_witness', 'timeout'];
-const WEBHOOK = ['headers', 'event_types', 'description', 'enabled', 'secret'];
+const WEBHOOK = ['headers', 'allow_plaintext', 'event_types', 'description', 'enabled', 'secret'];
 const HARMLESS: Readonly<Record<string, readonly string[]>> = {
   'POST /tasks/merkle': ['leaves', 'tree_id', 'path', 'leaf_indices', 'items', ...SELECTION, ...SUBMISSION],
   'POST /tasks/prove': ['input', 'inputs', 'witness', 'paths', 'pad_to', ...SELECTION, ...SUBMISSION],

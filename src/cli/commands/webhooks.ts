@@ -19,7 +19,7 @@ const SETTINGS_OPTIONS = {
   description: stringOption('A note about the webhook'),
   header: {
     ...stringOption(
-      "'NAME: VALUE' for every request; may be repeated. To keep a value out of the process list, use @FILE or @- (standard input), with one header per line",
+      "'NAME: VALUE' for every request; may be repeated. To keep a value out of the process list, use @FILE or @- (standard input), with one header per line. An http:// endpoint beyond loopback needs --allow-plaintext",
     ),
     array: true,
   },
@@ -56,8 +56,18 @@ const add = gatewayCommand(
       .options(SETTINGS_OPTIONS)
       .example('$0 webhooks add https://example.com/hooks/zkraft', 'Deliver the events of tasks and batches')
       .example('$0 webhooks add https://example.com/hooks/zkraft --header @headers.txt', 'Also send credentials'),
-  async ({ endpoint, types, description, header }, { client, terminal, signal }) => {
-    const settings = { url: endpoint, headers: await headersOf(header), event_types: eventTypesOf(types), description };
+  async (
+    { endpoint, types, description, header, 'allow-plaintext': allow_plaintext },
+    { client, terminal, signal },
+  ) => {
+    // The variable and a saved login are choices about the gateway, so only the flag applies to the endpoint.
+    const settings = {
+      url: endpoint,
+      headers: await headersOf(header),
+      event_types: eventTypesOf(types),
+      description,
+      allow_plaintext,
+    };
     printWebhook(terminal, await client.createWebhook(settings, { signal }));
   },
 );
@@ -75,6 +85,7 @@ const ls = gatewayCommand(
         list.map((webhook) => [webhook.webhook_id, stateOf(webhook), webhook.url, webhook.description]),
       ),
     );
+    for (const { webhook_id: id, warning } of list) if (warning !== undefined) terminal.warn(`${id}: ${warning}`);
   },
 );
 
@@ -102,7 +113,8 @@ const update = gatewayCommand(
       .example('$0 webhooks update ID --no-enabled', 'Stop deliveries'),
   async ({ webhook, endpoint, types, description, enabled, ...argv }, { client, terminal, signal }) => {
     const headers = argv['clear-headers'] ? {} : await headersOf(argv.header);
-    const changes = { url: endpoint, headers, event_types: eventTypesOf(types), description, enabled };
+    const allow_plaintext = argv['allow-plaintext'];
+    const changes = { url: endpoint, headers, event_types: eventTypesOf(types), description, enabled, allow_plaintext };
     if (Object.values(changes).every((value) => value === undefined)) {
       throw usageError('nothing to change (see zkraft webhooks update --help)');
     }

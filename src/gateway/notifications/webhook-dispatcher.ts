@@ -1,7 +1,7 @@
 /** Turns events into webhook deliveries, sends them and schedules their retries. Every gateway runs a dispatcher. */
 import { setMaxListeners } from 'node:events';
 import { addressMatcher, backoffMs, type Logger, type SharedResource, ZkraftError } from '../../common/index.ts';
-import type { DeliveryLease, NotificationStore } from '../../store/index.ts';
+import type { DeliveryLease, NotificationStore, WebhookRow } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { NotificationLimits } from '../options.ts';
 import { Wakeup } from '../wakeup.ts';
@@ -29,6 +29,8 @@ export class WebhookDispatcher {
   readonly #queueWakeup = new Wakeup(this.#stop.signal);
   /** The attempts in progress. The promises never reject. */
   readonly #attempts = new Map<DeliveryLease, Promise<void>>();
+  /** The IDs of the webhooks whose refused plaintext has been logged. Only earlier releases stored such webhooks. */
+  readonly #refused = new Set<string>();
   #running: Promise<void> | undefined;
 
   /** Throws `config_invalid` if an allowed address is malformed. */
@@ -140,8 +142,8 @@ export class WebhookDispatcher {
 
   async #attempt(lease: DeliveryLease): Promise<void> {
     const { webhooks, queue } = this.#store;
-    const { timeoutMs, retryDelayMs, retryPeriodMs } = this.#limits;
-    const { id, owner, webhookId, body, attemptCount, ageMs } = lease;
+    const { retryDelayMs, retryPeriodMs } = this.#limits;
+    const { id, owner, webhookId, attemptCount, ageMs } = lease;
     const startedAt = new Date();
     const startedMs = performance.now();
     const record = async ({ httpStatus, error }: WebhookOutcome, retryInMs?: number): Promise<void> => {
@@ -160,17 +162,7 @@ export class WebhookDispatcher {
     const webhook = await webhooks.find(owner, webhookId);
     if (!webhook?.enabled) return await record({ error: 'not sent, because the webhook is disabled' });
 
-    const { sendWebhook } = await import('./webhook-request.ts');
-    const outcome = await sendWebhook({
-      url: webhook.url,
-      headers: webhook.headers,
-      id,
-      body,
-      secrets: [webhook.secret, ...(webhook.previousSecret ? [webhook.previousSecret.secret] : [])],
-      isAllowed: this.#isAllowed,
-      timeoutMs,
-      signal: this.#stop.signal,
-    });
+    const outcome = await this.#send(webhook, lease);
     if (outcome.httpStatus === GONE) {
       await webhooks.update({ owner, requestId: id }, webhook.id, { enabled: false });
       return await record({ ...outcome, error: `${outcome.error}, which disables the webhook` });
@@ -179,5 +171,27 @@ export class WebhookDispatcher {
     const retryInMs = Math.max(backoff, Math.min(RETRY_DELAY_MS_MAX, outcome.retryAfterMs ?? 0));
     const isRetried = outcome.error !== undefined && ageMs + retryInMs < retryPeriodMs;
     await record(outcome, isRetried ? retryInMs : undefined);
+  }
+
+  /** Refused plaintext counts as a failed attempt, so the delivery stays queued while the owner corrects the webhook. */
+  async #send(webhook: WebhookRow, { id, owner, body }: DeliveryLease): Promise<WebhookOutcome> {
+    if (webhook.refusal !== undefined) {
+      const error = `not sent, because ${webhook.refusal.message}`;
+      if (!this.#refused.has(webhook.id))
+        this.#logger.warn({ owner, webhook_id: webhook.id }, `a delivery was ${error}`);
+      this.#refused.add(webhook.id);
+      return { error };
+    }
+    const { sendWebhook } = await import('./webhook-request.ts');
+    return await sendWebhook({
+      url: webhook.url,
+      headers: webhook.headers,
+      id,
+      body,
+      secrets: [webhook.secret, ...(webhook.previousSecret ? [webhook.previousSecret.secret] : [])],
+      isAllowed: this.#isAllowed,
+      timeoutMs: this.#limits.timeoutMs,
+      signal: this.#stop.signal,
+    });
   }
 }

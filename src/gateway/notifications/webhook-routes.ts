@@ -45,7 +45,7 @@ export interface WebhookRouteOptions {
 export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions): void {
   const { webhooks } = options;
   const isAllowed = addressMatcher(options.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
-  const describe = (row: WebhookRow) => ({ ...describeWebhook(row), ...warningFor(row.url, isAllowed) });
+  const describe = (row: WebhookRow) => ({ ...describeWebhook(row), ...warningFor(row, isAllowed) });
   const callerOf = (request: FastifyRequest) => ({ owner: request.owner, requestId: request.id });
 
   api.post(
@@ -68,6 +68,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
             ...ENCRYPTION_ERRORS,
             'invalid_idempotency_key',
             'idempotency_conflict',
+            'plaintext_refused',
             'storage_quota_exceeded',
           ),
         },
@@ -140,7 +141,13 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
         body: schemas.updateBody,
         response: {
           200: schemas.webhookResponse('The changed webhook.'),
-          ...apiErrorResponses('storage_quota_exceeded', ...BODY_ERRORS, ...ENCRYPTION_ERRORS, 'webhook_not_found'),
+          ...apiErrorResponses(
+            'storage_quota_exceeded',
+            ...BODY_ERRORS,
+            ...ENCRYPTION_ERRORS,
+            'webhook_not_found',
+            'plaintext_refused',
+          ),
         },
       },
     },
@@ -238,7 +245,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
 
 /** Validates the fields that a request sets. Errors quote no URL, header value or secret. */
 function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
-  const { event_types: types, ...others } = body;
+  const { event_types: types, allow_plaintext: allowPlaintext, ...others } = body;
   if (body.url !== undefined) {
     const url = URL.canParse(body.url) ? new URL(body.url) : undefined;
     if (url === undefined || !/^https?:$/.test(url.protocol)) {
@@ -260,7 +267,11 @@ function parseSettings(body: schemas.UpdateBody): Partial<WebhookSettings> {
       throw new ZkraftError('invalid_request', message, { field: 'secret' });
     }
   }
-  return { ...others, ...(types && { eventTypes: EVENT_TYPES.filter((type) => types.includes(type)) }) };
+  return {
+    ...others,
+    ...(allowPlaintext !== undefined && { allowPlaintext }),
+    ...(types && { eventTypes: EVENT_TYPES.filter((type) => types.includes(type)) }),
+  };
 }
 
 /** Returns the headers by their names in lower case. */
@@ -297,10 +308,11 @@ const isPrivate = addressMatcher(
 );
 
 /**
- * Warns about the common ways to name a private address. The warning is only advice: it resolves no host name, and the
- * complete check takes place in each delivery attempt (webhook-request.ts).
+ * Warns about refused plaintext, and about the common ways to name a private address. The latter is only advice: it
+ * resolves no host name, and the complete check takes place in each delivery attempt (webhook-request.ts).
  */
-function warningFor(url: string, isAllowed: (address: string) => boolean): { warning?: string } {
+function warningFor({ url, refusal }: WebhookRow, isAllowed: (address: string) => boolean): { warning?: string } {
+  if (refusal !== undefined) return { warning: `deliveries are held back, because ${refusal.message}` };
   const host = new URL(url).hostname.replace(/^\[|\]$/g, '');
   const address = host === 'localhost' ? '127.0.0.1' : host;
   if (!isPrivate(address) || isAllowed(address)) return {};

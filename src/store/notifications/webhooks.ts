@@ -6,7 +6,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { canonicalHash, sha256, toHex, ZkraftError } from '../../common/index.ts';
+import { canonicalHash, isPlaintextUrl, plaintextRefused, sha256, toHex, ZkraftError } from '../../common/index.ts';
 import { writeAudit } from '../audit.ts';
 import { oldestExpired } from '../clock.ts';
 import type { Database } from '../database.ts';
@@ -23,6 +23,8 @@ export interface WebhookSettings {
   readonly url: string;
   /** Headers for every request, by their names in lower case. */
   readonly headers: Readonly<Record<string, string>>;
+  /** Whether the owner has allowed secrets without TLS for the origin of `url`; see `plaintextRefusalOf`. */
+  readonly allowPlaintext?: boolean | undefined;
   /** Signing secret: `whsec_` followed by base64. */
   readonly secret: string;
   readonly eventTypes: readonly EventType[];
@@ -34,11 +36,13 @@ export interface WebhookRow extends WebhookSettings {
   readonly id: string;
   /** The secret before the last rotation, while it still signs requests. */
   readonly previousSecret: { readonly secret: string; readonly expiresAtMs: number } | undefined;
+  /** Why no request may be sent. Such a webhook cannot be created, but an earlier release may have stored it. */
+  readonly refusal: ZkraftError | undefined;
   readonly createdAt: Date;
 }
 
 /** The fields that are stored as encrypted JSON. */
-export type WebhookEndpoint = Pick<WebhookRow, 'url' | 'headers' | 'secret' | 'previousSecret'>;
+export type WebhookEndpoint = Pick<WebhookRow, 'url' | 'headers' | 'allowPlaintext' | 'secret' | 'previousSecret'>;
 
 /** The author of a change, for the audit log. */
 export interface WebhookCaller {
@@ -140,6 +144,25 @@ WITH RECURSIVE known (id, number) AS (
 )
 SELECT (SELECT id FROM known WHERE number = ${raw(PURGE_WEBHOOKS_MAX)}) AS last, EXISTS (TABLE purged) AS "hasMore"`;
 
+/**
+ * Returns the error of a webhook whose requests would expose its headers, or a query, which can hold a token too.
+ */
+function plaintextRefusalOf({
+  url,
+  headers,
+  allowPlaintext,
+}: Pick<WebhookSettings, 'url' | 'headers' | 'allowPlaintext'>): ZkraftError | undefined {
+  const endpoint = new URL(url);
+  const hasSecrets = Object.keys(headers).length > 0 || endpoint.search !== '';
+  if (allowPlaintext || !hasSecrets || !isPlaintextUrl(endpoint)) return undefined;
+  return plaintextRefused({
+    field: 'url',
+    exposure: "the webhook's headers or query would reach its endpoint",
+    secure: 'use https://',
+    allow: 'set allow_plaintext (--allow-plaintext of zkraft webhooks add or update)',
+  });
+}
+
 /** Methods other than `find` reject with `webhook_not_found` if the owner has no webhook with the given ID. */
 export class WebhookStore {
   readonly #database: Database;
@@ -156,7 +179,7 @@ export class WebhookStore {
   /**
    * Creates a webhook that receives the events from now on. Repeating `idempotencyKey` with the same `request` returns
    * the same webhook. Rejects with `idempotency_conflict` for another request, and with `storage_quota_exceeded` if the
-   * owner already has `webhooksMax` webhooks.
+   * owner already has `webhooksMax` webhooks, or with the error of `plaintextRefusalOf`.
    */
   async create(
     { owner, requestId }: WebhookCaller,
@@ -167,6 +190,8 @@ export class WebhookStore {
       request,
     }: { readonly webhooksMax: number; readonly idempotencyKey?: string | undefined; readonly request?: object },
   ): Promise<WebhookRow> {
+    const refusal = plaintextRefusalOf(settings);
+    if (refusal !== undefined) throw refusal;
     const key = await this.#confirmedKey();
     // Do not derive the ID from the idempotency key. A new webhook with a reused key would then receive the pending
     // deliveries of a deleted webhook.
@@ -209,7 +234,9 @@ export class WebhookStore {
 
   /**
    * Changes the given fields. A replaced secret continues to sign requests for 24 hours. A URL of another origin needs
-   * `headers` if the webhook has any, because the caller could otherwise read the stored values at its own server.
+   * `headers` if the webhook has any, because the caller could otherwise read the stored values at its own server. It
+   * also ends `allowPlaintext`. Rejects with the error of `plaintextRefusalOf`, unless the change leaves the endpoint as it is
+   * and does not enable the webhook.
    */
   async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
@@ -217,11 +244,17 @@ export class WebhookStore {
       const current = webhookOf(key, found(await run(lockWebhook(owner, id)), id));
       const next = { ...current, ...changes };
       const keepsHeaders = changes.headers === undefined && Object.keys(current.headers).length > 0;
-      if (keepsHeaders && new URL(next.url).origin !== new URL(current.url).origin) {
+      const isMoved = new URL(next.url).origin !== new URL(current.url).origin;
+      if (keepsHeaders && isMoved) {
         const message = 'the stored headers are not sent to another scheme, host or port';
         const remedy = 'send headers together with the new url, or {} to remove them';
         throw new ZkraftError('invalid_request', message, { field: 'headers', remedy });
       }
+      if (isMoved) next.allowPlaintext = changes.allowPlaintext;
+      const expectsDeliveries =
+        changes.enabled || (changes.url ?? changes.headers ?? changes.allowPlaintext) !== undefined;
+      const refusal = expectsDeliveries ? plaintextRefusalOf(next) : undefined;
+      if (refusal !== undefined) throw refusal;
       if (next.secret !== current.secret) {
         next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
       }
@@ -361,12 +394,12 @@ async function save(
   run: Run,
   key: DataKey,
   owner: string,
-  webhook: Omit<WebhookRow, 'createdAt'>,
+  webhook: Omit<WebhookRow, 'refusal' | 'createdAt'>,
   keyHash?: Uint8Array,
   requestHash?: Uint8Array,
 ) {
-  const { id, url, headers, secret, previousSecret } = webhook;
-  const plaintext = Buffer.from(JSON.stringify({ url, headers, secret, previousSecret }));
+  const { id, url, headers, allowPlaintext, secret, previousSecret } = webhook;
+  const plaintext = Buffer.from(JSON.stringify({ url, headers, allowPlaintext, secret, previousSecret }));
   const endpoint = param(key.encrypt(`webhooks/${id}`, plaintext));
   const ownerName = param(owner);
   const eventTypes = param(webhook.eventTypes);
@@ -388,15 +421,17 @@ function found<Row>([row]: readonly Row[], id: string): Row {
 }
 
 function webhookOf(key: DataKey, row: WebhookColumns): WebhookRow {
-  const { url, headers, secret, previousSecret }: WebhookEndpoint = JSON.parse(
+  const { url, headers, allowPlaintext, secret, previousSecret }: WebhookEndpoint = JSON.parse(
     key.decrypt(`webhooks/${row.id}`, row.endpoint).toString(),
   );
   return {
     id: row.id,
     url,
     headers,
+    allowPlaintext,
     secret,
     previousSecret: previousSecret && previousSecret.expiresAtMs > Date.now() ? previousSecret : undefined,
+    refusal: plaintextRefusalOf({ url, headers, allowPlaintext }),
     eventTypes: row.event_types,
     description: row.description,
     enabled: row.enabled,
