@@ -30,6 +30,7 @@ const ALIASES: { readonly [K in SettingKey]?: readonly string[] } = {
   'coordinator.raft.raft_port': ['COORDINATOR_RAFT_PORT', 'RAFT_PORT'],
   'coordinator.raft.raft_dir': ['COORDINATOR_RAFT_DIR'],
   'coordinator.raft.bootstrap': ['RAFT_BOOTSTRAP'],
+  'worker.allow_plaintext': ['ZKRAFT_ALLOW_PLAINTEXT'],
   'worker.coordinator_address': ['COORDINATOR_ADDRESS'],
   'zkp.kernel': ['ZKRAFT_KERNEL'],
 };

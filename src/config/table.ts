@@ -92,12 +92,12 @@ export const SETTINGS = {
   'coordinator.private_network': setting(
     flag,
     false,
-    'Trust every host that can reach this coordinator. Allows plaintext Raft and workers without a token beyond loopback, and makes the gRPC, HTTP and Raft ports listen on 0.0.0.0 by default. Any such host can then read private inputs and administer Raft.',
+    'Allow gRPC and Raft without TLS, and workers without a token, beyond loopback. A token or TLS that is configured is still required. Without them, any host on the network can read private inputs and administer Raft. The gRPC, HTTP and Raft ports then listen on 0.0.0.0 by default, but the HTTP port stays on loopback if both worker.token and coordinator.grpc_host are set.',
   ),
   'coordinator.grpc_host': setting(
     text(),
     '127.0.0.1',
-    'Listen address of the gRPC service for workers. A non-loopback address requires worker.token or coordinator.private_network. The Raft port also uses this address if it is set and coordinator.raft.peers has remote peers.',
+    'Listen address of the gRPC service for workers. A non-loopback address requires both worker.token and tls.cert_file, or else coordinator.private_network. The Raft port also uses this address if it is set and coordinator.raft.peers has remote peers.',
   ),
   'coordinator.grpc_port': setting(port, 9090, 'Port of the gRPC service for workers; 0 selects a free port.'),
   'coordinator.advertise_address': setting(
@@ -442,6 +442,11 @@ export const SETTINGS = {
     '',
     'Secret of 16 or more characters that workers present and coordinators require. A worker also accepts a join token here.',
     { secret: true },
+  ),
+  'worker.allow_plaintext': setting(
+    flag,
+    false,
+    'Let a worker without TLS connect to coordinators beyond loopback. Whoever can read the traffic on that network can then read worker.token and private inputs. A worker that has tls.ca_file or has joined with a token still uses TLS.',
   ),
   'worker.cache_bytes_max': setting(
     count(2 ** 20, Number.MAX_SAFE_INTEGER),

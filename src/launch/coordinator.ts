@@ -1,6 +1,6 @@
 /** Starts a coordinator and its Raft node from settings. */
 import { SERVICE_CONNECTIONS_MAX, type TlsIdentity } from '../common/http/index.ts';
-import { checkBindAddress, type Logger, ZkraftError } from '../common/index.ts';
+import { checkBindAddress, isLoopback, type Logger, plaintextRefused, ZkraftError } from '../common/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Config } from '../config/index.ts';
 import { type CoordinatorOptions, checkWorkerToken, startCoordinator, WorkerCa } from '../coordinator/index.ts';
@@ -36,11 +36,7 @@ export async function launchCoordinator(
   checkListeners(config);
   const connectionsMax =
     dependencies.connectionsMax ?? fitConnections([COORDINATOR_FILES], config, dependencies.logger);
-  if (config.get('coordinator.private_network')) {
-    dependencies.logger.warn(
-      'coordinator.private_network is set: every host that can reach this coordinator is trusted',
-    );
-  }
+  warnAboutOpenAccess(config, dependencies.logger);
   const grpcTls = grpcTlsOf(config);
   const { promise: done, reject } = withRejection();
   let fatalError: Error | undefined;
@@ -84,12 +80,30 @@ export function checkCoordinatorSettings(config: Config, log: RaftNodeLocation =
   checkWorkerToken(config.settings);
 }
 
+/** The HTTP port takes no token and serves no secret, so only the gRPC port needs TLS. */
 function checkListeners(config: Config): void {
-  const isAllowed = config.get('worker.token') !== '' || config.get('coordinator.private_network');
+  if (config.get('coordinator.private_network')) return;
   const remedy = 'set worker.token, or set coordinator.private_network if every host on the network is trusted';
   for (const key of ['coordinator.grpc_host', 'metrics.host'] as const) {
-    checkBindAddress(config.get(key), key, isAllowed, remedy);
+    checkBindAddress(config.get(key), key, config.get('worker.token') !== '', remedy);
   }
+  if (isLoopback(config.get('coordinator.grpc_host')) || config.get('tls.cert_file') !== '') return;
+  throw plaintextRefused({
+    field: 'coordinator.grpc_host',
+    exposure: 'worker.token and private inputs would pass through coordinator.grpc_host',
+    secure: 'set tls.cert_file, tls.key_file and tls.ca_file (see zkraft admin certs)',
+    allow: 'set coordinator.private_network, and give the workers --allow-plaintext',
+  });
+}
+
+/** Names the protections that `coordinator.private_network` has made optional and that this coordinator lacks. */
+function warnAboutOpenAccess(config: Config, logger: Logger): void {
+  if (isLoopback(config.get('coordinator.grpc_host'))) return;
+  const missing = (['worker.token', 'tls.cert_file'] as const).filter((key) => config.get(key) === '');
+  if (missing.length === 0) return;
+  logger.warn(
+    `coordinator.private_network is set without ${missing.join(' and ')}, so other hosts on the network can read private inputs`,
+  );
 }
 
 /** Returns a promise that never resolves, and a function that rejects the promise. */

@@ -54,6 +54,14 @@ export function configureRaftNode(
   if (peers.length > 1) checkMultiNodeSettings(peers, port, mayLeaveLoopback);
   const listedAddress = peers.find((peer) => peer.name === name)?.raftAddress;
   const host = listenHost(config);
+  // Such a node may have coordinator.private_network only for its workers, and the Raft port does not ask for their token.
+  const isLoneWithToken = peers.length === 1 && config.get('worker.token') !== '';
+  if (isLoneWithToken && port !== 0 && security.mode === 'insecure' && !isLoopback(host)) {
+    throw invalid(
+      PEERS,
+      'lists only this node, and coordinator.private_network would open its Raft port to hosts that lack worker.token; unset this setting, list the other coordinators, or set coordinator.raft.tls_enabled',
+    );
+  }
   if (
     peers.length > 1 &&
     isWildcard(config.get('coordinator.grpc_host')) &&
@@ -143,27 +151,24 @@ function listedPeers(config: Config, name: string): readonly ListedPeer[] {
   const peers = config.get(PEERS).map(({ id, address }) => ({ name: id, raftAddress: address }));
   if (peers.length === 0) return [];
   const names = peers.map((peer) => peer.name);
-  for (const { name: peer, raftAddress } of peers) {
+  for (const [i, { raftAddress }] of peers.entries()) {
     const port = Number(/^[^\s]+:(\d{1,5})$/.exec(raftAddress)?.[1]);
     if (!(port >= 1 && port <= 65_535)) {
-      throw invalid(
-        PEERS,
-        `peer "${peer}" has the invalid address "${raftAddress}"; use host:port with that node's Raft port`,
-      );
+      throw invalid(PEERS, `item ${i + 1} has an invalid address; use host:port with that node's Raft port`);
     }
   }
   for (const [property, values] of [
     ['id', names],
     ['address', peers.map(({ raftAddress }) => raftAddress)],
   ] as const) {
-    const duplicate = values.find((value, i) => values.indexOf(value) !== i);
-    if (duplicate !== undefined)
-      throw invalid(PEERS, `two peers have the ${property} "${duplicate}"; each ${property} must be unique`);
+    const duplicate = values.findIndex((value, i) => values.indexOf(value) !== i);
+    if (duplicate >= 0)
+      throw invalid(PEERS, `item ${duplicate + 1} repeats the ${property} of another; each ${property} must be unique`);
   }
   if (names.includes(name)) return peers;
   throw invalid(
     PEERS,
-    `this node, "${name}", is not among the peers ${names.join(', ')}; add this node to the list, or set coordinator.raft.node_id to a listed name`,
+    'no item has the ID of this node; add this node to the list, or set coordinator.raft.node_id to a listed name',
   );
 }
 
@@ -192,11 +197,11 @@ function checkMultiNodeSettings(peers: readonly ListedPeer[], port: number, mayL
       "0 disables the Raft listener, but other peers are configured; set this node's Raft port",
     );
   }
-  const remote = peers.find(({ raftAddress }) => !isLoopback(raftAddress.slice(0, raftAddress.lastIndexOf(':'))));
-  if (remote === undefined || mayLeaveLoopback) return;
+  const remote = peers.findIndex(({ raftAddress }) => !isLoopback(raftAddress.slice(0, raftAddress.lastIndexOf(':'))));
+  if (remote < 0 || mayLeaveLoopback) return;
   throw invalid(
     'coordinator.raft.tls_enabled',
-    `mutual TLS is required because ${remote.name} has the non-loopback address ${remote.raftAddress}; ${TLS_REMEDY}`,
+    `mutual TLS is required because item ${remote + 1} of ${PEERS} has a non-loopback address; ${TLS_REMEDY}`,
   );
 }
 

@@ -1,11 +1,11 @@
 /**
  * Reads and validates the TLS files named in the settings. A missing, malformed or mismatched file causes a
- * `config_invalid` error that identifies the setting.
+ * `config_invalid` error that identifies the setting. No error quotes a path, into which YAML can have folded a secret.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import type { TlsIdentity } from '../common/http/index.ts';
-import { SOCKET_STAT, ZkraftError } from '../common/index.ts';
+import { SOCKET_STAT, systemCodeOf, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
@@ -43,12 +43,12 @@ export function readKeyPair(
   { setting: keyKey, file: keyFile }: NamedFile,
 ): TlsIdentity {
   const cert = readPem(certKey, certFile);
-  const key = readPem(keyKey, keyFile);
-  const certificate = parseCertificate(certKey, certFile, cert);
-  if (!certificate.checkPrivateKey(parsePrivateKey(keyKey, keyFile, key))) {
+  const key = readPem(keyKey, keyFile, 'the key file');
+  const certificate = parseCertificate(certKey, cert);
+  if (!certificate.checkPrivateKey(parsePrivateKey(keyKey, key))) {
     throw invalid(
       keyKey,
-      `${keyFile} is not the key of the certificate ${certFile} (${certKey}); use the private key that belongs to this certificate`,
+      `the key file is not the key of the certificate in ${certKey}; use the private key that belongs to this certificate`,
     );
   }
   return { cert, key };
@@ -59,7 +59,7 @@ export function readCertificates(config: Config, setting: SettingKey): string | 
   const file = String(config.get(setting));
   if (file === '') return undefined;
   const pem = readPem(setting, file);
-  parseCertificate(setting, file, pem);
+  parseCertificate(setting, pem);
   return pem;
 }
 
@@ -68,30 +68,29 @@ export function commonNameOf(cert: string): string | undefined {
   return /^CN=(.+)$/m.exec(new X509Certificate(cert).subject)?.[1];
 }
 
-function readPem(setting: SettingKey, file: string): string {
+function readPem(setting: SettingKey, file: string, subject = 'the file'): string {
   try {
-    if (statSync(file, SOCKET_STAT).size > FILE_BYTES_MAX)
-      throw new Error(`the file is larger than the limit of ${FILE_BYTES_MAX} bytes`);
-    return readFileSync(file, 'utf8');
+    if (statSync(file, SOCKET_STAT).size <= FILE_BYTES_MAX) return readFileSync(file, 'utf8');
   } catch (cause) {
-    throw invalid(setting, `${file} cannot be read: ${(cause as Error).message}`, cause);
+    throw invalid(setting, `${subject} cannot be read (${systemCodeOf(cause)}); check its path and its permissions`);
   }
+  throw invalid(setting, `${subject} is larger than the limit of ${FILE_BYTES_MAX} bytes`);
 }
 
-function parseCertificate(setting: SettingKey, file: string, pem: string): X509Certificate {
+function parseCertificate(setting: SettingKey, pem: string): X509Certificate {
   try {
     return new X509Certificate(pem);
   } catch (cause) {
-    throw invalid(setting, `${file} does not contain a PEM certificate`, cause);
+    throw invalid(setting, 'the file does not contain a PEM certificate', cause);
   }
 }
 
 /** Parses a private key. The parser's error is discarded, because it could reveal secret file contents. */
-function parsePrivateKey(setting: SettingKey, file: string, pem: string): KeyObject {
+function parsePrivateKey(setting: SettingKey, pem: string): KeyObject {
   try {
     return createPrivateKey(pem);
   } catch {
-    throw invalid(setting, `${file} does not contain an unencrypted PEM private key`);
+    throw invalid(setting, 'the key file does not contain an unencrypted PEM private key');
   }
 }
 

@@ -28,6 +28,7 @@ import {
 } from '../prover/internal.ts';
 import {
   checkOptions,
+  checkPlaintext,
   createStartingHttp,
   JoinedIdentity,
   limitWarnings,
@@ -60,6 +61,7 @@ export async function launchWorker(
   dependencies: {
     prover: Prover;
     logger: Logger;
+    /** The addresses of coordinators in this process, which need no TLS whichever address they listen on. */
     coordinatorAddresses?: readonly string[];
     /** Suffix of the default worker ID. Default: random. */
     idSuffix?: string;
@@ -87,6 +89,7 @@ export async function launchWorker(
     NETWORK_SETTINGS.some((key) => config.sourceOf(key) !== 'default');
   const worker = await startWorker({
     ...config.settings,
+    ...(dependencies.coordinatorAddresses && { 'worker.allow_plaintext': true }),
     id,
     coordinatorAddresses: [
       ...(dependencies.coordinatorAddresses ?? joined?.addresses ?? config.get('worker.coordinator_address')),
@@ -213,12 +216,12 @@ export function checkWorkerSettings(config: Config): void {
   if (token !== '') parseJoinToken(token);
   const isJoined = usesJoinedIdentity(config);
   checkListener(config, isJoined);
-  if (!isJoined) accessLoader(config);
+  const access = isJoined ? undefined : accessLoader(config)();
   requireMemory(config.get('worker.memory_mb') * 2 ** 20, threadsOf(config));
-  checkOptions({
-    id: config.get('worker.id') || 'worker',
-    coordinatorAddresses: config.get('worker.coordinator_address'),
-  });
+  const coordinatorAddresses = config.get('worker.coordinator_address');
+  checkOptions({ id: config.get('worker.id') || 'worker', coordinatorAddresses });
+  if (access === undefined) return;
+  for (const address of coordinatorAddresses) checkPlaintext(address, access, config.get('worker.allow_plaintext'));
 }
 
 function checkListener(config: Config, isJoined: boolean): void {

@@ -13,7 +13,7 @@ export { readCpuUse } from './health/cpu-use.ts';
 export { createStartingHttp } from './health/http.ts';
 export { WORKER_METRICS } from './health/metrics.ts';
 export { JoinedIdentity } from './link/joined-identity.ts';
-export { checkOptions, type WorkerAccess, type WorkerOptions } from './options.ts';
+export { checkOptions, checkPlaintext, type WorkerAccess, type WorkerOptions } from './options.ts';
 export { StartSteps } from './start-steps.ts';
 export { runTestProof } from './tasks/test-proof.ts';
 export { startWorker, type Worker } from './worker.ts';

@@ -1,6 +1,15 @@
 /** Worker options, the limits that are not settings, and validation. */
 import type { ChannelCredentials } from '@grpc/grpc-js';
-import { type BackoffOptions, COORDINATOR_ADDRESS, type Logger, THREADS_MAX, ZkraftError } from '../common/index.ts';
+import {
+  type BackoffOptions,
+  COORDINATOR_ADDRESS,
+  hostOf,
+  isRemote,
+  type Logger,
+  plaintextRefused,
+  THREADS_MAX,
+  ZkraftError,
+} from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import type { ArtifactStore, LocalArtifactStore, PinnedCircuit } from '../prover/artifacts/types.ts';
 import type { LoadOptions } from '../prover/internal.ts';
@@ -19,7 +28,7 @@ export type LoadCircuit = (
 /** Credentials with which a worker authenticates to the coordinators. */
 export interface WorkerAccess {
   readonly workerToken?: string | undefined;
-  /** TLS credentials. Without them, the connection is unencrypted. */
+  /** TLS credentials. Without them, the connection is unencrypted; see `checkPlaintext`. */
   readonly credentials?: ChannelCredentials | undefined;
   /** The client certificate in `credentials`, as PEM, for the certificate expiry metric. */
   readonly certificate?: string | undefined;
@@ -109,10 +118,10 @@ export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAdd
       },
     );
   }
-  const invalid = options.coordinatorAddresses.find((address) => !COORDINATOR_ADDRESS.test(address));
-  if (invalid !== undefined || options.coordinatorAddresses.length === 0) {
+  const invalid = options.coordinatorAddresses.findIndex((address) => !COORDINATOR_ADDRESS.test(address));
+  if (invalid >= 0 || options.coordinatorAddresses.length === 0) {
     const field = 'worker.coordinator_address';
-    const problem = invalid === undefined ? 'is empty' : `"${invalid}" is invalid`;
+    const problem = invalid < 0 ? 'is empty' : `item ${invalid + 1} is invalid`;
     throw new ZkraftError('config_invalid', `${field} ${problem}; expected host:port`, { field });
   }
   const { concurrency = 1 } = options;
@@ -125,4 +134,18 @@ export function checkOptions(options: Pick<WorkerOptions, 'id' | 'coordinatorAdd
       },
     );
   }
+}
+
+/**
+ * Throws `plaintext_refused` unless the worker may connect to `address`. A worker without a token has secrets too: its key,
+ * and the private inputs that it receives.
+ */
+export function checkPlaintext(address: string, { credentials }: WorkerAccess, allowPlaintext: boolean): void {
+  if (credentials !== undefined || allowPlaintext || !isRemote(hostOf(address))) return;
+  throw plaintextRefused({
+    field: 'worker.coordinator_address',
+    exposure: "the worker's token and private inputs would pass to and from a coordinator",
+    secure: 'join with a token, set tls.ca_file',
+    allow: 'give --allow-plaintext (worker.allow_plaintext, ZKRAFT_ALLOW_PLAINTEXT=true)',
+  });
 }

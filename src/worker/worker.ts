@@ -183,6 +183,7 @@ class RunningWorker implements Worker {
         workerKey,
         unjoinedDir: options.unjoinedDir,
         access: () => this.#access(),
+        allowPlaintext: options['worker.allow_plaintext'],
         rejoin: options.rejoin,
       },
       {

@@ -88,6 +88,18 @@ describe('coordinators that share a settings file', () => {
     assert.deepEqual(addressesOf(config), ['127.0.0.1', '0.0.0.0', '0.0.0.0', '']);
   });
 
+  it('a coordinator with a token and no TLS needs coordinator.private_network, which opens no other port', () => {
+    const env = { ZKRAFT_WORKER_TOKEN: 'a'.repeat(32), ZKRAFT_COORDINATOR_GRPC_HOST: '0.0.0.0' };
+    const refused = { code: 'plaintext_refused', field: 'coordinator.grpc_host', message: /private_network/ };
+    assert.throws(() => checkSettings('coordinator', loadConfig({ env })), refused);
+    assert.throws(() => checkSettings('dev', loadConfig({ env })), refused);
+    const config = loadConfig({ env: { ...env, ...OPT_IN } });
+    checkSettings('coordinator', config);
+    assert.deepEqual(addressesOf(config), ['127.0.0.1', '0.0.0.0', '127.0.0.1', '']);
+    const lone = loadConfig({ env: { ...env, ...OPT_IN, COORDINATOR_RAFT_PEERS: 'coordinator-1=coordinator-1:7000' } });
+    assert.throws(() => checkSettings('coordinator', lone), { field: 'coordinator.raft.peers' });
+  });
+
   it('a top-level raft section enables TLS, which opens only the Raft port', async () => {
     const options = { dir, force: false, now: new Date(), days: 1 };
     await writeCa('test CA', options);
@@ -132,6 +144,7 @@ describe('coordinators that share a settings file', () => {
     await eventually(async () => String((await states()).sort()) === 'Follower,Follower,Leader');
     const worker = await startTestWorker({
       coordinatorAddresses: [`coordinator-1:${grpcPorts[0]}`],
+      'worker.allow_plaintext': true,
       flushMs: 0,
       softwareVersion: VERSION,
     });

@@ -43,19 +43,19 @@ describe('Raft settings validation', () => {
     assertRejected(
       { COORDINATOR_RAFT_PEERS: PEERS, RAFT_NODE_ID: 'c9' },
       field,
-      /"c9", is not among the peers c1, c2, c3; add/,
+      /no item has the ID of this node; add/,
     );
-    assertRejected({ COORDINATOR_RAFT_PEERS: `${PEERS},c1=127.0.0.1:7009` }, field, /two peers have the id "c1"/);
+    assertRejected({ COORDINATOR_RAFT_PEERS: `${PEERS},c1=127.0.0.1:7009` }, field, /item 4 repeats the id/);
     assertRejected(
       { COORDINATOR_RAFT_PEERS: 'c1=127.0.0.1:7000,c2=127.0.0.1:7000' },
       field,
-      /have the address "127.0.0.1:7000"/,
+      /item 2 repeats the address/,
     );
     for (const address of ['nonsense', '127.0.0.1:0', '127.0.0.1:70000', ':7000']) {
       assertRejected(
         { COORDINATOR_RAFT_PEERS: `c1=${address}` },
         field,
-        /"c1" has the invalid address .*; use host:port/,
+        /item 1 has an invalid address; use host:port/,
       );
     }
   });
@@ -66,7 +66,7 @@ describe('Raft settings validation', () => {
     assertRejected(
       remote,
       tls,
-      /c1 has the non-loopback address 10.0.0.1:7000.*set coordinator.raft.tls_enabled to true, and set cert_file/,
+      /item 1 of coordinator.raft.peers has a non-loopback address.*set coordinator.raft.tls_enabled to true, and set cert_file/,
     );
     assertRejected(
       { COORDINATOR_RAFT_TLS_ENABLED: 'true' },

@@ -7,8 +7,10 @@ import type { FetchArtifactRequest, Lease, RegisterWorkerRequest } from '../../s
 import { encodeManifest, parseManifest } from '../../src/prover/internal.ts';
 import type { Prover } from '../../src/prover/types.ts';
 import { type Clock, systemClock } from '../../src/worker/clock.ts';
+import { useEgressProxy } from '../support/egress-proxy.ts';
 import { FakeClock } from '../support/fake-clock.ts';
 import { type FakeCoordinator, notLeader } from '../support/fake-coordinator.ts';
+import { until } from '../support/polling.ts';
 import {
   assignmentFor,
   type FakeCircuit,
@@ -83,6 +85,32 @@ describe('leader discovery', () => {
     await leader.until(() => leader.heartbeats.length > 0, 'heartbeats arrive');
     assert.equal(started.state().coordinator, leader.address);
     assert.equal(follower.of('registerWorker').length, 1);
+  });
+
+  it('a worker without TLS follows a redirect beyond loopback only with worker.allow_plaintext', async (t) => {
+    const { tunnels } = await useEgressProxy(t, 'HTTPS_PROXY');
+    const [follower, leader] = [await coordinator(), await coordinator()];
+    const remote = leader.address.replace('127.0.0.1', 'leader.invalid');
+    follower.injectFault = () => notLeader(remote);
+    const refusing = await worker({ coordinatorAddresses: [follower.address] });
+    await assert.rejects(Promise.race([refusing.done, refusing.ready]), { code: 'plaintext_refused' });
+    assert.deepEqual(tunnels, []);
+    await (await worker({ coordinatorAddresses: [follower.address], 'worker.allow_plaintext': true })).ready;
+    assert.deepEqual(tunnels, [remote]);
+  });
+
+  it('a registered worker without TLS calls no coordinator beyond loopback, says so, and waits for another leader', async (t) => {
+    const { tunnels } = await useEgressProxy(t, 'HTTPS_PROXY');
+    const [local, other] = [await coordinator(), await coordinator()];
+    const remote = other.address.replace('127.0.0.1', 'other.invalid');
+    local.followerAddresses = [remote];
+    const started = await worker({ coordinatorAddresses: [local.address] });
+    await local.until(() => local.heartbeats.length > 0, 'the worker is registered');
+    local.injectFault = () => notLeader(remote);
+    await until(() => tunnels.length > 0 || /other.invalid:\d+ is beyond loopback/.test(started.state().reason ?? ''));
+    local.injectFault = () => undefined;
+    await until(() => started.state().connected);
+    assert.deepEqual(tunnels, []);
   });
 
   it('a worker skips coordinators that are down or know no leader', async () => {

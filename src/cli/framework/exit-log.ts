@@ -1,6 +1,6 @@
 /** Runs a long-running command, and puts the error with which it exits into its log, once, whatever the cause. */
 import type { Argv, CommandModule } from 'yargs';
-import { type Logger, messageOf, ZkraftError } from '../../common/index.ts';
+import { type Logger, systemCodeOf, ZkraftError } from '../../common/index.ts';
 import type { LoggingOptions } from '../../common/logging/index.ts';
 import { type CommandBody, defineCommand } from './command.ts';
 import { type CommandContext, report, stopped } from './run.ts';
@@ -58,10 +58,15 @@ async function withExitLog(terminal: Terminal, body: (log: ExitLog) => Promise<n
     try {
       logger = createLogger(wanted);
     } catch (cause) {
-      throw new ZkraftError('config_invalid', `logging.output cannot be opened: ${messageOf(cause)}`, {
-        field: 'logging.output',
-        remedy: 'name a file that this user can write, or stderr',
-      });
+      // The system's message would quote the path, which comes from the settings.
+      throw new ZkraftError(
+        'config_invalid',
+        `logging.output cannot be opened (${systemCodeOf(cause) ?? 'unknown error'})`,
+        {
+          field: 'logging.output',
+          remedy: 'name a file that this user can write, or stderr',
+        },
+      );
     }
     options = wanted;
     return logger;

@@ -47,6 +47,10 @@ const TRANSPORT_FAULTS: readonly (readonly [RegExp, string, string])[] = [
  * they have just worked or come from a join token. Throws `config_invalid` for an invalid proxy variable.
  */
 export function describeFault(address: string, error: RemoteError, usesTls?: boolean): Fault {
+  if (error.code === 'plaintext_refused') {
+    const remedy = 'Set tls.ca_file or, on a network that you trust, worker.allow_plaintext.';
+    return { problem: `${address} is beyond loopback, and this worker does not use TLS`, remedy };
+  }
   const proxy = error.isTyped ? undefined : proxyFor('grpc', address);
   const proxyProblem = proxy && proxyProblemIn(error);
   if (proxy && proxyProblem)

@@ -37,7 +37,7 @@ import {
 } from '../../common/rpc/index.ts';
 import { TASK_KINDS } from '../../tasks/index.ts';
 import { type Clock, sleep } from '../clock.ts';
-import type { WorkerAccess, WorkerOptions } from '../options.ts';
+import { checkPlaintext, type WorkerAccess, type WorkerOptions } from '../options.ts';
 import { Connection } from './connection.ts';
 import {
   CHECK_NETWORK,
@@ -90,6 +90,7 @@ export interface LinkOptions {
   readonly backoff: BackoffOptions;
   readonly workerKey: string;
   readonly access: () => WorkerAccess;
+  readonly allowPlaintext: boolean;
   readonly rejoin?: WorkerOptions['rejoin'];
   readonly clock: Clock;
   readonly random: () => number;
@@ -221,8 +222,8 @@ export class Link {
 
   /**
    * Connects and reconnects until `close` is called. Rejects if `registerRetries` is exhausted, if another process
-   * keeps using the worker's ID, or if a coordinator refuses the ID or credentials before the worker has ever
-   * registered.
+   * keeps using the worker's ID, or, before the worker has ever registered, if a coordinator refuses the ID or
+   * credentials or needs a connection that `checkPlaintext` refuses.
    */
   async run(): Promise<void> {
     const { clock, logger } = this.#options;
@@ -231,7 +232,7 @@ export class Link {
       this.#registered = false;
       this.#heartbeatAcknowledged = false;
       const access = this.#options.access();
-      const endReason = await this.#attempt(address, access);
+      const endReason = await this.#attempt(address, access).catch(asRefusal);
       const error = await this.#rejoinAfter(endReason, address);
       if (this.#stop.signal.aborted) return;
       if (error === undefined) {
@@ -307,8 +308,8 @@ export class Link {
     const { registerRetries } = this.#options;
     // Treat a code in `FATAL_CODES` as fatal only if the error has an `ErrorDetail` (`isTyped`), which shows that a
     // coordinator sent the error. A proxy can return the same gRPC status codes.
-    const isMisconfigured = !this.#everRegistered && error.isTyped && FATAL_CODES.has(error.code);
-    if (isMisconfigured) throw error;
+    const isMisconfigured = (error.isTyped && FATAL_CODES.has(error.code)) || error.code === 'plaintext_refused';
+    if (isMisconfigured && !this.#everRegistered) throw error;
     if (error.code === 'worker_revoked') throw error;
     if (registerRetries > 0 && this.#failures >= registerRetries) {
       throw new ZkraftError(
@@ -351,8 +352,11 @@ export class Link {
     }
   }
 
-  #connect(address: string, { workerToken, credentials }: WorkerAccess): Connection {
-    const { workerId, workerKey } = this.#options;
+  /** Opens every connection, also to an address that a coordinator has named. Throws `plaintext_refused`. */
+  #connect(address: string, access: WorkerAccess): Connection {
+    const { workerId, workerKey, allowPlaintext } = this.#options;
+    checkPlaintext(address, access, allowPlaintext);
+    const { workerToken, credentials } = access;
     return new Connection({ address, workerId, workerToken, workerKey, credentials });
   }
 
@@ -562,6 +566,13 @@ export class Link {
   #wake(): void {
     for (const wake of [...this.#waiters]) wake();
   }
+}
+
+/** Makes `plaintext_refused` the fault of one address, because another coordinator may be usable. Rethrows other errors. */
+function asRefusal(thrown: unknown): RemoteError {
+  const error = ZkraftError.from(thrown);
+  if (error.code !== 'plaintext_refused') throw thrown;
+  return new RemoteError(error.code, error.message, { field: error.field, quotes: error });
 }
 
 const toUsage = (figures: WorkerFigures): WorkerUsage => ({

@@ -178,7 +178,7 @@ describe('zkraft admin raft error reporting', { skip: WITHOUT_OPENSSL }, () => {
     );
     const { key, ca } = files;
     const nowhere = ['--cert-file', '/nowhere.crt', '--key-file', key, '--ca-file', ca];
-    await assertFails(status(...nowhere), 'config_invalid', 2, /\/nowhere\.crt cannot be read/);
+    await assertFails(status(...nowhere), 'config_invalid', 2, /cert_file: the file cannot be read/);
     const shown = await raft(leader, 'status');
     const refusals = shown.json().refusals as Row[];
     assert.ok(

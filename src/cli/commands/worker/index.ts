@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../../common/index.ts';
 import { BACKEND_CHOICES } from '../../../prover/backends/registry.ts';
 import { parseThreads } from '../../framework/inputs.ts';
-import { stringOption, usageError } from '../../framework/options.ts';
+import { ALLOW_PLAINTEXT_OPTION, stringOption, usageError } from '../../framework/options.ts';
 import { serviceCommand } from '../../framework/service-command.ts';
 import { runWorker } from './run-worker.ts';
 
@@ -33,11 +33,13 @@ export const worker = serviceCommand({
         choices: BACKEND_CHOICES,
         conflicts: 'zkp-backend',
       })
+      .option('allow-plaintext', { ...ALLOW_PLAINTEXT_OPTION, hidden: true, conflicts: 'worker-allow-plaintext' })
       .epilogue('To see the state of a worker, run zkraft status in its directory.'),
-  settingsFrom: async ({ join, 'join-file': file, threads, backend }) => {
+  settingsFrom: async ({ join, 'join-file': file, threads, backend, 'allow-plaintext': allowPlaintext }) => {
     const settings = {
       ...(threads !== undefined && { 'worker-concurrency': parseThreads(String(threads)) }),
       ...(backend !== undefined && { 'zkp-backend': backend }),
+      ...(allowPlaintext !== undefined && { 'worker-allow-plaintext': allowPlaintext }),
     };
     const token = typeof file === 'string' ? readToken(file) : join;
     if (token === '') throw usageError('the join token is empty', 'join');
