@@ -284,6 +284,22 @@ describe('transition chains', () => {
     assert.equal(await oldestAfterPruning(treeId), 4);
   });
 
+  test('a tree of ranges retains the versions that a contract can reach and cannot leave', async () => {
+    const treeId = await createTree();
+    for (const leaf of leavesOf(5)) await client.appendLeaves(treeId, [leaf]);
+    const { task_id: taskId } = await prove(treeId, 1, 2);
+    assert.equal(await oldestAfterPruning(treeId), 1);
+    await finish(taskId, [0]);
+    assert.equal(await oldestAfterPruning(treeId), 1);
+    await finish((await prove(treeId, 3, 4)).task_id);
+    await finish((await prove(treeId, 1, 2)).task_id);
+    assert.equal(await oldestAfterPruning(treeId), 2);
+    await finish((await prove(treeId, 2, 3)).task_id);
+    assert.equal(await oldestAfterPruning(treeId), 4);
+    await client.rollbackTree(treeId, 4);
+    assert.equal(await oldestAfterPruning(treeId), 6);
+  });
+
   test('a removal by value submits the chain that updates every position of the member', async () => {
     const treeId = await createTree({ prove_transitions: true });
     await client.appendLeaves(treeId, [7n, 7n, 8n, 7n]);
@@ -621,6 +637,31 @@ describe('transition chains', () => {
       headers: { authorization: 'Bearer alice' },
     });
     assert.equal(((await response.json()) as { next_after: number }).next_after, 1);
+  });
+
+  test('a chain, even a failed one, expires only once its tree is deleted', async () => {
+    const treeId = await createTree({ prove_transitions: true });
+    const ids: string[] = [];
+    for (const failing of [[], [1]]) {
+      ids.push((await client.appendLeaves(treeId, leavesOf(10, 1 + 10 * ids.length))).transition_task_id as string);
+      await finish(ids.at(-1), failing);
+    }
+    async function statusesAfterPruning(): Promise<string[]> {
+      await sql("UPDATE batches SET ended_at = now() - interval '1 year' WHERE id = ANY ($1)", [ids]);
+      while (await store.tasks.pruneFinished(0));
+      return await Promise.all(
+        ids.map((id) =>
+          client.getTask(id).then(
+            ({ status }) => status,
+            ({ code }) => code,
+          ),
+        ),
+      );
+    }
+    assert.deepEqual(await statusesAfterPruning(), ['completed', 'failed']);
+    await client.deleteTree(treeId);
+    while (await store.tasks.pruneFinished(0));
+    assert.deepEqual(await sql('SELECT FROM batches WHERE id = ANY ($1)', [ids]), []);
   });
 
   test('bad input is rejected at submission with its field and remedy', async () => {

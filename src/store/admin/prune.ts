@@ -1,5 +1,6 @@
 /**
- * Deletes old finished tasks and batches with their inputs, events and results, and old audit rows.
+ * Deletes old finished tasks and batches with their inputs, events and results, and old audit rows. A transition
+ * chain is kept until its tree is deleted.
  *
  * The work is split into small transactions, so that pruning barely delays the services and can be interrupted safely.
  * Gateways run the steps in the background, and `zkraft admin tasks prune` runs them on demand.
@@ -43,7 +44,8 @@ const STEP_ROWS = 100;
  */
 const deleteBatches = (before: Sql) => sql<{ size: number }>`
 WITH old AS (
-  SELECT id, size FROM batches WHERE ended_at <= ${before} ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
+  SELECT id, size FROM batches WHERE ended_at <= ${before} AND kept_for IS NULL
+  ORDER BY ended_at LIMIT 100 FOR UPDATE SKIP LOCKED
 ), counted AS (
   SELECT id, sum(size) OVER (ORDER BY size DESC, id) - size AS earlier FROM old
 )

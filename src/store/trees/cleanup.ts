@@ -18,12 +18,28 @@ const STEP_VERSIONS_MAX = 256;
 const STEP_ROWS_MAX = 512;
 
 /**
+ * Builds a query for the first version of tree `t`, among those that one step can remove, at which a contract can be
+ * stranded: a chain starts or ends there, but no completed chain starts there. `position` is that end of the chain `c`.
+ * Versions before a rollback or a truncation do not count, because no chain can lead from them to the current one.
+ */
+const firstStranded = (position: Sql): Sql => sql`
+SELECT ${position} FROM batches c
+WHERE kept_for = t.id AND ${position} <= t.oldest_version + ${raw(STEP_VERSIONS_MAX)}
+  AND ${position} >= greatest(t.oldest_version,
+    (SELECT max(version) FROM tree_versions WHERE tree_id = t.id AND change_type IN ('rollback', 'truncate')))
+  AND NOT EXISTS (SELECT FROM batches WHERE kept_for = t.id AND from_version = ${position} AND completed = size OFFSET 0)`;
+
+/**
  * Builds an expression for the oldest version of tree `t` that is among the newest `versionsKept` versions, is used by an
- * unfinished task, or precedes an unfinished sync or a version that still needs a transition proof.
+ * unfinished task, or precedes an unfinished sync or a version that still needs a transition proof. In a tree
+ * whose owner submits ranges, those are the versions after a stranded one.
  */
 const oldestMax = (versionsKept: Sql): Sql => sql`least(t.version - ${versionsKept} + 1,
   (SELECT sync_base FROM tree_versions WHERE tree_id = t.id AND version = t.version),
   (SELECT min(version) - 1 FROM tree_versions WHERE tree_id = t.id AND needs_proof),
+  CASE WHEN t.public_leaves AND NOT t.prove_transitions THEN least(
+    (${firstStranded(sql`c.from_version`)} ORDER BY 1 LIMIT 1),
+    (${firstStranded(sql`(c.trees #>> '{0,version}')::bigint`)} AND completed = size ORDER BY 1 LIMIT 1)) END,
   (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version))`;
 
 /** Builds the condition that a version replaced its predecessor at least `versionRetentionMs` ago. */
@@ -93,6 +109,11 @@ WITH detached AS (${deleteSome(sql`task_trees`, treeId, sql`*`)}), erased AS (
 )
 SELECT FROM detached LIMIT 1`;
 
+/** Lets a bounded number of a deleted tree's chains expire like other batches. */
+const releaseChains = (treeId: string): Sql => sql`
+UPDATE batches SET kept_for = NULL
+WHERE id = ANY (ARRAY(SELECT id FROM batches WHERE kept_for = ${treeId} LIMIT ${raw(STEP_ROWS_MAX)})) RETURNING true`;
+
 /** Removes some expired versions and idempotency records. Returns whether more work may remain. */
 export async function pruneVersions(database: Database, retention: TreeRetention, sweep: Sweep): Promise<boolean> {
   const operation = 'pruning tree versions';
@@ -144,6 +165,7 @@ export function purgeDeleted(database: Database, id?: string): Promise<boolean> 
     const [tree] = await run(id === undefined ? SELECT_DELETED : selectById);
     if (tree === undefined) return false;
     if ((await run(eraseInputs(tree.id))).length > 0) return true;
+    if ((await run(releaseChains(tree.id))).length === STEP_ROWS_MAX) return true;
     for (const table of [sql`tree_pages`, sql`tree_versions`]) {
       if ((await run(deleteSome(table, tree.id))).length === STEP_ROWS_MAX) return true;
     }
