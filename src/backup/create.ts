@@ -1,9 +1,9 @@
 /**
- * Creates a backup of the database, a coordinator's Raft directory, or both.
+ * Creates a backup of the database with its circuit files in S3, a coordinator's Raft directory, or both.
  *
  * The Raft directory is locked first, so the backup fails early if a running coordinator is using that directory. The
- * database is dumped next, and then the Raft directory is copied. The manifest is written last, so a backup that a
- * crash left incomplete has no manifest and cannot be restored. After an error or cancellation, the partial output is
+ * database is dumped next, and then the Raft directory and the S3 objects are copied. The manifest is written last, so a
+ * backup that a crash left incomplete has no manifest and cannot be restored. After an error or cancellation, the partial output is
  * removed.
  */
 import { readdir, rm } from 'node:fs/promises';
@@ -26,13 +26,13 @@ import {
   syncDir,
   writeFileDurably,
 } from '../raft/index.ts';
-import type { DatabaseOptions } from '../store/index.ts';
+import type { DatabaseOptions, S3Options } from '../store/index.ts';
 import { type Dump, dumpDatabase } from './database.ts';
 import {
-  type BackupFile,
   type DatabasePart,
   DUMP_FILE,
   encodeManifest,
+  FILES_DIRECTORY,
   FORMAT,
   listFiles,
   MANIFEST_FILE,
@@ -42,12 +42,16 @@ import {
   readManifest,
   syncAndDigest,
 } from './manifest.ts';
+import { requireBucket, type S3File, saveS3Files } from './s3-objects.ts';
 
 export interface BackupOptions {
   /** Destination directory. If the directory exists, it must be empty. */
   readonly to: string;
   /** Database to dump, or undefined to omit the database. */
   readonly database: DatabaseOptions | undefined;
+  /** The network's bucket. It is required if the database refers to circuit files in S3, unless `withoutFiles` is set. */
+  readonly s3?: S3Options | undefined;
+  readonly withoutFiles?: boolean;
   /** Raft directory to copy, or undefined to omit the Raft data. */
   readonly raftDir: string | undefined;
   /** Directory that contains pg_dump and pg_restore. By default, the usual locations are searched. */
@@ -66,13 +70,13 @@ export interface Backup {
 /**
  * Creates a backup. Rejects with `file_exists`, `file_invalid`, `already_running`, `log_corrupt`, `foreign_cluster`
  * (the database and the Raft directory belong to different clusters), `postgres_missing`, `backup_failed`, `disk_full`,
- * `cancelled`, `schema_outdated` or `database_unavailable`.
+ * `cancelled`, `schema_outdated`, `database_unavailable`, `config_invalid` or `storage_unavailable`.
  */
 export async function createBackup(options: BackupOptions): Promise<Backup> {
   const dir = resolve(options.to);
   const isNew = await prepare(dir);
   try {
-    for (const name of [DUMP_FILE, RAFT_DIRECTORY]) await hideFromGit(join(dir, name));
+    for (const name of [DUMP_FILE, RAFT_DIRECTORY, FILES_DIRECTORY]) await hideFromGit(join(dir, name));
     const manifest = await writeBackup(dir, options);
     return { dir, manifest, bytes: manifest.files.reduce((sum, { bytes }) => sum + bytes, 0) };
   } catch (error) {
@@ -124,17 +128,20 @@ async function writeBackup(dir: string, options: BackupOptions): Promise<Manifes
   } finally {
     await locked?.release();
   }
+  const copies = options.withoutFiles ? [] : (dump?.s3Files ?? []);
+  if (copies.length > 0) await downloadInto(dir, copies, options);
   options.onProgress?.(0.9, 'computing checksums');
-  const files: BackupFile[] = [];
+  const files = copies.map(({ file }) => file);
   for (const path of await listFiles(dir)) {
-    if (path !== GIT_IGNORE) files.push(await syncAndDigest(dir, path, { signal }));
+    const needsDigest = path !== GIT_IGNORE && !path.startsWith(`${FILES_DIRECTORY}/`);
+    if (needsDigest) files.push(await syncAndDigest(dir, path, { signal }));
   }
   const manifest: Manifest = {
     format: FORMAT,
     zkraft_version: VERSION,
     started_at: startedAt.toISOString(),
     finished_at: new Date().toISOString(),
-    database: dump === undefined ? null : databasePart(dump),
+    database: dump === undefined ? null : databasePart(dump, copies),
     raft: locked === undefined ? null : raftPart(locked.report),
     files,
   };
@@ -166,9 +173,12 @@ async function dumpInto(dir: string, database: DatabaseOptions, options: BackupO
     env,
     binDir,
     signal,
+    onS3Files: (files) => {
+      if (files.length > 0 && !options.withoutFiles) requireBucket(options.s3);
+    },
     onProgress: (written, totalBytes) =>
       onProgress?.(
-        0.6 * Math.min(1, written / Math.max(1, totalBytes)),
+        0.4 * Math.min(1, written / Math.max(1, totalBytes)),
         `dumping the database: ${formatBytes(written)}`,
       ),
   });
@@ -181,11 +191,11 @@ async function copyInto(dir: string, locked: LockedDirectory, { signal, onProgre
     signal,
     onProgress: (copied) =>
       onProgress?.(
-        0.6 + 0.2 * Math.min(1, copied / Math.max(1, locked.bytes)),
+        0.4 + 0.1 * Math.min(1, copied / Math.max(1, locked.bytes)),
         `copying the Raft directory: ${formatBytes(copied)}`,
       ),
   });
-  onProgress?.(0.8, 'verifying the copy of the Raft directory');
+  onProgress?.(0.5, 'verifying the copy of the Raft directory');
   // Validate the copy by reading its log entries and snapshots.
   const found = await inspectDirectory(copy);
   if (JSON.stringify(found) !== JSON.stringify(locked.report)) {
@@ -195,6 +205,18 @@ async function copyInto(dir: string, locked: LockedDirectory, { signal, onProgre
   }
   for (const name of ['LOCK', 'LOG', 'LOG.old']) await rm(join(copy, 'log', name), { force: true });
   for (const subdirectory of ['log', 'snapshots', '.']) await syncDir(join(copy, subdirectory));
+}
+
+function downloadInto(dir: string, files: readonly S3File[], { s3, signal, onProgress }: BackupOptions): Promise<void> {
+  return saveS3Files(dir, files, {
+    s3: requireBucket(s3),
+    signal,
+    onProgress: (done, total) =>
+      onProgress?.(
+        0.5 + 0.4 * Math.min(1, done / total),
+        `copying the circuit files from S3: ${formatBytes(done)} of ${formatBytes(total)}`,
+      ),
+  });
 }
 
 function checkSameCluster(dump: Dump | undefined, { identity, predecessors: succeeds }: DirectoryReport): void {
@@ -215,7 +237,7 @@ function checkSameCluster(dump: Dump | undefined, { identity, predecessors: succ
   );
 }
 
-const databasePart = (dump: Dump): DatabasePart => ({
+const databasePart = (dump: Dump, copies: readonly S3File[]): DatabasePart => ({
   name: dump.name,
   server_version: dump.serverVersion,
   pg_dump_version: dump.pgDumpVersion,
@@ -225,7 +247,8 @@ const databasePart = (dump: Dump): DatabasePart => ({
   applied_index: dump.cluster?.cursor ?? null,
   tasks: dump.tasks,
   master_key_ids: dump.masterKeyIds,
-  s3_keys: dump.s3Keys,
+  s3_keys: dump.s3Files.map(({ key }) => key),
+  ...(copies.length > 0 && { s3_copies: Object.fromEntries(copies.map(({ key, file }) => [key, file.path])) }),
 });
 
 const raftPart = ({

@@ -1,8 +1,8 @@
 /** Inspects, dumps and restores the database, using pg_dump, pg_restore and psql. */
 
 import { open } from 'node:fs/promises';
+import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { diskFailure, ZkraftError } from '../common/index.ts';
 import {
@@ -21,7 +21,7 @@ import {
   withConnection,
 } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
-import { listS3Keys } from './s3-objects.ts';
+import { listS3Files, type S3File } from './s3-objects.ts';
 
 /** A description of a database and its server, used to write the backup manifest and to check a restore. */
 export interface DatabaseSummary {
@@ -80,6 +80,8 @@ export interface DumpOptions {
   readonly env: NodeJS.ProcessEnv;
   readonly binDir?: string | undefined;
   readonly signal?: AbortSignal | undefined;
+  /** Receives the S3 objects to which the dump will refer, before pg_dump starts. It can throw to prevent the dump. */
+  readonly onS3Files?: (files: readonly S3File[]) => void;
   /** Progress callback. `databaseBytes` is the size of the database on the server; the dump is usually smaller. */
   readonly onProgress?: (writtenBytes: number, databaseBytes: number) => void;
 }
@@ -89,7 +91,7 @@ export interface Dump extends DatabaseSummary {
   readonly pgDumpVersion: string;
   /** IDs of the master keys that wrap the data keys in the dump. */
   readonly masterKeyIds: readonly string[];
-  readonly s3Keys: readonly string[];
+  readonly s3Files: readonly S3File[];
 }
 
 /**
@@ -106,7 +108,8 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
     const summary = await readSummary(run);
     requireSchema(summary);
     const masterKeys = await run(sql<{ id: string }>`SELECT DISTINCT master_key_id AS id FROM data_keys ORDER BY 1`);
-    const s3Keys = await listS3Keys(run);
+    const s3Files = await listS3Files(run);
+    options.onS3Files?.(s3Files);
     const because = `the server is PostgreSQL ${summary.serverVersion}`;
     const tool = await findPgTool('pg_dump', { majorMin: summary.serverMajor, because, binDir });
     signal?.throwIfAborted();
@@ -115,7 +118,7 @@ export async function dumpDatabase(options: DumpOptions): Promise<Dump> {
     await writeDump({ ...options, env }, tool.path, snapshot, summary.bytes);
     await verifyDump(options, tool.major);
     await run(sql`COMMIT`);
-    return { ...summary, s3Keys, pgDumpVersion: tool.version, masterKeyIds: masterKeys.map(({ id }) => id) };
+    return { ...summary, s3Files, pgDumpVersion: tool.version, masterKeyIds: masterKeys.map(({ id }) => id) };
   });
 }
 
@@ -195,16 +198,22 @@ export async function inspectTarget(database: DatabaseOptions): Promise<TargetSu
   });
 }
 
-export interface RestoreOptions {
-  readonly database: DatabaseOptions;
+/** A dump, and what pg_restore needs to read it. */
+export interface DumpSource {
   readonly file: string;
   /** Major version of the `pg_dump` that wrote the file. */
   readonly pgDumpMajor: number;
-  /** Whether to drop the schema's contents, in the transaction that restores the dump. */
-  readonly replace: boolean;
   readonly env: NodeJS.ProcessEnv;
   readonly binDir?: string | undefined;
   readonly signal?: AbortSignal | undefined;
+}
+
+export interface RestoreOptions extends DumpSource {
+  readonly database: DatabaseOptions;
+  /** Whether to drop the schema's contents, in the transaction that restores the dump. */
+  readonly replace: boolean;
+  /** Whether that transaction also carries the revoked API keys of the dropped contents over. */
+  readonly keepsRevocations?: boolean;
 }
 
 /** Finds the programs that can restore a dump from the given major version. Rejects with `postgres_missing`. */
@@ -218,41 +227,69 @@ async function findRestoreTools(
   return { pgRestore, psql };
 }
 
-/** Matches a row of `schema_migrations` in the text format of COPY. */
-const DUMPED_MIGRATION = /^(\d+)\t(\w+)\t([0-9a-f]{64})\t.*?(\d*)$/gm;
+/** The values of a row by column, in their text form. Control characters remain escaped. */
+export type DumpedRow = Readonly<Record<string, string | null>>;
+
+/** Yields the rows of one table in a dump. Rejects with `postgres_missing`, `restore_failed` or `cancelled`. */
+export async function* readDumpedRows(
+  { file, pgDumpMajor, binDir, env, signal }: DumpSource,
+  table: string,
+): AsyncGenerator<DumpedRow> {
+  const { pgRestore: path } = await findRestoreTools(pgDumpMajor, binDir);
+  const args = ['--file=-', '--data-only', `--table=${table}`, file];
+  const consequence = 'nothing was restored';
+  const { child, exited } = runPgTool({ path, args, env, code: 'restore_failed', consequence, signal });
+  let columns: string[] | undefined;
+  for await (const line of createInterface({ input: child.stdout as Readable })) {
+    if (columns === undefined) columns = /^COPY \S+ \((.*)\) FROM stdin;$/.exec(line)?.[1]?.split(', ');
+    else if (line === '\\.') columns = undefined;
+    else {
+      const values = line.split('\t').map((value) => (value === '\\N' ? null : value.replaceAll('\\\\', '\\')));
+      yield Object.fromEntries(columns.map((column, i) => [column, values[i] ?? null]));
+    }
+  }
+  await exited;
+}
 
 /**
  * Returns the rows of `schema_migrations` in a dump, in order. The manifest's schema version does not identify a schema,
  * because unreleased builds used the same numbers.
  */
-export async function readDumpedMigrations({
-  file,
-  pgDumpMajor,
-  binDir,
-  env,
-  signal,
-}: Omit<RestoreOptions, 'database' | 'replace'>): Promise<AppliedMigration[]> {
-  const { pgRestore: path } = await findRestoreTools(pgDumpMajor, binDir);
-  const args = ['--file=-', '--data-only', '--table=schema_migrations', file];
-  const consequence = 'nothing was restored';
-  const { child, exited } = runPgTool({ path, args, env, code: 'restore_failed', consequence, signal });
-  const script = await text(child.stdout as Readable);
-  await exited;
-  const rows = [...script.matchAll(DUMPED_MIGRATION)].map(([, version, name = '', checksum = '', from]) => ({
-    version: Number(version),
-    name,
-    checksum,
-    compatible_from: Number(from),
-  }));
+export async function readDumpedMigrations(dump: DumpSource): Promise<AppliedMigration[]> {
+  const rows: AppliedMigration[] = [];
+  for await (const { version, name, checksum, compatible_from: from } of readDumpedRows(dump, 'schema_migrations')) {
+    rows.push({ version: Number(version), name: name ?? '', checksum: checksum ?? '', compatible_from: Number(from) });
+  }
   return rows.sort((a, b) => a.version - b.version);
 }
+
+const NO_TIMEOUTS = 'SET statement_timeout = 0; SET lock_timeout = 0; SET client_min_messages = warning;';
+
+/** A psql script that saves the revoked API keys in a variable. Unlike a temporary table, that needs no privilege. */
+const SAVE_REVOCATIONS = `
+LOCK ${SCHEMA}.api_keys;
+SELECT coalesce(json_agg(api_keys), '[]') AS revoked_keys FROM ${SCHEMA}.api_keys WHERE revoked_at IS NOT NULL \\gset
+`;
+
+/**
+ * A psql script that revokes those keys in the restored tables, which can have the schema of any release. It also adds the
+ * keys that the dump lacks. Otherwise a later backup, or `auth.first_key_sha256`, could bring them back.
+ */
+const APPLY_REVOCATIONS = `
+SET search_path = ${SCHEMA};
+WITH revoked AS (
+  INSERT INTO api_keys SELECT * FROM json_populate_recordset(NULL::api_keys, :'revoked_keys')
+  ON CONFLICT (hash) DO UPDATE SET revoked_at = excluded.revoked_at WHERE api_keys.revoked_at IS NULL RETURNING *
+)
+INSERT INTO audit (actor, action, target, request_id, detail)
+SELECT 'admin restore', 'key.revoke', id::text, 'restore', jsonb_build_object('name', name) FROM revoked;
+`;
 
 /**
  * A psql script that drops the schema's contents, with the objects that can depend on others first. It fails if an object
  * elsewhere depends on one of them.
  */
 const DROP_CONTENTS = `
-SET statement_timeout = 0; SET lock_timeout = 0; SET client_min_messages = warning;
 SELECT format('DROP %s IF EXISTS %s', type, string_agg(identity, ', '))
 FROM pg_depend, pg_identify_object(classid, objid, 0)
   JOIN unnest('{view, materialized view, table, sequence, function, type}'::text[]) WITH ORDINALITY AS kinds (type, place) USING (type)
@@ -265,7 +302,7 @@ GROUP BY type, place ORDER BY place \\gexec
  * pg_restore or psql fails, or with `cancelled` if `signal` interrupts them.
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<DatabaseSummary> {
-  const { database, file, pgDumpMajor, replace, binDir, signal } = options;
+  const { database, file, pgDumpMajor, replace, keepsRevocations, binDir, signal } = options;
   const tools = await findRestoreTools(pgDumpMajor, binDir);
   const [env, isLimitUnknown] = await withConnection(database, 'preparing the restore', async (run, client) => {
     await createSchema(run);
@@ -287,7 +324,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
   });
   psql.child.stdout?.resume();
   async function* inTransaction(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer | string> {
-    yield `BEGIN;\n${replace ? DROP_CONTENTS : ''}`;
+    yield `BEGIN; ${NO_TIMEOUTS}\n${keepsRevocations ? SAVE_REVOCATIONS : ''}${replace ? DROP_CONTENTS : ''}`;
     // From version 17 on, pg_restore sets `transaction_timeout`, which an older server rejects. The line is in the first
     // chunk, because pg_restore writes its output in blocks of several kilobytes.
     let hasUnknownLimit = isLimitUnknown;
@@ -298,7 +335,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
       hasUnknownLimit = false;
     }
     await script.exited;
-    yield 'COMMIT;\n';
+    yield `${keepsRevocations ? APPLY_REVOCATIONS : ''}COMMIT;\n`;
   }
   // If either program fails, the pipe closes and ends the other. An error of psql is then the cause.
   await pipeline(script.child.stdout as Readable, inTransaction, psql.child.stdin as Writable).catch(() => {});

@@ -11,9 +11,10 @@ import { digestChunks, fileChunks, sha256Hex, ZkraftError } from '../common/inde
 export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';
 export const RAFT_DIRECTORY = 'raft';
+/** Holds the copies of S3 objects, named by their digests. */
+export const FILES_DIRECTORY = 'files';
 /** The only backup format that this release supports. */
 export const FORMAT = 2;
-const FILES_MAX = 100_000;
 
 export interface BackupFile {
   /** Path relative to the backup directory, with `/` separators. */
@@ -39,8 +40,10 @@ export interface DatabasePart {
   readonly tasks: Readonly<Record<string, number>>;
   /** IDs of the master keys that are required to read the trees and task inputs in the dump. */
   readonly master_key_ids: readonly string[];
-  /** Keys of the S3 objects that hold circuit files. The backup does not contain these objects. */
+  /** Keys of the S3 objects that hold circuit files. */
   readonly s3_keys: readonly string[];
+  /** The path of each of those objects in the backup, by key. Absent if the backup does not contain them. */
+  readonly s3_copies?: Readonly<Record<string, string>>;
 }
 
 export interface RaftPart {
@@ -98,8 +101,7 @@ export function decodeManifest(bytes: Uint8Array, dir: string): Manifest {
   }
   if (sha256 !== digestOf(manifest)) throw invalid('does not match its checksum');
   const { files } = manifest;
-  if (!Array.isArray(files) || files.length > FILES_MAX || !files.every(isValidFileEntry))
-    throw invalid('has an invalid file list');
+  if (!Array.isArray(files) || !files.every(isValidFileEntry)) throw invalid('has an invalid file list');
   return manifest;
 }
 

@@ -3,8 +3,9 @@
  *
  * 1. Verify the digest of every file in the backup.
  * 2. Check the master keys, the backup's schema, the S3 objects, the target database and the target Raft directory.
+ *    Find the removals from trees that the restore would undo, and require their confirmation.
  * 3. Copy the Raft data to a staging directory and validate the copy.
- * 4. Restore the database in a single transaction.
+ * 4. Upload the missing S3 objects. Restore the database, with its later revocations of API keys, in a single transaction.
  * 5. Rename the staged Raft data into place.
  * 6. Migrate the database, if an earlier release made the backup.
  *
@@ -15,7 +16,7 @@
 import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskFailure, GIT_IGNORE, makePrivateDirectory, messageOf, ZkraftError } from '../common/index.ts';
+import { diskFailure, formatBytes, GIT_IGNORE, makePrivateDirectory, messageOf, ZkraftError } from '../common/index.ts';
 import {
   checkDirectoryFormat,
   inspectDirectory,
@@ -33,8 +34,9 @@ import {
   type S3Options,
   whyUnusable,
 } from '../store/index.ts';
-import type { DatabaseSummary } from './database.ts';
+import type { DatabaseSummary, DumpSource } from './database.ts';
 import { assignDatabase, inspectTarget, readDumpedMigrations, restoreDatabase } from './database.ts';
+import { findLosses, type Losses } from './losses.ts';
 import {
   type DatabasePart,
   DUMP_FILE,
@@ -46,7 +48,7 @@ import {
   syncAndDigest,
   verifyFiles,
 } from './manifest.ts';
-import { checkS3Objects } from './s3-objects.ts';
+import { findMissingS3Files, restoreS3Files, type S3File } from './s3-objects.ts';
 
 export interface RestoreBackupOptions {
   readonly from: string;
@@ -57,7 +59,7 @@ export interface RestoreBackupOptions {
   readonly database: DatabaseOptions;
   /** Configured master keys, which must include every key that the backup requires. Omit to skip this check. */
   readonly encryptionKeys?: readonly Uint8Array[] | undefined;
-  /** The bucket that must contain the objects to which the backup refers, unless `skipS3Check` is set. */
+  /** The bucket for the objects to which the backup refers. With `skipS3Check`, it is neither read nor written. */
   readonly s3?: S3Options | undefined;
   readonly skipS3Check?: boolean;
   /** Destination of the Raft data. */
@@ -71,6 +73,10 @@ export interface RestoreBackupOptions {
   readonly replaceDatabase?: string | undefined;
   /** Says, for messages, how the user sets `replaceDatabase`. Default: with `--replace-database`. */
   readonly replaceOption?: (database: string) => string;
+  /** Whether the restore may bring back removed members of trees and drop later entries. */
+  readonly confirmsLosses?: boolean;
+  /** Says, for messages, how the user sets `confirmsLosses`. Default: `--yes`. */
+  readonly confirmOption?: string;
   /** Path of the target Raft directory, as confirmation that its contents may be moved aside. */
   readonly replaceRaftDir?: string | undefined;
   /** Number of entries in `coordinator.raft.peers`. Both 0 and 1 mean a single-node cluster. */
@@ -91,6 +97,10 @@ export interface RestoredBackup {
   readonly manifest: Manifest;
   /** Summary of the restored database, or undefined if the database was not restored. */
   readonly database: DatabaseSummary | undefined;
+  /** The confirmed losses, one line for each tree. */
+  readonly undone: readonly string[];
+  /** Number of objects that were put back into the bucket. */
+  readonly uploadedFiles: number;
   /** The schema version to which the restored database was migrated, if the backup had an earlier one. */
   readonly migratedVersion: number | undefined;
   readonly raft:
@@ -107,13 +117,14 @@ export interface RestoredBackup {
 const STAGING = 'restore-new';
 /** Directory entries that are ignored when checking whether the target directory is empty. */
 const IGNORED_ENTRIES = new Set([STAGING, GIT_IGNORE, 'lost+found']);
+const NO_LOSSES: Losses = { keepsRevocations: false, undone: [] };
 const REJOIN_REMEDY =
   'If a majority of the cluster is available, remove this node and add it again with an empty directory. If all nodes are lost, retry with --force-new-cluster';
 
 /**
  * Restores a backup. Rejects with `backup_invalid`, `usage`, `file_invalid`, `target_not_empty`, `already_running`,
  * `postgres_missing`, `schema_outdated`, `restore_failed`, `migration_failed`, `disk_full`, `cancelled`, `database_unavailable`,
- * `encryption_key_missing`, `encryption_key_wrong` or an error of `checkS3Objects`.
+ * `encryption_key_missing`, `encryption_key_wrong` or an error of `findMissingS3Files`.
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
   const { signal, onProgress } = options;
@@ -127,17 +138,20 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   };
   await verifyFiles(from, manifest.files, { signal, onBytes });
   const parts = selectParts(manifest, options);
-  if (parts.database !== undefined) await checkDatabase(from, parts.database, options);
-  if (!options.skipS3Check) await checkS3Objects(parts.database?.s3_keys ?? [], options.s3, signal);
+  const isReplacing = parts.database !== undefined && (await checkDatabase(from, parts.database, options));
+  const checksS3 = parts.database !== undefined && !options.skipS3Check;
+  const missing = checksS3 ? await findMissingS3Files(manifest, options.s3, signal) : [];
   const { assignTo } = options;
   const owner = assignTo !== undefined && existsSync(assignTo) ? await inspectDirectory(assignTo) : undefined;
   const target = parts.raft && (await checkRaftDir(options));
+  const losses = parts.database && isReplacing ? await checkLosses(from, parts.database, options) : NO_LOSSES;
   const recovered = target && (await stage(from, manifest, target, options));
   let database: DatabaseSummary | undefined;
   try {
     signal?.throwIfAborted();
-    if (parts.database) onProgress?.(0.5, 'restoring the database');
-    database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, options));
+    await uploadFiles(from, missing, options);
+    if (parts.database) onProgress?.(0.7, 'restoring the database');
+    database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, losses, options));
     const clusterId = owner?.identity.clusterId ?? (options.forceNewCluster && !target ? NO_CLUSTER : undefined);
     if (database && clusterId) await assignDatabase(options.database, clusterId);
   } catch (error) {
@@ -147,7 +161,22 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   if (target) onProgress?.(0.95, 'installing the Raft directory');
   const previousDataDir = target && (await installRaftDir(target, database !== undefined));
   const migratedVersion = database && (await migrateRestored(options.database, database.schemaVersion));
-  return { manifest, database, migratedVersion, raft: target && { dir: target.dir, previousDataDir, recovered } };
+  const raft = target && { dir: target.dir, previousDataDir, recovered };
+  return { manifest, database, undone: losses.undone, uploadedFiles: missing.length, migratedVersion, raft };
+}
+
+async function uploadFiles(from: string, files: readonly S3File[], options: RestoreBackupOptions): Promise<void> {
+  const { s3, signal, onProgress } = options;
+  if (s3 === undefined) return;
+  await restoreS3Files(from, files, {
+    s3,
+    signal,
+    onProgress: (done, total) =>
+      onProgress?.(
+        0.4 + (0.3 * done) / total,
+        `copying the circuit files to S3: ${formatBytes(done)} of ${formatBytes(total)}`,
+      ),
+  });
 }
 
 /** Returns the new schema version, if the database needed a migration. */
@@ -234,16 +263,21 @@ function selectParts(manifest: Manifest, options: RestoreBackupOptions): Parts {
   return { database, raft };
 }
 
-async function checkDatabase(
-  from: string,
-  { server_version, pg_dump_version, master_key_ids }: DatabasePart,
-  options: RestoreBackupOptions,
-): Promise<void> {
+const dumpOf = (from: string, part: DatabasePart, { env, binDir, signal }: RestoreBackupOptions): DumpSource => ({
+  file: join(from, DUMP_FILE),
+  pgDumpMajor: majorOf(part.pg_dump_version),
+  env,
+  binDir,
+  signal,
+});
+
+/** Rejects unless the backup can be restored to the target database. Returns whether that has contents to replace. */
+async function checkDatabase(from: string, part: DatabasePart, options: RestoreBackupOptions): Promise<boolean> {
+  const { server_version, master_key_ids } = part;
   if (options.encryptionKeys !== undefined) {
     checkMasterKeys('nothing was restored: the backup', master_key_ids, options.encryptionKeys.map(masterKeyId));
   }
-  const dump = { ...options, file: join(from, DUMP_FILE), pgDumpMajor: majorOf(pg_dump_version) };
-  const problem = whyUnusable(await readDumpedMigrations(dump));
+  const problem = whyUnusable(await readDumpedMigrations(dumpOf(from, part, options)));
   if (problem !== undefined) {
     throw new ZkraftError('backup_invalid', `nothing was restored from ${from}, because ${problem}`, {
       field: 'from',
@@ -273,7 +307,7 @@ async function checkDatabase(
       remedy: 'correct the flag or DATABASE_URL',
     });
   }
-  if (isEmpty) return;
+  if (isEmpty) return false;
   if (replaceDatabase === undefined) {
     throw new ZkraftError('target_not_empty', `the schema zkraft of database ${name} is not empty`, {
       field: 'replace-database',
@@ -287,23 +321,35 @@ async function checkDatabase(
       { field: 'replace-database', remedy: 'use an empty database' },
     );
   }
+  return true;
+}
+
+/** Rejects with `usage` if the restore would undo removals that the caller has not confirmed. */
+async function checkLosses(from: string, part: DatabasePart, options: RestoreBackupOptions): Promise<Losses> {
+  const { confirmsLosses, confirmOption = '--yes' } = options;
+  options.onProgress?.(0.3, 'comparing the database with the backup');
+  const losses = await findLosses(options.database, dumpOf(from, part, options));
+  if (confirmsLosses || losses.undone.length === 0) return losses;
+  const lines = [
+    'the restore can bring back removed members or drop later entries:',
+    ...losses.undone.map((line) => `  ${line}`),
+    'Nothing was restored',
+  ];
+  throw new ZkraftError('usage', lines.join('\n'), {
+    field: 'yes',
+    remedy: `export the trees whose changes you must repeat, and confirm with ${confirmOption}`,
+  });
 }
 
 async function restoreAndVerifyDatabase(
   from: string,
   part: DatabasePart,
+  { keepsRevocations }: Losses,
   options: RestoreBackupOptions,
 ): Promise<DatabaseSummary> {
-  const { database, replaceDatabase, binDir, env, signal } = options;
-  const summary = await restoreDatabase({
-    database,
-    file: join(from, DUMP_FILE),
-    pgDumpMajor: majorOf(part.pg_dump_version),
-    replace: replaceDatabase !== undefined,
-    binDir,
-    env,
-    signal,
-  });
+  const { database, replaceDatabase } = options;
+  const replace = replaceDatabase !== undefined;
+  const summary = await restoreDatabase({ ...dumpOf(from, part, options), database, replace, keepsRevocations });
   const found = JSON.stringify([summary.schemaVersion, summary.cluster?.cursor ?? null, summary.tasks]);
   if (found === JSON.stringify([part.schema_version, part.applied_index, part.tasks])) return summary;
   throw new ZkraftError(

@@ -1,13 +1,13 @@
 /** Tests uploads, cleanup, downloads and backup checks, with files in PostgreSQL and in a real S3 server. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, type TestContext, test } from 'node:test';
 import { Client } from 'pg';
-import { createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
+import { type BackupOptions, createBackup, type RestoreBackupOptions, restoreBackup } from '../../src/backup/index.ts';
 import { fromHex, sha256Hex, ZkraftError } from '../../src/common/index.ts';
 import type { GatewayOptions } from '../../src/gateway/index.ts';
 import { verifyBlob } from '../../src/prover/internal.ts';
@@ -53,8 +53,8 @@ async function open(t: TestContext, s3?: S3Options, url?: string) {
     count: async (table: string) => (await database.query(`SELECT FROM ${table}`)).rowCount,
     add: async (owner: string, bytes = content) =>
       uploads.commit(owner, await upload(store, owner, bytes), newDirectory()),
-    /** Registers a circuit for the owner `alice`, with `content` as the circuit's only file. */
-    async register() {
+    /** Registers a circuit for the owner `alice`, with `bytes` as the circuit's only file. */
+    async register(bytes = content) {
       const manifest = '{"circuitId":"c","owner":"alice"}';
       const version = fromHex(await blobs.put(Buffer.from(manifest)));
       await database.query(
@@ -63,8 +63,8 @@ async function open(t: TestContext, s3?: S3Options, url?: string) {
       );
       await database.query(`INSERT INTO circuit_files VALUES ($1, $2, 'alice', $3)`, [
         version,
-        fromHex(digest),
-        content.length,
+        fromHex(sha256Hex(bytes)),
+        bytes.length,
       ]);
     },
     /** Marks the file of alice's circuit as a failed attempt does. */
@@ -533,20 +533,68 @@ describe('uploads to S3', { skip: S3_SKIP }, () => {
     assert.doesNotMatch(errors.join(), /X-Amz|127\.0/);
   });
 
-  test('a restore checks that the S3 objects listed in the backup exist, and a new upload replaces a lost object', async (t) => {
+  const backUp = (connectionString: string, options: Partial<BackupOptions>) =>
+    createBackup({
+      to: newDirectory(),
+      database: { connectionString },
+      raftDir: undefined,
+      env: process.env,
+      ...options,
+    });
+  async function restoreTo(from: string, options: Partial<RestoreBackupOptions>) {
+    const database = { connectionString: await postgres.createDatabase({ migrated: false }) };
+    const parts = { only: undefined, raftDir: undefined, forceNewCluster: false };
+    return await restoreBackup({ ...parts, from, database, env: process.env, ...options });
+  }
+  /** Returns options that cancel a backup or a restore when it first reports a transfer of circuit files. */
+  function cancelledTransfer() {
+    const cancellation = new AbortController();
+    const onProgress = (_: number, stage: string): void => {
+      if (stage.includes('circuit files')) cancellation.abort(new ZkraftError('cancelled', 'enough'));
+    };
+    return { s3: s3.options, signal: cancellation.signal, onProgress };
+  }
+
+  test('a backup contains the circuit files in S3, and a restore puts the missing ones back', async (t) => {
+    const { add, register, blobs, connectionString } = await open(t, s3.options);
+    const large = randomBytes(UPLOAD_PART_BYTES + 1_000);
+    await add('alice', large);
+    await register(large);
+    const { dir: from, manifest } = await backUp(connectionString, { s3: s3.options });
+    assert.equal((await restoreTo(from, { s3: s3.options })).uploadedFiles, 0);
+    const object = { Bucket: s3.options.bucket, Key: manifest.database?.s3_keys[0] };
+    await s3.client.deleteObject(object);
+    await assert.rejects(restoreTo(from, cancelledTransfer()), { code: 'cancelled' });
+    const { Uploads = [] } = await s3.client.listMultipartUploads({ Bucket: object.Bucket });
+    assert.ok(Uploads.every(({ Key }) => Key !== object.Key));
+    assert.equal((await restoreTo(from, { s3: s3.options })).uploadedFiles, 1);
+    assert.ok(large.equals(await blobs.get(sha256Hex(large))));
+  });
+
+  test('a backup that cannot copy a circuit file intact fails, and leaves nothing', async (t) => {
+    const { add, register, blobObject, connectionString } = await open(t, s3.options);
+    await add('alice');
+    await register();
+    const to = newDirectory();
+    const fails = async (options: Partial<BackupOptions>, expected: object): Promise<void> => {
+      await assert.rejects(backUp(connectionString, { to, ...options }), expected);
+      assert.deepEqual(readdirSync(to), []);
+    };
+    await fails({}, { code: 'config_invalid', message: /s3\.bucket.*--without-files/ });
+    await fails(cancelledTransfer(), { code: 'cancelled' });
+    const object = { Bucket: s3.options.bucket, Key: (await blobObject()).s3_key };
+    await s3.client.putObject({ ...object, Body: randomBytes(content.length) });
+    await fails({ s3: s3.options }, { code: 'backup_failed', message: /does not match its digest/ });
+    await s3.client.deleteObject(object);
+    await fails({ s3: s3.options }, { code: 'backup_failed', message: /is missing/ });
+  });
+
+  test('a restore of a backup without files checks that its S3 objects exist, and a new upload replaces a lost object', async (t) => {
     const { add, register, blobs, connectionString } = await open(t, s3.options);
     await add('alice');
     await register();
-    const common = { raftDir: undefined, env: process.env };
-    const { dir: from, manifest } = await createBackup({
-      ...common,
-      to: newDirectory(),
-      database: { connectionString },
-    });
-    const restore = async (options: Partial<RestoreBackupOptions>) => {
-      const database = { connectionString: await postgres.createDatabase({ migrated: false }) };
-      await restoreBackup({ ...common, from, only: undefined, database, forceNewCluster: false, ...options });
-    };
+    const { dir: from, manifest } = await backUp(connectionString, { withoutFiles: true });
+    const restore = (options: Partial<RestoreBackupOptions>) => restoreTo(from, options);
     await assert.rejects(restore({}), { code: 'config_invalid', message: /circuit files in S3/ });
     await restore({ s3: s3.options });
     await s3.client.deleteObject({ Bucket: s3.options.bucket, Key: manifest.database?.s3_keys[0] });

@@ -142,6 +142,23 @@ for (const [release, create] of Object.entries({ 'rc.3': rc3, 'rc.4': rc4 })) {
     assert.deepEqual([await idsOf(url), await migrationsOf(url)], [await idsOf(old), schema]);
     assert.doesNotMatch(await schemaOf(url), /later_/);
   });
+
+  test(`a restore keeps revocations between ${release} and this build, in both directions`, NEEDS_SERVER, async () => {
+    const urls = [await create(), await postgres.createDatabase()];
+    const backups: string[] = [];
+    for (const url of urls) {
+      await execute(
+        url,
+        "INSERT INTO api_keys (id, name, hash, scopes) VALUES (gen_random_uuid(), 'a', sha256(''), '{read}')",
+      );
+      backups.push(await backUp(url));
+      await execute(url, 'UPDATE api_keys SET revoked_at = now()');
+    }
+    for (const url of urls) {
+      await restore(backups.pop() as string, url);
+      assert.deepEqual(await execute(url, 'SELECT revoked_at IS NULL AS is_live FROM api_keys'), [{ is_live: false }]);
+    }
+  });
 }
 
 test("the conversion keeps the counts that need no leaves, and drops rc.3's request hashes and status", async () => {
@@ -162,6 +179,20 @@ test("the conversion keeps the counts that need no leaves, and drops rc.3's requ
     [0, 5, 0, null].map((count) => ({ member_count: count, request_hash: null })),
   );
   assert.deepEqual(await execute(url, 'TABLE cluster_status'), []);
+});
+
+test('the migration keeps the chains whose trees exist', async () => {
+  const url = await rc4();
+  await execute(
+    url,
+    `INSERT INTO batches (id, owner, content_hash, fresh, circuit_id, circuit_digest, priority, request_id, size, from_version, trees)
+     SELECT gen_random_uuid(), 'ann', sha256(''), true, 'c', sha256(''), 0, kind, 1, start,
+       jsonb_build_array(jsonb_build_object('id', tree, 'version', 1))
+     FROM trees, LATERAL (VALUES ('chain', 0, id), ('batch', NULL, id), ('orphan', 0, gen_random_uuid())) AS v (kind, start, tree)`,
+  );
+  await migrate(url, 'up');
+  const kept = await execute(url, 'SELECT request_id FROM batches WHERE kept_for IS NOT NULL');
+  assert.deepEqual(kept, [{ request_id: 'chain' }]);
 });
 
 test("rc.4 can keep using its migrated database, but not one that has rc.3's records", async () => {

@@ -13,6 +13,11 @@ export const backup = defineCommand(
   (yargs) =>
     partFlags(yargs, 'pg_dump')
       .option('to', requiredOption('Backup directory (must be new or empty)'))
+      .option('without-files', {
+        type: 'boolean',
+        default: false,
+        describe: 'Leave out the circuit files that are in s3.bucket (ZKRAFT_S3_BUCKET)',
+      })
       .example('$0 admin backup --to /backups/monday', 'Back up the database while it is in use')
       .example(
         '$0 admin backup --to /backups/monday --raft-dir /var/lib/zkp/raft',
@@ -24,6 +29,7 @@ export const backup = defineCommand(
       ),
   async (argv, { terminal, signal }) => {
     const { databaseOptions } = await import('../../../launch/database.ts');
+    const { s3OptionsOf } = await import('../../../launch/s3.ts');
     const { createBackup } = await import('../../../backup/index.ts');
     const { dir, manifest, bytes, local } = await withTarget(argv, terminal, async ({ config, local, raftDir }) => {
       const isRaftOnly = argv.only === 'raft';
@@ -34,6 +40,8 @@ export const backup = defineCommand(
       const created = await createBackup({
         to: argv.to,
         database: isRaftOnly ? undefined : databaseOptions(config),
+        s3: s3OptionsOf(config),
+        withoutFiles: argv['without-files'],
         raftDir,
         binDir: argv['pg-bin'],
         env: process.env,
@@ -48,12 +56,13 @@ export const backup = defineCommand(
       `Backup complete: ${dir}, ${plural(files.length, 'file')}, ${formatBytes(bytes)}`,
       ...facts({
         database: database && `${database.name}, schema version ${database.schema_version}, ${tasksOf(database.tasks)}`,
+        'circuit files from S3': database?.s3_copies && String(database.s3_keys.length),
         'Raft directory': raft && `${raft.node}, generation ${raft.generation}, up to log entry ${raft.last_index}`,
       }),
       ...(database !== null && raft === null && !local
         ? ['The backup does not include a Raft directory; see docs/guides/recover.md']
         : []),
-      ...(database?.s3_keys.length
+      ...(database?.s3_keys.length && database.s3_copies === undefined
         ? [
             `The backup does not contain the ${plural(database.s3_keys.length, 'circuit file')} in S3 (s3_keys in manifest.json). Back up the bucket separately.`,
           ]

@@ -1,5 +1,5 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
-import { ZkraftError } from '../../../common/index.ts';
+import { plural, ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { requiredOption, stringOption } from '../../framework/options.ts';
@@ -13,16 +13,17 @@ export const restore = defineCommand(
       .option('from', requiredOption('Backup directory'))
       .option(
         'replace-database',
-        stringOption(
-          'Allow dropping the contents of a non-empty database. The value must be the name of that database',
-        ),
+        stringOption('Name of the database, to allow dropping its contents. Revoked API keys stay revoked'),
       )
       .option(
         'replace-raft-dir',
-        stringOption(
-          'Allow replacing a non-empty Raft directory. The value must be the path of that directory. The old files are moved to a before-restore-* directory',
-        ),
+        stringOption('Path of the Raft directory, to allow moving its contents to before-restore-*'),
       )
+      .option('yes', {
+        type: 'boolean',
+        default: false,
+        describe: 'Restore even if that brings back removed members of trees or drops later entries',
+      })
       .option('force-new-cluster', {
         type: 'boolean',
         default: false,
@@ -38,23 +39,19 @@ export const restore = defineCommand(
       .option('skip-s3-check', {
         type: 'boolean',
         default: false,
-        describe: 'Restore even if s3.bucket (ZKRAFT_S3_BUCKET) lacks circuit files to which the backup refers',
+        describe: 'Neither check nor restore the circuit files in s3.bucket (ZKRAFT_S3_BUCKET)',
       })
       .example('$0 admin restore --from monday --replace-database zkraft', 'Restore a stopped local network in place')
       .example(
         '$0 admin restore --from /backups/monday --raft-dir /var/lib/zkp/raft',
         'Restore into an empty database and directory',
-      )
-      .example(
-        '$0 admin restore --from /backups/monday --only database --replace-database zkp_network',
-        'Replace an existing database',
       ),
   async (argv, { terminal, signal }) => {
     const { databaseOptions } = await import('../../../launch/database.ts');
     const { masterKeysOf } = await import('../../../launch/encryption.ts');
     const { s3OptionsOf } = await import('../../../launch/s3.ts');
     const { restoreBackup } = await import('../../../backup/index.ts');
-    const { manifest, database, migratedVersion, raft, local } = await withTarget(argv, terminal, async (target) => {
+    const result = await withTarget(argv, terminal, async (target) => {
       const { config, local, raftDir } = target;
       checkStopped(local);
       // A local network keeps its coordinators, which take over the restored database.
@@ -71,6 +68,7 @@ export const restore = defineCommand(
         raftDir,
         assignTo: keepsRaft ? await intactRaftDir(local) : undefined,
         replaceDatabase: argv['replace-database'],
+        confirmsLosses: argv.yes,
         replaceRaftDir: argv['replace-raft-dir'],
         forceNewCluster: argv['force-new-cluster'],
         peersListed: config.get('coordinator.raft.peers').length,
@@ -81,6 +79,7 @@ export const restore = defineCommand(
       }).finally(progress.stop);
       return { ...restored, local };
     });
+    const { manifest, database, undone, uploadedFiles, migratedVersion, raft, local } = result;
     const recovered = raft?.recovered;
     terminal.event(
       {
@@ -88,6 +87,8 @@ export const restore = defineCommand(
         success: true,
         taken_at: manifest.started_at,
         database: database === undefined ? null : { name: database.name, tasks: database.tasks },
+        undone,
+        uploaded_files: uploadedFiles,
         raft:
           raft === undefined
             ? null
@@ -99,6 +100,10 @@ export const restore = defineCommand(
         ...(database === undefined
           ? []
           : [`restored database ${database.name} to its state at ${manifest.started_at}`]),
+        ...(undone.length === 0
+          ? []
+          : ['repeat the changes that the restore has undone:', ...undone.map((line) => `  ${line}`)]),
+        ...(uploadedFiles === 0 ? [] : [`put ${plural(uploadedFiles, 'circuit file')} back into the bucket`]),
         ...(migratedVersion === undefined
           ? []
           : [
