@@ -156,6 +156,8 @@ backup:
   schedule: 17 2 * * *
   # Number of backups to keep. Fewer are kept if the volume is too small for them.
   keep: 30
+  # Leave the circuit files in S3 out of the backups, if you back up the bucket in another way.
+  withoutFiles: false
   storageGiB: 100
   # Use this PersistentVolumeClaim instead of creating `backups`.
   existingClaim: ''
@@ -166,6 +168,8 @@ restore:
   from: ''
   # Name of the database, as confirmation that its contents may be replaced.
   replaceDatabase: ''
+  # Restore even if that brings back removed members of trees, or drops later entries.
+  confirmLosses: false
 
 # While `from` is set, the network is stopped.
 recover:

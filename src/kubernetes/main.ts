@@ -55,6 +55,7 @@ interface Restore {
   /** The name of the backup to restore, `latest`, or the empty string for no restore. */
   readonly from: string;
   readonly replaceDatabase: string;
+  readonly confirmLosses: boolean;
 }
 
 /** Runs before Helm changes anything: checks the values and the database, provides the Secrets and migrates the schema. */
@@ -140,8 +141,9 @@ async function invitations(pools: readonly ChartPool[]): Promise<void> {
   await store.close();
 }
 
-async function backup({ keep }: { keep: number }): Promise<void> {
-  const database = databaseOptions(loadConfig({ env: process.env }));
+async function backup({ keep, withoutFiles }: { keep: number; withoutFiles: boolean }): Promise<void> {
+  const config = loadConfig({ env: process.env });
+  const [database, s3] = [databaseOptions(config), s3OptionsOf(config)];
   const { dir, bytes } = await withConnection(database, 'excluding other backups', async (run) => {
     // A run would take another's unfinished backup for an abandoned one. The volume may be too full for a lock file.
     await run(sql`BEGIN`);
@@ -150,14 +152,14 @@ async function backup({ keep }: { keep: number }): Promise<void> {
       dir: BACKUPS,
       keep,
       now: new Date(),
-      create: (to) => createBackup({ to, database, raftDir: undefined, env: process.env, signal }),
+      create: (to) => createBackup({ to, database, s3, withoutFiles, raftDir: undefined, env: process.env, signal }),
       onRemove: (name, reason) => logger[reason === 'number' ? 'info' : 'warn']({ name, reason }, 'removed a backup'),
     });
   });
   logger.info({ dir, bytes, kept: (await listBackups(BACKUPS)).complete }, 'backup complete');
 }
 
-async function restore({ from, replaceDatabase }: Restore): Promise<void> {
+async function restore({ from, replaceDatabase, confirmLosses }: Restore): Promise<void> {
   const { complete } = await listBackups(BACKUPS);
   const name = from === 'latest' ? complete.at(-1) : complete.find((other) => other === from);
   if (name === undefined) {
@@ -167,7 +169,7 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
   const config = loadConfig({ env: process.env });
   for (const endMs = performance.now() + RESTORE_WAIT_MS; ; await sleep(5_000, 0, { signal })) {
     try {
-      const { database } = await restoreBackup({
+      const { database, undone } = await restoreBackup({
         from: join(BACKUPS, name),
         only: 'database',
         database: databaseOptions(config),
@@ -176,11 +178,13 @@ async function restore({ from, replaceDatabase }: Restore): Promise<void> {
         raftDir: undefined,
         replaceDatabase: replaceDatabase || undefined,
         replaceOption: (database) => `restore.replaceDatabase=${database}`,
+        confirmsLosses: confirmLosses,
+        confirmOption: 'restore.confirmLosses=true',
         forceNewCluster: true,
         env: process.env,
         signal,
       });
-      return logger.info({ name, tasks: database?.tasks }, 'restore complete');
+      return logger.info({ name, tasks: database?.tasks, undone }, 'restore complete');
     } catch (thrown) {
       const { code, message } = ZkraftError.from(thrown);
       if (!['already_running', 'database_unavailable'].includes(code) || performance.now() > endMs) throw thrown;

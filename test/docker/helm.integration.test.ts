@@ -228,6 +228,15 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.deepEqual([full, declined].map(hasTls), [true, false]);
   });
 
+  it('a backup can read S3 unless it omits the files, and never gets the master key', async () => {
+    const accessOf = (manifests: Manifest[]) => {
+      const { env, spec } = named(podsOf(manifests), 'backup');
+      return [env.ZKRAFT_S3_BUCKET, Object(spec).serviceAccountName, JSON.stringify(spec).includes('master-key')];
+    };
+    assert.deepEqual(accessOf(full), ['circuits', 'zkraft', false]);
+    assert.deepEqual(accessOf(await render(...FULL, '--set=backup.withoutFiles=true')), [undefined, undefined, false]);
+  });
+
   it('a restore or a recovery runs without any service or backup', () => {
     const names = (manifests: Manifest[]) => podsOf(manifests).map(({ name }) => name.replace(/-\w{8}$/, ''));
     assert.deepEqual(names(restore).sort(), ['backup-volume', 'prepare', 'restore', 'test']);

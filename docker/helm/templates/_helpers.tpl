@@ -75,11 +75,13 @@ component's settings, and `path` is their location in the values. A change of ei
 {{- end }}
 {{- end }}
 
-{{/* The variables, mounts and volumes with which a pod reaches the database. With `data`, also the master key and S3. */}}
+{{/* The variables, mounts and volumes with which a pod reaches the database. With `s3`, also S3, and with `data`, S3 and the master key. */}}
 {{- define "zkraft.databaseEnv" -}}
 - { name: ZKRAFT_DATABASE_URL_FILE, value: /etc/zkraft/database/url }
 {{- if .data }}
 - { name: ZKRAFT_ENCRYPTION_KEY_FILE, value: /etc/zkraft/master-key/key }
+{{- end }}
+{{- if or .data .s3 }}
 {{- with $s3 := .root.Values.s3 }}{{ if .bucket }}
 - { name: ZKRAFT_S3_BUCKET, value: {{ quote .bucket }} }
 - { name: ZKRAFT_S3_ENDPOINT, value: {{ quote .endpoint }} }
@@ -111,12 +113,12 @@ component's settings, and `path` is their location in the values. A change of ei
 
 {{/*
 The fields that every pod has. `placement` holds its node selector and tolerations, by default those of the gateway.
-`account` names a service account that uses the Kubernetes API; `data` selects the one that can reach S3.
+`account` names a service account that uses the Kubernetes API; `data` or `s3` selects the one that can reach S3.
 */}}
 {{- define "zkraft.pod" -}}
 {{- $placement := default .root.Values.gateway .placement -}}
 automountServiceAccountToken: {{ not (empty .account) }}
-{{- if or .account .data }}
+{{- if or .account .data .s3 }}
 serviceAccountName: {{ default "zkraft" .account }}
 {{- end }}
 enableServiceLinks: false

@@ -59,7 +59,7 @@ spec:
       backoffLimit: 2
       # A backup that hangs would otherwise prevent all later ones.
       activeDeadlineSeconds: 82800
-      template: {{- include "zkraft.backupPod" (dict "root" $ "component" "backup" "program" "backup" "values" (pick . "keep")) | nindent 8 }}
+      template: {{- include "zkraft.backupPod" (dict "root" $ "component" "backup" "s3" (not .withoutFiles) "program" "backup" "values" (pick . "keep" "withoutFiles")) | nindent 8 }}
 {{- end }}
 {{- end }}
 
