@@ -283,7 +283,7 @@ export const SETTINGS = {
   'server.task_retention': setting(
     retention,
     '720h',
-    'Time after a task or batch ends at which a gateway deletes it with its proofs, event history and idempotency keys; 0s keeps tasks indefinitely. Audit rows about tasks, trees, circuits and webhooks expire after the same time. Usage totals are not affected.',
+    'Time after a task or batch ends at which a gateway deletes it with its proofs, event history and idempotency keys; 0s keeps tasks indefinitely. A transition chain is kept for as long as its tree. Audit rows about tasks, trees, circuits and webhooks expire after the same time. Usage totals are not affected.',
   ),
   'server.trust_proxy': setting(
     list(),

@@ -268,7 +268,7 @@ function describeCluster(engine: Engine): void {
     assert.ok(count < JOB_ROWS, 'the job ended before the restart');
 
     assert.equal(await job.waitForExit(JOB_TIMEOUT_MS), 0, job.stderr);
-    assert.match(await shell('zkraft verify job'), /^Verified 3,?000 proofs\./);
+    assert.match(await shell('zkraft verify job --saved-keys'), /^Verified 3,?000 proofs\./);
     assert.equal(await completed(), JOB_ROWS);
     await compose('up --detach --wait');
   });
