@@ -26,7 +26,7 @@ interface Response {
 }
 
 interface Schema {
-  readonly properties?: Record<string, { description?: string; type?: string }>;
+  readonly properties?: Record<string, { description?: string; type?: string; 'x-guard'?: boolean }>;
   readonly required?: readonly string[];
 }
 
@@ -64,6 +64,7 @@ export async function httpPage(): Promise<string> {
     '',
     'Each operation lists its parameters, its headers, the top-level fields of its body and its responses. The gateway serves the',
     'complete schemas of requests and responses at `/openapi.json` (OpenAPI 3.1). Every response has an `X-Request-ID` header.',
+    'An optional field that is `null` counts as absent, unless its description gives `null` a meaning or its table says "not `null`".',
     '',
     ...topics.flatMap((topic) => {
       const own = routes.filter((route) => route.tags.includes(topic));
@@ -153,9 +154,9 @@ function commonErrors(operations: readonly Operation[]): Failure[] {
 
 function inputsOf({ parameters = [], requestBody }: Operation): Input[] {
   const { properties = {}, required = [] } = requestBody?.content['application/json']?.schema ?? {};
-  const fields = Object.entries(properties).map(([name, { description = '' }]) => ({
+  const fields = Object.entries(properties).map(([name, { description = '', 'x-guard': isGuard }]) => ({
     name,
-    in: 'body',
+    in: isGuard ? 'body, not `null`' : 'body',
     description,
     required: required.includes(name),
   }));

@@ -63,7 +63,7 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
   }
 }
 
-/** Returns why `path` would name another file than its author meant, if it would. */
+/** Returns the reason to refuse `path` if it begins with `~`, which only a shell expands, or has a control character. */
 export function findPathViolation(path: string): string | undefined {
   if (path.startsWith('~')) return 'begins with ~, which only a shell expands; write the full path';
   if (/\p{Cc}/u.test(path))

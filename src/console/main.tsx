@@ -1,14 +1,21 @@
 /** Entry point of the console. */
 import { createRoot } from 'react-dom/client';
+import { isLoopback } from '../common/core/index.ts';
 import { AccessProvider } from './access.tsx';
 import { App } from './app.tsx';
 import { store } from './storage.ts';
 
-// A local network that needs an API key prints it in the URL. Elsewhere, such a link could sign a user in as someone else.
-if (['127.0.0.1', 'localhost', '[::1]'].includes(location.hostname) && location.hash.startsWith('#key=')) {
-  store('sessionStorage', 'key', location.hash.slice('#key='.length));
+/** Takes the key from the URL that a local network prints. Elsewhere, such a link could sign a user in as someone else. */
+function takeKeyFromUrl(): boolean {
+  const key = /^#key=(.+)/.exec(location.hash)?.[1];
+  if (key === undefined || !isLoopback(location.hostname)) return false;
+  store('sessionStorage', 'key', key);
   history.replaceState(null, '', location.pathname);
+  return true;
 }
+
+takeKeyFromUrl();
+addEventListener('hashchange', () => takeKeyFromUrl() && location.reload());
 
 createRoot(document.getElementById('root') as HTMLElement).render(
   <AccessProvider needsKey={document.body.dataset.needsKey === 'true'}>

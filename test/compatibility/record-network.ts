@@ -197,7 +197,7 @@ function readsOf(finished: readonly string[], unfinished: readonly string[]): Re
   ];
 }
 
-/** Fills and stops the network. Its `exchanges` are the answers before the stop, and the IDs are those of `unfinished`. */
+/** Gives the network its data, and stops it. Returns its last answers, and the IDs of the tasks that it leaves unfinished. */
 async function fill(network: Network, release: Release) {
   const { kind } = network.site;
   const recorder = new Recorder(network, release);

@@ -910,6 +910,11 @@ const signIn: Step = async (tab, { network }) => {
   await tab.click('Sign out');
   await tab.page.reload();
   await tab.page.getByLabel('API key').waitFor();
+
+  await tab.page.goto(`${network.gatewayUrl}/#key=${operator}`);
+  await tab.follow('Workers');
+  await tab.page.goBack();
+  assert.doesNotMatch(tab.page.url(), /key=/);
 };
 
 const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({

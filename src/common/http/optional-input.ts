@@ -20,7 +20,7 @@ export const needsBody = ({ routeOptions: { schema, config } }: FastifyRequest):
 
 /**
  * A `preParsing` hook that makes Fastify treat an empty body as no body, if the route needs none. For example, axios labels
- * a POST without data as a form. A real form of another site is rejected earlier, by `checkOrigin` in src/gateway/access.ts.
+ * a POST without data as a form. A real form of another site is rejected earlier, by `checkOrigin` in src/gateway/keyless.ts.
  */
 export async function ignoreEmptyBody(request: FastifyRequest): Promise<void> {
   const { raw, method } = request;
