@@ -716,8 +716,8 @@ export interface TaskHistoryEvent {
 /** The caller. */
 export interface Identity {
   success: true;
-  /** The value of auth.mode; with none, all callers share the owner anonymous. */
-  authentication: 'none' | 'keys';
+  /** Keys if a key admitted the caller; otherwise auth.mode, and the owner is anonymous. */
+  authentication: 'none' | 'keys' | 'local';
   /** Owner of the caller's tasks, trees and circuits. */
   owner: string;
   /** Admin implies all other scopes except access. */
