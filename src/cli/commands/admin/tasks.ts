@@ -167,7 +167,7 @@ const DAY_MS = 86_400_000;
 
 const prune = defineCommand(
   'prune',
-  'Delete old finished tasks and batches with their inputs, proofs and audit rows',
+  'Delete old finished tasks and batches with their inputs, proofs and audit rows, but no chain of an existing tree',
   (yargs) =>
     databaseFlags(yargs)
       .option('days', {
