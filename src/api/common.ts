@@ -92,7 +92,7 @@ export const nullable = <T extends TSchema>(schema: T, description: string) =>
   Type.Union([Type.Null(), schema], { description });
 export const duration = (description: string) => Type.String({ pattern: '^\\d{1,9}(ms|s|m|h|d)$', description });
 
-export const requestId = Type.String({ description: 'request ID, as in X-Request-ID and the logs' });
+export const requestId = Type.String({ description: 'X-Request-ID, as in the logs' });
 export const time = (description: string) => Type.String({ format: 'date-time', description: `${description} (UTC)` });
 export const trustedSetup = Type.Enum(['single-party', 'ceremony', 'unknown'], {
   title: 'TrustedSetup',

@@ -207,6 +207,7 @@ export const identityResponse = successResponse(
     owner: text("owner of the caller's tasks, trees and circuits"),
     scopes: Type.Array(scope, { description: 'admin implies all other scopes except access' }),
     is_admin: flag('whether the caller has the admin scope'),
+    allows_single_party_keys: flag('whether the gateway accepts tasks for development keys'),
     version: text("the gateway's software version"),
   },
   { title: 'Identity' },

@@ -85,7 +85,7 @@ const optionalRoot = (effect: string) =>
   guard(Type.String({ pattern: ELEMENT, description: `a root, as a decimal or 0x-prefixed string; ${effect}` }));
 const changeOptions = {
   expected_version: guard(versionNumber(EXPECTED_VERSION)),
-  expected_root: optionalRoot('the change is rejected with HTTP 409 unless the tree has this root before the change'),
+  expected_root: optionalRoot('the change fails with 409 unless the tree has it now'),
   resulting_root: optionalRoot('the change is rejected with HTTP 422 unless it gives the tree this root'),
   cursor: Type.Optional(
     Type.String({
@@ -323,7 +323,7 @@ const state = {
   }),
   version: Type.Integer(),
   root: nullable(
-    'Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without the leaves scope; also null in a list if the stored root is damaged',
+    'Merkle root, in decimal; null without the leaves scope if it equals the only leaf of a lean tree, and in a list if it is damaged',
   ),
   sequence: Type.Integer({
     description:

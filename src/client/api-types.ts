@@ -101,7 +101,7 @@ export interface RegistrationLimits {
   witness_wires_max: number;
   /** The most memory that a worker offers to your tasks; absent if there is no worker. */
   worker_memory_bytes?: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -110,7 +110,7 @@ export interface CircuitResponse {
   success: true;
   /** One version of a circuit. */
   circuit: Circuit;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -267,7 +267,7 @@ export interface CircuitPage {
   circuits: readonly Circuit[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -291,7 +291,7 @@ export interface RegistrationFields {
   stage: string;
   /** The completed fraction of the current step. */
   progress: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -505,7 +505,7 @@ export interface CreatedApiKey {
   revoked_at: null | string;
   /** Updated at most once a minute; null if the key was never used. */
   last_used_at: null | string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -522,7 +522,7 @@ export interface KeyPage {
   keys: readonly ApiKey[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -561,7 +561,7 @@ export interface ClusterStatus {
   worker_count: number;
   /** How many of those are dead or stopped. */
   ended_count: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -684,7 +684,7 @@ export interface SubmissionCounts {
   };
   /** Counting stops at this number, so an equal count means at least that many. */
   count_max: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -696,7 +696,7 @@ export interface TaskHistory {
   events: readonly TaskHistoryEvent[];
   /** Tasks resubmitted from this task. */
   resubmitted_as: readonly string[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -724,9 +724,11 @@ export interface Identity {
   scopes: readonly Scope[];
   /** Whether the caller has the admin scope. */
   is_admin: boolean;
+  /** Whether the gateway accepts tasks for development keys. */
+  allows_single_party_keys: boolean;
   /** The gateway's software version. */
   version: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -768,7 +770,7 @@ export interface Statistics {
     /** Assigned and in-progress tasks. */
     running: number;
   };
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -819,7 +821,7 @@ export interface SubmissionPage {
    * not full.
    */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -922,7 +924,7 @@ export interface OwnerPage {
   owners: readonly OwnerUsage[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -978,7 +980,7 @@ export interface OwnerSettings {
   pending_proofs_max: number | null;
   /** The limit on proofs per UTC day, 0 to 1000000000, or null for server.daily_proofs_max. */
   daily_proofs_max: number | null;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1033,7 +1035,7 @@ export interface Usage {
     /** Time for which the tasks occupied worker slots, including attempts without a proof. */
     proving_seconds: number;
   }[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1123,7 +1125,7 @@ export interface Unavailable {
     | 'data_corrupt'
     | 'circuit_unavailable'
     | 'shutting_down';
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
   status?: string;
   service?: string;
@@ -1253,7 +1255,7 @@ export interface TaskCalldata {
   arguments: CalldataJson;
   /** The same arguments as snarkjs zkey export soliditycalldata prints them. */
   calldata: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1266,7 +1268,7 @@ export interface ControlResponse {
   message: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
   resubmitted_from?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1292,7 +1294,7 @@ export interface ResultsPage {
   results: readonly BatchResult[];
   /** Value of the "after" query parameter for the next page; absent on the last page. */
   next_after?: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1411,7 +1413,7 @@ export interface SubmitResponse {
   version?: number;
   /** For a request with paths, each tree version that it uses. */
   trees?: readonly UsedTree[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1487,7 +1489,7 @@ export interface TaskOrBatchFields {
   batch_id?: string;
   /** Zero-based position of this task in the batch request (batch items only). */
   position?: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1644,7 +1646,7 @@ export interface TaskPage {
    * not full.
    */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1704,10 +1706,7 @@ export interface ChangeEntriesBody {
   delete?: readonly FieldElement[];
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
-  /**
-   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
-   * this root before the change.
-   */
+  /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
   expected_root?: FieldElement;
   /**
    * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
@@ -1757,7 +1756,7 @@ export interface LookupResultFields {
    * downwards and padded with zeros to its depth.
    */
   siblings: readonly string[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1812,10 +1811,7 @@ export interface RollbackBody {
   to_version: number;
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
-  /**
-   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
-   * this root before the change.
-   */
+  /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
   expected_root?: FieldElement;
   /**
    * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
@@ -1852,7 +1848,7 @@ export interface TreePage {
   trees: readonly Tree[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -1887,8 +1883,8 @@ export interface Tree {
   row_length: number | null;
   version: number;
   /**
-   * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
-   * the leaves scope; also null in a list if the stored root is damaged.
+   * Merkle root, in decimal; null without the leaves scope if it equals the only leaf of a lean tree, and in
+   * a list if it is damaged.
    */
   root: string | null;
   /**
@@ -1925,10 +1921,7 @@ export interface UpdateLeavesBody {
   remove?: readonly Member[];
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
-  /**
-   * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 409 unless the tree has
-   * this root before the change.
-   */
+  /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
   expected_root?: FieldElement;
   /**
    * A root, as a decimal or 0x-prefixed string; the change is rejected with HTTP 422 unless it gives the
@@ -1986,8 +1979,8 @@ export interface TreeVersionDetails {
   row_length: number | null;
   version: number;
   /**
-   * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
-   * the leaves scope; also null in a list if the stored root is damaged.
+   * Merkle root, in decimal; null without the leaves scope if it equals the only leaf of a lean tree, and in
+   * a list if it is damaged.
    */
   root: string | null;
   /**
@@ -2022,7 +2015,7 @@ export interface TreeVersionDetails {
   }[];
   /** The keys that the same change deleted. */
   delete?: readonly string[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2108,7 +2101,7 @@ export interface TreeVersionPage {
   versions: readonly TreeVersion[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2121,8 +2114,8 @@ export interface TreeVersion {
   row_length: number | null;
   version: number;
   /**
-   * Merkle root, in decimal; the root of a lean tree with one leaf equals that leaf, so it is null without
-   * the leaves scope; also null in a list if the stored root is damaged.
+   * Merkle root, in decimal; null without the leaves scope if it equals the only leaf of a lean tree, and in
+   * a list if it is damaged.
    */
   root: string | null;
   /**
@@ -2155,7 +2148,7 @@ export interface Upload {
   part_bytes: number;
   /** The parts to send, numbered from 0. */
   missing_parts: readonly number[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2212,7 +2205,7 @@ export interface DeliveryPage {
   deliveries: readonly Delivery[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2258,7 +2251,7 @@ export interface DeliveryResponse {
   next_attempt_at?: string;
   /** Creation time (UTC). */
   created_at: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2266,7 +2259,7 @@ export interface DeliveryResponse {
 export interface WebhookList {
   success: true;
   webhooks: readonly Webhook[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2321,7 +2314,7 @@ export interface InvitationList {
   success: true;
   /** At most 1,000 invitations, which is the limit of a cluster. */
   invitations: readonly Invitation[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2374,7 +2367,7 @@ export interface CreatedInvitation {
   token: string;
   /** The addresses in the token. */
   addresses: readonly string[];
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2393,7 +2386,7 @@ export interface WorkerPage {
   workers: readonly ClusterWorker[];
   /** Cursor for the next page; absent on the last page. */
   next_cursor?: string;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2405,7 +2398,7 @@ export interface RevokedWorker {
   cancelled_invitation_id: null | string;
   /** 1, or the number of all workers of the invitation if it was ephemeral. */
   revoked_workers: number;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 
@@ -2414,7 +2407,7 @@ export interface WorkerResponse {
   success: true;
   worker_id: string;
   worker: WorkerDetails;
-  /** Request ID, as in X-Request-ID and the logs. */
+  /** X-Request-ID, as in the logs. */
   request_id: string;
 }
 

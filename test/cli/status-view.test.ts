@@ -30,6 +30,7 @@ function textOf(workers: ClusterWorker[], problems: Problem[] = []): string {
       owner: 'o'.repeat(64),
       scopes: ['admin'],
       is_admin: true,
+      allows_single_party_keys: false,
       version: '0',
     },
     window: '15m',

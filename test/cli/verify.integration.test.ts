@@ -371,15 +371,16 @@ describe('the choice of keys', () => {
     circuit_id: 'sum',
     circuit_version: `${i}`.repeat(64),
     verification_key_id: `key-${i}`,
-    trusted_setup: 'ceremony',
+    trusted_setup: version.circuit === retired ? 'single-party' : 'ceremony',
   }));
+  const identity = { scopes: [], allows_single_party_keys: true };
   const gateway = createServer((request, response) => {
     const { pathname, searchParams } = new URL(request.url ?? '', 'http://localhost');
     const version = versions[Number(searchParams.get('version')?.[0] ?? 1)];
     const summaries = versions.map((each) => ({ ...each, circuit: undefined }));
     const body = pathname.endsWith('/verification-key')
       ? version?.circuit.key
-      : { success: true, circuit: { ...version, circuit: undefined, versions: summaries } };
+      : { success: true, ...identity, circuit: { ...version, circuit: undefined, versions: summaries } };
     response.setHeader('content-type', 'application/json').end(JSON.stringify(body));
   });
   let network: string;
@@ -419,6 +420,20 @@ describe('the choice of keys', () => {
       [`verify sum retired ${network}`, 3, /retired does NOT verify.*retired versions/s],
       [`verify foreign ${network}`, 3, /foreign does NOT/],
       [`verify --proof sum/older/proof.json --public sum/older/public.json ${network}`, 0, /total = 9/],
+    ]);
+  });
+
+  it('--circuit accepts no development key that the network refuses', async (t) => {
+    const development = Object.assign(versions[2] as object, { status: 'ready' });
+    t.after(() => {
+      Object.assign(development, { status: 'retired' });
+      identity.allows_single_party_keys = true;
+    });
+    await assertRuns([[`verify retired ${network}`, 0, /The proof verifies/]]);
+    identity.allows_single_party_keys = false;
+    await assertRuns([
+      [`verify sum/current ${network}`, 0, /The proof verifies/],
+      [`verify retired ${network}`, 3, /does NOT verify.*development keys/s],
     ]);
   });
 

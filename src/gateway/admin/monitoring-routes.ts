@@ -4,14 +4,14 @@ import * as schemas from '../../api/monitoring.ts';
 import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
+import type { Settings } from '../../config/index.ts';
 import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
 import { describeMembers } from '../diagnosis.ts';
 import { collectMetadata } from '../tasks/metadata.ts';
-import type { Reader } from '../tasks/response.ts';
-import { taskNotFound } from '../tasks/response.ts';
+import { type Reader, taskNotFound } from '../tasks/response.ts';
 import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
 
-export interface MonitoringDependencies {
+export interface MonitoringDependencies extends Pick<Settings, 'circuits.allow_single_party_keys'> {
   readonly monitoring: MonitoringStore;
   readonly tasks: TaskStore;
 }
@@ -24,7 +24,7 @@ const MATCHES_SHOWN_MAX = 3;
 const COUNT_MAX = 10_000;
 
 export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencies): void {
-  addIdentityRoute(api);
+  addIdentityRoute(api, deps);
   addStatisticsRoute(api, deps, 'read');
   addStatisticsRoute(api, deps, 'admin');
   addSubmissionsRoute(api, deps);
@@ -34,7 +34,7 @@ export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencie
   addClusterRoute(api, deps);
 }
 
-function addIdentityRoute(api: HttpServer): void {
+function addIdentityRoute(api: HttpServer, deps: MonitoringDependencies): void {
   const schema = {
     operationId: 'getIdentity',
     summary: 'Get the owner and the scopes of your API key',
@@ -53,6 +53,7 @@ function addIdentityRoute(api: HttpServer): void {
       owner: request.owner,
       scopes: [...request.scopes],
       is_admin: request.isAdmin,
+      allows_single_party_keys: deps['circuits.allow_single_party_keys'],
       version: VERSION,
     }),
   );

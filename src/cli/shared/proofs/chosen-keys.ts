@@ -57,13 +57,26 @@ export function savedKeys(): ChosenKeys {
   };
 }
 
-/** Returns the keys of a circuit's versions that are not retired. Each is downloaded when a proof first needs it. */
+/**
+ * Returns the keys of a circuit's versions, except retired ones and development keys that the network refuses. Each is
+ * downloaded when a proof first needs it. Rejects with `single_party_key` if that leaves none.
+ */
 export async function circuitKeys(id: string, { client, signal }: GatewayContext): Promise<ChosenKeys> {
-  const current = await client.getCircuit(id, undefined, { signal });
+  const [current, network] = await Promise.all([
+    client.getCircuit(id, undefined, { signal }),
+    client.identity({ signal }),
+  ]);
   // The default version comes first, and stands for any other version with the same key.
+  const live = [current, ...current.versions].filter(({ status }) => status !== 'retired');
+  const trusted = live.filter((each) => each.trusted_setup !== 'single-party' || network.allows_single_party_keys);
+  if (trusted.length === 0) {
+    throw new ZkraftError('single_party_key', `${id} has only development keys, which this network refuses`, {
+      remedy: `install a ceremony key or, to trust such a key anyway, save it with zkraft circuits vkey ${id} and pass --vkey`,
+    });
+  }
   const versionsByKey = new Map<string, string>();
-  for (const { status, verification_key_id: keyId, circuit_version: version } of [current, ...current.versions]) {
-    if (status !== 'retired' && !versionsByKey.has(keyId)) versionsByKey.set(keyId, version);
+  for (const { verification_key_id: keyId, circuit_version: version } of trusted) {
+    if (!versionsByKey.has(keyId)) versionsByKey.set(keyId, version);
   }
   const hasRetired = current.versions.some(({ status }) => status === 'retired');
   const downloaded = new Map<string, ChosenKey>();
@@ -88,6 +101,7 @@ export async function circuitKeys(id: string, { client, signal }: GatewayContext
           (each) => `Using the key of ${id}, version ${each.circuit_version.slice(0, 8)}, setup: ${setupLabel(each)}.`,
         ),
         ...(hasRetired ? [`The keys of the retired versions of ${id} are not accepted.`] : []),
+        ...(trusted.length < live.length ? [`This network does not accept the development keys of ${id}.`] : []),
       ],
       fields: {
         circuit_id: id,
