@@ -168,7 +168,7 @@ restore:
   from: ''
   # Name of the database, as confirmation that its contents may be replaced.
   replaceDatabase: ''
-  # Restore even if that brings back removed members of trees, or drops later entries.
+  # Restore even if that brings back removed members or retired circuit versions, or drops later entries.
   confirmLosses: false
 
 # While `from` is set, the network is stopped.

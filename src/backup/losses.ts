@@ -1,5 +1,5 @@
 /**
- * Compares a backup with the database that it replaces, to find the removals that a restore would undo. See "What a
+ * Compares a backup with the database that it replaces, to find the removals and retirements that a restore would undo. See "What a
  * restore must not undo" in docs/design/operations.md. The queries must work with the schema of every release.
  */
 import { ZkraftError } from '../common/index.ts';
@@ -20,7 +20,10 @@ const REASONS = {
 export interface Losses {
   /** Whether the database's API keys can be read, so that the restore can keep their revocations. */
   readonly keepsRevocations: boolean;
-  /** One line for each tree in which the restore can bring back a member or drop an entry, and for each unreadable part. */
+  /**
+   * One line for each tree in which the restore can bring back a member or drop an entry, for each circuit version
+   * whose retirement it ends, and for each unreadable part.
+   */
   readonly undone: readonly string[];
 }
 
@@ -65,11 +68,13 @@ export async function findLosses(database: DatabaseOptions, dump: DumpSource): P
     run(sql`SELECT json_agg(api_keys) FROM api_keys WHERE revoked_at IS NOT NULL`),
   );
   const trees = await tryReading((run) => compareTrees(run, dump));
+  const circuits = await tryReading((run) => findRetirements(run, dump));
   return {
     keepsRevocations: keys !== undefined,
     undone: [
       ...(keys ? [] : ['API keys: their table cannot be read, so keys that were revoked since the backup work again']),
       ...(trees ?? ['all trees: their tables cannot be read, so their changes since the backup are unknown']),
+      ...(circuits ?? ['all circuits: their table cannot be read, so retired versions may accept tasks again']),
     ],
   };
 }
@@ -77,6 +82,16 @@ export async function findLosses(database: DatabaseOptions, dump: DumpSource): P
 /** Recognizes PostgreSQL's errors for a missing table, column or file, for an I/O error and for corrupt data. */
 const isDamage = (error: { code?: unknown }): boolean =>
   !(error instanceof ZkraftError) && /^(42P01|42703|58...|XX...)$/.test(String(error.code));
+
+/** A version may have been retired because its key is no longer trusted. */
+async function findRetirements(run: Run, dump: DumpSource): Promise<string[]> {
+  const saved: unknown[] = [];
+  for await (const row of readDumpedRows(dump, 'circuit_versions')) if (row.retired_at === null) saved.push(row.digest);
+  const retired = await run(sql<{ name: string; version: string }>`
+    SELECT concat_ws(' of ', circuit_id, nullif(owner, '')) AS name, left(encode(digest, 'hex'), 8) AS version
+    FROM circuit_versions WHERE retired_at IS NOT NULL AND digest = ANY (${saved}::text[]::bytea[]) ORDER BY 1, 2`);
+  return retired.map(({ name, version }) => `circuit ${name}: version ${version} has been retired since the backup`);
+}
 
 async function compareTrees(run: Run, dump: DumpSource): Promise<string[]> {
   const liveRows = await run(sql<LiveTree>`

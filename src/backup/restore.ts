@@ -97,7 +97,7 @@ export interface RestoredBackup {
   readonly manifest: Manifest;
   /** Summary of the restored database, or undefined if the database was not restored. */
   readonly database: DatabaseSummary | undefined;
-  /** The confirmed losses, one line for each tree. */
+  /** The confirmed losses, one line for each tree or circuit version. */
   readonly undone: readonly string[];
   /** Number of objects that were put back into the bucket. */
   readonly uploadedFiles: number;
@@ -331,7 +331,7 @@ async function checkLosses(from: string, part: DatabasePart, options: RestoreBac
   const losses = await findLosses(options.database, dumpOf(from, part, options));
   if (confirmsLosses || losses.undone.length === 0) return losses;
   const lines = [
-    'the restore can bring back removed members or drop later entries:',
+    'the restore can bring back what has been removed, or drop later entries:',
     ...losses.undone.map((line) => `  ${line}`),
     'Nothing was restored',
   ];

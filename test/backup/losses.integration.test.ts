@@ -14,6 +14,7 @@ import { gatewayOn } from '../gateway/support.ts';
 import { eventually, openTestStore } from '../store/support.ts';
 import { zkraft } from '../support/cli.ts';
 import { execute, NEEDS_SERVER, startTestPostgres } from '../support/postgres.ts';
+import { putBuiltInKeys } from '../support/shared-keys.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const postgres = await startTestPostgres();
@@ -105,6 +106,15 @@ describe('a restore over a database', NEEDS_SERVER, () => {
     await assert.rejects(restore(backup, url), { code: 'usage', message: /API keys: .*\n.*all trees: /s });
     await restore(backup, url, { confirmsLosses: true });
     assert.deepEqual(await keysOf(url), []);
+  });
+
+  test('needs a confirmation to end the retirement of a circuit version', async () => {
+    const url = await postgres.createDatabase();
+    await withNetwork(url, (_client, store) => putBuiltInKeys(store.artifacts, 'merkle-4'));
+    const backup = await backUp(url);
+    await execute(url, 'UPDATE circuit_versions SET retired_at = now(), is_default = false');
+    assert.deepEqual((await restore(await backUp(url), url)).undone, []);
+    await assert.rejects(restore(backup, url), /circuit merkle-4: version \w{8} has been retired/);
   });
 
   test('names the trees with later removals or entries, and changes nothing until that is confirmed', async () => {

@@ -22,7 +22,7 @@ export const restore = defineCommand(
       .option('yes', {
         type: 'boolean',
         default: false,
-        describe: 'Restore even if that brings back removed members of trees or drops later entries',
+        describe: 'Restore even if that undoes removals, retirements or later entries of trees',
       })
       .option('force-new-cluster', {
         type: 'boolean',
