@@ -11,7 +11,7 @@ export type Duration = `${number}${'ms' | 's' | 'm' | 'h'}`;
 export type JsonSchema = Readonly<
   | { type: 'boolean' }
   | { type: 'integer' | 'number'; minimum: number; maximum: number }
-  | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[]; format?: 'path' }
+  | { type: 'string'; maxLength?: number; pattern?: string; enum?: readonly string[]; format?: 'path' | 'address' }
   | { type: 'duration'; minimum: Duration; maximum: Duration }
   | { type: 'array'; items: JsonSchema; maxItems: number }
   | { type: 'object'; properties: Record<string, JsonSchema>; required: readonly string[]; additionalProperties: false }
@@ -37,6 +37,9 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
       if (typeof value !== 'string') return 'must be a string';
       if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
       if (!new RegExp(pattern, 'u').test(value)) return `must match the pattern ${pattern}`;
+      // YAML joins a wrongly indented line, which can be a secret, to the value before it. Later errors quote addresses.
+      if (schema.format === 'address' && /\s/.test(value))
+        return 'holds white space; remove it, or correct the indentation of the next line';
       return schema.format === 'path' ? findPathViolation(value) : undefined;
     }
     case 'duration': {

@@ -43,6 +43,7 @@ const setting = <T>(
 
 const text = (maxLength = 256): Schema<string> => ({ type: 'string', maxLength });
 const path = (maxLength = 1024): Schema<string> => ({ type: 'string', maxLength, format: 'path' });
+const address: Schema<string> = { type: 'string', maxLength: 256, format: 'address' };
 const textMatching = (pattern: string): Schema<string> => ({ type: 'string', pattern });
 const count = (minimum: number, maximum: number): Schema<number> => ({ type: 'integer', minimum, maximum });
 const flag: Schema<boolean> = { type: 'boolean' };
@@ -57,6 +58,7 @@ const retention = duration('0s', '876000h');
  */
 const raftTimeout = duration('50ms', '1m');
 const list = (maxItems = 64): Schema<readonly string[]> => ({ type: 'array', items: text(512), maxItems });
+const addresses = (maxItems = 64): Schema<readonly string[]> => ({ type: 'array', items: address, maxItems });
 const oneOf = <const T extends string>(...values: T[]): Schema<T> => ({ type: 'string', enum: values });
 
 const port = count(0, 65_535);
@@ -64,7 +66,7 @@ const peers: Schema<readonly { readonly id: string; readonly address: string }[]
   type: 'array',
   items: {
     type: 'object',
-    properties: { id: text(64), address: text() },
+    properties: { id: text(64), address },
     required: ['id', 'address'],
     additionalProperties: false,
   },
@@ -73,8 +75,8 @@ const peers: Schema<readonly { readonly id: string; readonly address: string }[]
 
 /** Parses `id=host:port`. Other text is returned unchanged, so that schema validation rejects it. */
 function parsePeer(text: string): unknown {
-  const [, id, address] = /^([^=]*)=(.*)$/.exec(text) ?? [];
-  return id === undefined ? text : { id, address };
+  const [, id, endpoint] = /^([^=]*)=(.*)$/.exec(text) ?? [];
+  return id === undefined ? text : { id, address: endpoint };
 }
 
 export const SETTINGS = {
@@ -95,13 +97,13 @@ export const SETTINGS = {
     'Allow gRPC and Raft without TLS, and workers without a token, beyond loopback. A token or TLS that is configured is still required. Without them, any host on the network can read private inputs and administer Raft. The gRPC, HTTP and Raft ports then listen on 0.0.0.0 by default, but the HTTP port stays on loopback if both worker.token and coordinator.grpc_host are set.',
   ),
   'coordinator.grpc_host': setting(
-    text(),
+    address,
     '127.0.0.1',
     'Listen address of the gRPC service for workers. A non-loopback address requires both worker.token and tls.cert_file, or else coordinator.private_network. The Raft port also uses this address if it is set and coordinator.raft.peers has remote peers.',
   ),
   'coordinator.grpc_port': setting(port, 9090, 'Port of the gRPC service for workers; 0 selects a free port.'),
   'coordinator.advertise_address': setting(
-    text(),
+    address,
     '',
     'gRPC address (host:port) to which workers are redirected when this coordinator is the leader. If empty, the listen address is used or, for a wildcard address, the host of this node in coordinator.raft.peers.',
   ),
@@ -238,7 +240,7 @@ export const SETTINGS = {
   ),
 
   'server.host': setting(
-    text(),
+    address,
     '127.0.0.1',
     'Listen address of the gateway. A non-loopback address requires authentication, and one of tls.cert_file, server.trust_proxy and server.private_network.',
   ),
@@ -286,7 +288,7 @@ export const SETTINGS = {
     'Time after a task or batch ends at which a gateway deletes it with its proofs, event history and idempotency keys; 0s keeps tasks indefinitely. A transition chain is kept for as long as its tree. Audit rows about tasks, trees, circuits and webhooks expire after the same time. Usage totals are not affected.',
   ),
   'server.trust_proxy': setting(
-    list(),
+    addresses(),
     [],
     'IP addresses or CIDR ranges of proxies whose X-Forwarded-For header is trusted. Setting this also lets one address use all connections, and disables the check that the Host header is a loopback name.',
   ),
@@ -322,7 +324,7 @@ export const SETTINGS = {
   ),
 
   'webhooks.allowed_private_addresses': setting(
-    list(),
+    addresses(),
     [],
     'Private, loopback or otherwise reserved IP addresses or CIDR ranges to which webhooks may send requests. Every owner can then reach them. Use the same value on every gateway.',
   ),
@@ -377,11 +379,11 @@ export const SETTINGS = {
     400,
     'Maximum burst of requests for each client and scope (the token bucket size).',
   ),
-  'rate_limit.whitelist': setting(list(), [], 'IP addresses or CIDR ranges that are exempt from the rate limit.'),
+  'rate_limit.whitelist': setting(addresses(), [], 'IP addresses or CIDR ranges that are exempt from the rate limit.'),
 
   'cors.enabled': setting(flag, false, 'Allow cross-origin requests from browsers.'),
   'cors.allowed_origins': setting(
-    list(),
+    addresses(),
     [],
     'Origins allowed to send cross-origin requests, such as https://app.example; * allows all.',
   ),
@@ -402,7 +404,7 @@ export const SETTINGS = {
     'Unique worker ID. With mutual TLS it must be the certificate name, optionally followed by a hyphen and a suffix. If empty, the certificate name or host name plus a random suffix is used. When a worker joins with a token, the coordinator appends a suffix to this name.',
   ),
   'worker.coordinator_address': setting(
-    list(16),
+    addresses(16),
     ['127.0.0.1:9090'],
     'gRPC addresses (host:port) of the coordinators. The worker connects to whichever coordinator is the leader.',
   ),
@@ -514,7 +516,7 @@ export const SETTINGS = {
 
   'metrics.enabled': setting(flag, true, 'Serve Prometheus metrics on the gateway, the coordinator and workers.'),
   'metrics.host': setting(
-    text(),
+    address,
     '127.0.0.1',
     'Listen address for the health and metrics endpoints of a coordinator or worker. A non-loopback address requires worker.token or, on a coordinator, coordinator.private_network.',
   ),

@@ -182,6 +182,8 @@ describe('loadConfig', () => {
       ['worker:\n  token: !hunter2', /at line 2.*single quotes/],
       ['worker:\n  token: *hunter2', /begins with \* in single quotes/],
       ['worker:\n  concurrency: 2\n    token:hunter2', /worker\.concurrency: the value \(from file/],
+      ['server:\n  host: 127.0.0.1\n    password:hunter2', /server\.host: the value .* white space/],
+      ['server:\n  trust_proxy: 127.0.0.1\n    hunter2', /server\.trust_proxy: the value .* white space/],
       ['worker: { token:hunter2 }', /worker has a key that is not the name of a setting/],
       ['database: { password: a,hunter }', /database has a key/],
       ['worker: { id: a }\n---\nworker: { token: hunter2 }', /multiple docs at line 2/],
