@@ -221,7 +221,9 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
 
   it('the gateway is declared private, and leaves the cluster without TLS only if that is declined', async () => {
     assert.equal(named(podsOf(trial), 'gateway').env.ZKRAFT_SERVER_PRIVATE_NETWORK, 'true');
-    assert.equal(named(podsOf(full), 'follower-pool').env.ZKRAFT_ALLOW_PLAINTEXT, 'true');
+    const { ZKRAFT_URL, ZKRAFT_ALLOW_PLAINTEXT } = named(podsOf(full), 'follower-pool').env;
+    const login = JSON.parse(Object(named(full, 'ConfigMap/followers-login')).data['login.json']);
+    assert.deepEqual([login, ZKRAFT_ALLOW_PLAINTEXT], [{ urls: [ZKRAFT_URL], allow_plaintext: true }, undefined]);
     assert.equal(Object(named(full, 'Service/gateway').spec).type, 'ClusterIP');
     const declined = await render(...FULL, '--set=ingress.tlsSecret=,ingress.allowPlaintext=true');
     const hasTls = (manifests: Manifest[]): boolean => 'tls' in named(manifests, 'Ingress/gateway').spec;

@@ -11,6 +11,14 @@ spec:
   selector: {{- $labels | nindent 4 }}
   ports:
     - { name: http, port: 9464, targetPort: http }
+---
+# A login allows plaintext only for the gateway. ZKRAFT_ALLOW_PLAINTEXT would also allow it for an RPC URL with a key.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: followers-login
+data:
+  login.json: '{"urls": ["http://gateway"], "allow_plaintext": true}'
 {{- range $name, $follower := .Values.followers }}
 {{- $ownLabels := printf "%s\nzkraft.dev/follower: %q" $labels $name }}
 {{- /* A follower is a client of the gateway. It uses the gateway's image, but none of its Secrets. */}}
@@ -51,7 +59,7 @@ spec:
           args: {{ concat $args .flags | toJson }}
           env:
             - { name: ZKRAFT_URL, value: 'http://gateway' }
-            - { name: ZKRAFT_ALLOW_PLAINTEXT, value: 'true' }
+            - { name: XDG_CONFIG_HOME, value: /etc/zkraft/config }
             {{- range list "ZKRAFT_API_KEY" "ETH_RPC_URL" }}
             - name: {{ . }}
               valueFrom:
@@ -61,12 +69,17 @@ spec:
             - { name: http, containerPort: 9464 }
           {{- $resources := dict "requests" (dict "cpu" "50m" "memory" "256Mi") "limits" (dict "memory" "1Gi") }}
           resources: {{ mergeOverwrite $resources (default dict .resources) | toJson }}
-      {{- if .mapping }}
           volumeMounts:
+            - { name: login, mountPath: /etc/zkraft/config/zkraft, readOnly: true }
+            {{- if .mapping }}
             - { name: mapping, mountPath: /etc/zkraft/follower, readOnly: true }
+            {{- end }}
       volumes:
+        - name: login
+          configMap: { name: followers-login }
+        {{- if .mapping }}
         - name: mapping
           configMap: { name: follower-{{ $name }} }
-      {{- end }}
+        {{- end }}
 {{- end }}
 {{- end }}
