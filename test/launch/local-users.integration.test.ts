@@ -1,13 +1,15 @@
 /** Tests whom the services of one machine let in without credentials, with real connections of this user and another. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, statSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { status } from '@grpc/grpc-js';
 import { createClient } from '../../src/client/index.ts';
-import { sha256 } from '../../src/common/index.ts';
+import { isOwnUser, sha256 } from '../../src/common/index.ts';
 import { silentLogger as logger } from '../../src/common/logging/index.ts';
 import { type Config, loadConfig } from '../../src/config/index.ts';
 import { ensureOwnKey } from '../../src/dev/local-access.ts';
@@ -19,6 +21,7 @@ import type { Store } from '../../src/store/index.ts';
 import { get, parseRaw, raw } from '../gateway/support.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
 import { freePort } from '../support/free-port.ts';
+import { listen } from '../support/listen.ts';
 import { startTestPostgres } from '../support/postgres.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { fakeProver } from '../support/worker-fixtures.ts';
@@ -47,6 +50,17 @@ async function asStranger(expression: string): Promise<unknown> {
   const { stdout } = await promisify(execFile)(process.execPath, ['-e', script], { uid: NOBODY, cwd: '/', env: {} });
   return JSON.parse(stdout);
 }
+
+it('a client that has closed its socket is not taken for root', asRoot, async (t) => {
+  // The server does not read, so its end of the connection stays open.
+  const server = createServer({ pauseOnConnect: true });
+  const { port } = await listen(server);
+  const accepted = once(server, 'connection');
+  await asStranger(`events.once(net.connect(${port}, '127.0.0.1'), 'connect').then(() => true)`);
+  const [socket] = await accepted;
+  t.after(() => server.close() && socket.destroy());
+  assert.equal(await isOwnUser(socket), false);
+});
 
 describe('zkraft gateway', () => {
   it('needs a key by default, even from its own user, and a key of the owner anonymous reads what was stored without one', async () => {
@@ -82,16 +96,6 @@ describe('the gateway of a local network', { skip: process.platform !== 'linux' 
     assert.deepEqual(await statuses({}), [200, 401, 401]);
     const key = await createApiKey(store, 'anonymous', ['read']);
     assert.deepEqual(await statuses({ headers: { authorization: `Bearer ${key}` } }), [200, 200, 403]);
-  });
-
-  it('does not run the request of another user who closes the socket at once', asRoot, async () => {
-    const body = '{"name":"planted"}';
-    const request = `POST /api/v1/trees HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
-    await asStranger(`Promise.all(Array.from({ length: 10 }, () => new Promise((done) => {
-      const socket = net.connect(${new URL(url).port}, '127.0.0.1').on('close', done);
-      socket.write(${JSON.stringify(request)}, () => socket.destroy());
-    })))`);
-    await assert.rejects(createClient({ url }).getTree('planted'), { code: 'tree_not_found' });
   });
 
   it('judges a request that has a key by that key alone', async () => {

@@ -54,7 +54,10 @@ test('connections to the database and to S3 are reserved first', () => {
 
 test("a gateway's requests and long polls shrink with its connections, and never grow", () => {
   const limitsFor = (available: number) => {
-    const { connectionsMax, requestsMax, longPollsMax } = withDefaults({ connectionsMax: available } as GatewayOptions);
+    const { connectionsMax, requestsMax, longPollsMax } = withDefaults({
+      connectionsMax: available,
+      authentication: { mode: 'none' },
+    } as GatewayOptions);
     return [connectionsMax, requestsMax, longPollsMax];
   };
   assert.deepEqual(limitsFor(801), [800, 400, 200]);

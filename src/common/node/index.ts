@@ -1,7 +1,6 @@
-/** Files, locks, digests, resource limits and the users of connections on Node.js. */
+/** Files, locks, digests and resource limits on Node.js. */
 
 export * from './cgroup.ts';
-export * from './connection-user.ts';
 export * from './cpu-time.ts';
 export * from './digest.ts';
 export * from './dir-lock.ts';

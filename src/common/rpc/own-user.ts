@@ -1,7 +1,7 @@
 /** Keeps the machine's other users out of a gRPC port on loopback that asks for no credentials. */
 import { ServerInterceptingCall, type ServerInterceptor } from '@grpc/grpc-js';
+import { isOwnUser } from '../connection-user.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { isOwnUser } from '../node/connection-user.ts';
 import type { Connections } from './connections.ts';
 import { toServiceError } from './errors.ts';
 

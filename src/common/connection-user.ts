@@ -8,7 +8,7 @@
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { type AddressInfo, connect, createServer, isIPv4, type Socket } from 'node:net';
-import { isLoopback, unmapAddress } from '../network.ts';
+import { isLoopback, unmapAddress } from './network.ts';
 
 /** The addresses of a connection, as its server sees them. */
 type Endpoints = Readonly<Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddress' | 'remotePort'>>;
