@@ -46,7 +46,7 @@ async function measureLocal(options: Options<'cluster'>, context: BenchContext):
   const { signal } = context;
   const onStage = (stage: string): void => context.onProgress(0, stage);
   const networkOf = (local: BenchCluster) => ({
-    client: createClient({ url: local.gatewayUrl }),
+    client: createClient({ url: local.gatewayUrl, apiKey: local.apiKey }),
     isAdmin: true,
     local,
   });

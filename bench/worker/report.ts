@@ -51,7 +51,7 @@ const NOTES = [
   'Merkle tasks run in chunks of up to 16, as a leader assigns them, and with the keys that zkraft setup makes. Adjacent leaves share more work than random ones. Other circuits prove one input repeatedly.',
   CORE_HOURS_NOTE,
   "Speedup: the rate over the default's in the same round.",
-  `The recommendation departs from the settings of the run only if the whole interval of a speedup is above ${SPEEDUP_MIN}, and the machine was idle. On a host that has not joined a network, add --join TOKEN.`,
+  `The recommendation departs from the settings of the run only if the whole interval of a speedup is above ${SPEEDUP_MIN}, and the machine was idle. On a host that has not joined a network, add --join-file FILE.`,
 ];
 const GPU_NOTES = [
   'GPU alone: the GPU gets every proof, and the threads only compute witnesses, blind and verify. GPU and CPU: both share the proofs, as on a worker.',

@@ -3,7 +3,10 @@ import { readFileSync } from 'node:fs';
 import { createClient, toCalldata } from 'zkraft/client';
 import { Chain, compile } from '../chain.ts';
 
-const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
+const client = createClient({
+  url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080',
+  apiKey: process.env.ZKRAFT_API_KEY,
+});
 const chain = new Chain();
 // The first account owns the contract. Mallory's address is in denied.csv.
 const [, alice, mallory, bob] = await chain.accounts();

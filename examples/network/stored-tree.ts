@@ -5,7 +5,10 @@
 import { readFile } from 'node:fs/promises';
 import { createClient } from 'zkraft/client';
 
-const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
+const client = createClient({
+  url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080',
+  apiKey: process.env.ZKRAFT_API_KEY,
+});
 const leaves: string[] = JSON.parse(await readFile(new URL('../leaves.json', import.meta.url), 'utf8'));
 
 const { tree_id } = await client.createTree({ depth: 8 });

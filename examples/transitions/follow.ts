@@ -6,7 +6,10 @@ import { createClient } from 'zkraft/client';
 import { Chain } from '../chain.ts';
 import { deployTransitionTree } from './contract.ts';
 
-const client = createClient({ url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080' });
+const client = createClient({
+  url: process.env.ZKRAFT_URL ?? 'http://127.0.0.1:8080',
+  apiKey: process.env.ZKRAFT_API_KEY,
+});
 
 // 1. Create a tree that proves its changes, and change it. Each request also submits a chain of proofs.
 const { tree_id, depth } = await client.createTree({ depth: 4, prove_transitions: true });

@@ -16,7 +16,7 @@ import { type ApiKeyStore, DEFAULT_SCOPES, KEY_PATTERN, type Scope } from '../st
 export type AuthenticationOptions =
   | { readonly mode: 'none' }
   | {
-      /** With `local`, `access.ts` also admits some requests without a key. */
+      /** With `local`, `keyless.ts` also admits some requests without a key. */
       readonly mode: 'keys' | 'local';
       /** Static keys from the settings. May be empty if `lookup` is set. */
       readonly keys: readonly ApiKey[];

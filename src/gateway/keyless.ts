@@ -47,7 +47,7 @@ export function refusal(settings: AccessSettings, hasKey: boolean): ZkraftError 
   const send = 'send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY';
   const create = 'zkraft admin keys create --owner anonymous';
   if (settings['auth.mode'] === 'keys') {
-    const remedy = `${send}. For data that was stored without a key, the operator creates one with ${create}`;
+    const remedy = `${send}. For data that was stored without a key, the operator creates one with DATABASE_URL=... ${create}`;
     return new ZkraftError('unauthenticated', 'missing or invalid API key', { remedy });
   }
   if (hasKey) {

@@ -81,6 +81,8 @@ before(async () => {
         store: nodeStore.scheduling,
         artifacts: nodeStore.artifacts,
         verifier: prover,
+        // Only Linux can recognize a worker without a token.
+        'coordinator.private_network': process.platform !== 'linux',
         'coordinator.grpc_port': 0,
         'coordinator.http_port': 0,
         logger,

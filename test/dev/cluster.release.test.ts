@@ -154,7 +154,10 @@ describe('zkraft cluster', () => {
       assert.equal((await exited)[0], 2, log);
       assert.match(log, /"level":"fatal".*"code":"worker_revoked"/);
       const status = (await zkraft(['status', '--dir', join(cluster.dir, 'joined'), '--json'])).json();
-      assert.match(`${status.reason} ${status.command}`, /was revoked.* zkraft worker --data-dir \S+ --join TOKEN$/);
+      assert.match(
+        `${status.reason} ${status.command}`,
+        /was revoked.* zkraft worker --data-dir \S+ --join-file join-token$/,
+      );
     } finally {
       worker.kill('SIGKILL');
       await setOwner('--no-dedicated-workers');

@@ -554,7 +554,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
   });
 
   it('after the steps for a compromised host, neither its certificate nor a secret of an invitation works', async () => {
-    const stolen = parseJoinToken((await operator.run(guide('Add workers'))).split(' ').at(-1) ?? '');
+    const stolen = parseJoinToken((await operator.run(guide('Add workers'))).split(/[= ]/)[2] ?? '');
     const [lost] = hosts.splice(2, 1) as [Machine];
     await scripts.get(lost)?.stop();
     await worker.stop();

@@ -114,7 +114,7 @@ test('a worker that has never joined says so, and starts although its default po
     .on('error', () => {})
     .listen(9464, '127.0.0.1');
   t.after(() => void occupant.close());
-  await expectState(t, 'disconnected', /has not joined.*--data-dir.*--join TOKEN/, () =>
+  await expectState(t, 'disconnected', /has not joined.*--data-dir.*--join-file/, () =>
     startWorker('new', [], 'started'),
   );
 });

@@ -121,8 +121,8 @@ export class ConnectionFaults {
       };
     const advice = workerAdvice(
       `The worker has not joined a network: ${unjoinedDir} holds no identity, and the default address ${problems}.`,
-      'If it joined in another directory, start it there or give --data-dir. Otherwise get a token from zkraft admin workers invite, and run:',
-      'zkraft worker --join TOKEN',
+      'If it joined in another directory, start it there or give --data-dir. Otherwise get a token from zkraft admin workers invite --out join-token, and run:',
+      'zkraft worker --join-file join-token',
     );
     return { state, ...advice };
   }

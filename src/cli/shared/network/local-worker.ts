@@ -184,6 +184,6 @@ function describeEnd(dataDir: string, run: Run | undefined): LocalCondition {
   if (!JOIN_AGAIN.includes(run.code))
     return { state, ...workerAdvice(reason, `When the cause is corrected, ${restart}`, start) };
   const remedy =
-    'It must join again. Get a new token from zkraft admin workers invite, and give it to its service, or run this command with your usual options:';
-  return { state, ...workerAdvice(reason, remedy, `${start} --join TOKEN`) };
+    'It must join again. Get a new token from zkraft admin workers invite --out join-token, and give it to its service, or run this command with your usual options:';
+  return { state, ...workerAdvice(reason, remedy, `${start} --join-file join-token`) };
 }
