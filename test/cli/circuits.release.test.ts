@@ -80,6 +80,10 @@ describe('a circuit that is registered from its source', () => {
       keys.map((key) => keys.indexOf(key)),
       [0, 0, 2, 3, 4, 5, 6],
     );
+    // Repeating the first command neither generates a key nor replaces the default.
+    const latest = await client.getCircuit('each');
+    await add('-l lib --main Age(1)');
+    assert.deepEqual(await client.getCircuit('each'), latest);
   });
 
   it('an export keeps the names of arrays and buses, and those of a built-in circuit', async () => {

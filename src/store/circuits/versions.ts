@@ -278,7 +278,11 @@ export class CircuitStore implements CircuitRegistry {
           UPDATE circuit_versions v SET retired_at = NULL
           WHERE digest = ${fromHex(version.digest)} AND has_files AND ${IS_ADDED_AGAIN}`);
       }
-      await requireReady(run, version.digest, 'add its files again, and then repeat the activation');
+      await requireReady(
+        run,
+        version.digest,
+        'add its files again with zkraft circuits add --stage and --zkey or --from, and then repeat the activation',
+      );
       return setDefault(run, version, version.digest);
     });
   }

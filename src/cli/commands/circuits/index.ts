@@ -184,8 +184,8 @@ async function addDirectory(
 
 /**
  * Compiles and registers a source file, with the key in `args.zkey` if there is one. A new key would invalidate deployed
- * verifiers, so this function otherwise reuses the key of the default or the newest version if that version has the same
- * constraints. It never replaces a ceremony key with a development key.
+ * verifiers, so this function otherwise reuses the key of a version that has the same constraints and is not
+ * retired. It never replaces a ceremony key with a development key.
  */
 async function addSource(
   file: string,
@@ -216,14 +216,17 @@ async function addSource(
     const r1csDigest = sha256Hex(compiled.r1cs);
     const wasmDigest = sha256Hex(compiled.wasm);
     const current = await find();
-    const newest =
-      current && (await find(current.versions.find(({ status }) => status !== 'retired')?.circuit_version));
     // Replacing <-- with <== adds a constraint, but can leave the calculator unchanged.
-    const same = [current, newest].find((version) =>
-      version?.files.r1cs
-        ? version.files.r1cs.digest === r1csDigest
-        : version?.files.wasm?.digest === wasmDigest && version.constraints === parseR1cs(compiled.r1cs).constraints,
-    );
+    const hasConstraints = ({ files, constraints }: Circuit): boolean =>
+      files.r1cs
+        ? files.r1cs.digest === r1csDigest
+        : files.wasm?.digest === wasmDigest && constraints === parseR1cs(compiled.r1cs).constraints;
+    let same = current && hasConstraints(current) ? current : undefined;
+    for (const { circuit_version: digest, status, is_default } of current?.versions ?? []) {
+      if (same !== undefined || is_default || status === 'retired') continue;
+      const version = await find(digest);
+      if (version && hasConstraints(version)) same = version;
+    }
     if (current && current.trusted_setup !== 'single-party' && !stage) {
       if (same !== current) {
         const message = `the build differs from the default version of ${id}, whose key is not a development key. If the source is the same, pass the --O0, --O1 or --O2 with which that version was compiled. A changed circuit needs a new ceremony: add --stage to register it with a development key beside the default, or pass the new ceremony's files with --zkey FILE --ptau FILE`;
