@@ -7,24 +7,26 @@ import { admitsOwnUser } from '../launch/gateway.ts';
 import { ANONYMOUS_OWNER, newApiKey, type Store } from '../store/index.ts';
 import { apiKeyFile, readOwnKey } from './local-network.ts';
 
+const STARTUP = { actor: 'local network', requestId: 'startup' };
+
 /**
  * Returns the API key of the network's own user, or undefined if the gateway with these settings lets that user in without
- * one or has another mode than `local`. The key is kept in `dir`, where the commands find it. A revoked key is replaced.
+ * one or has another mode than `local`. The key is kept in `dir`, where the commands find it. A revoked key is replaced,
+ * and one that is no longer needed is revoked.
  */
 export async function ensureOwnKey(dir: string, store: Store, gateway: Config): Promise<string | undefined> {
   const file = apiKeyFile(dir);
   const isRecognized = admitsOwnUser(gateway.settings) && (await canTellUsers());
+  const saved = readOwnKey(dir);
+  const stored = saved === undefined ? undefined : await store.keys.findLive(sha256(saved));
   if (gateway.get('auth.mode') !== 'local' || isRecognized) {
+    if (stored) await store.keys.revoke(stored.id, STARTUP);
     await rm(file, { force: true });
     return undefined;
   }
-  const saved = readOwnKey(dir);
-  if (saved && (await store.keys.findLive(sha256(saved)))) return saved;
+  if (stored) return saved;
   const { key, hash } = newApiKey();
-  await store.keys.create(
-    { name: ANONYMOUS_OWNER, hash, scopes: ['admin', 'access'] },
-    { actor: 'local network', requestId: 'startup' },
-  );
+  await store.keys.create({ name: ANONYMOUS_OWNER, hash, scopes: ['admin', 'access'] }, STARTUP);
   await replaceFile(file, `${key}\n`);
   return key;
 }

@@ -127,9 +127,10 @@ describe('the gateway of a local network', { skip: process.platform !== 'linux' 
       actor: 'test',
       requestId: 'test',
     });
-    assert.notEqual(await ensureOwnKey(dir, store, config), apiKey);
+    const next = (await ensureOwnKey(dir, store, config)) ?? assert.fail();
+    assert.notEqual(next, apiKey);
     await ensureOwnKey(dir, store, config.with('auth.mode', 'keys'));
-    assert.equal(existsSync(apiKeyFile(dir)), false);
+    assert.deepEqual([existsSync(apiKeyFile(dir)), await store.keys.findLive(sha256(next))], [false, undefined]);
   });
 });
 
