@@ -44,22 +44,24 @@ export async function keylessScopes(request: FastifyRequest, settings: AccessSet
 
 /** Returns the error for a request that needs a key, and has none or an invalid one. */
 export function refusal(settings: AccessSettings, hasKey: boolean): ZkraftError {
-  const send = 'send it as Authorization: Bearer KEY, or give it to the CLI with zkraft login or ZKRAFT_API_KEY';
+  const error = (message: string, remedy: string) => new ZkraftError('unauthenticated', message, { remedy });
+  const send = "send it as Authorization: Bearer KEY, as the SDK's apiKey, or with zkraft login or ZKRAFT_API_KEY";
   const create = 'zkraft admin keys create --owner anonymous';
   if (settings['auth.mode'] === 'keys') {
-    const remedy = `${send}. For data that was stored without a key, the operator creates one with DATABASE_URL=... ${create}`;
-    return new ZkraftError('unauthenticated', 'missing or invalid API key', { remedy });
+    const earlierData = `For data that was stored without a key, the operator creates one with DATABASE_URL=... ${create}`;
+    return error('missing or invalid API key', `${send}. ${earlierData}`);
+  }
+  if (hasProxy(settings) || process.platform !== 'linux') {
+    const message =
+      'missing or invalid API key, which a local network needs with server.trust_proxy, and except on Linux';
+    return error(message, `the network writes a valid key to api-key in its directory when it starts; ${send}`);
   }
   if (hasKey) {
-    return new ZkraftError('unauthenticated', 'this local network does not know the API key, or has revoked it', {
-      remedy: "as the network's own user, send no key: unset ZKRAFT_API_KEY, or run zkraft login --forget",
-    });
+    const remedy = "as the network's own user, send no key: unset ZKRAFT_API_KEY, or run zkraft login --forget";
+    return error('this local network does not know the API key, or has revoked it', remedy);
   }
-  const message =
-    'without an API key, this local network admits only its own user and root, on Linux and not through a proxy';
-  return new ZkraftError('unauthenticated', message, {
-    remedy: `let that user create a key with ${create}, and ${send}`,
-  });
+  const message = 'without an API key, this local network admits only its own user and root, and not through a proxy';
+  return error(message, `let that user create a key with ${create}, and ${send}`);
 }
 
 /** Returns whether a request comes from a web page other than the gateway's own, such as the console. */

@@ -32,6 +32,9 @@ const SECTIONS = [
 /** Besides the usual settings, `--help` lists those whose flags an error or a tuning note can recommend. */
 const MAIN_SETTINGS = ['data.dir', 'server.port', 'zkp.backend', 'zkp.kernel', 'worker.memory_mb'] as const;
 
+const REFUSAL_NOTE =
+  'With these settings, the network refuses tasks for development keys. To accept them, add --circuits-allow-single-party-keys true.';
+
 const DATABASE_NAMES = {
   embedded: 'embedded (PGlite), for development: a power cut can destroy its data',
   server: 'server (a private PostgreSQL)',
@@ -164,6 +167,7 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
     ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
     ...(needsKey ? keyInstructions(network) : ownKeyNote(network.dataDir, network)),
+    ...(config.get('circuits.allow_single_party_keys') ? [] : [REFUSAL_NOTE, '']),
     ...(depths?.length === 0 ? [] : example),
     ...(depths === undefined ? ['The first task for each tree depth waits while its keys are generated.'] : []),
     `To see the network's status, run:  zkraft status${dirFlag}`,

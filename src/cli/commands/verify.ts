@@ -34,7 +34,9 @@ export const verify = defineCommand(
         throw usageError(
           'specify exactly one of --vkey FILE, --circuit ID and --saved-keys, because whoever chooses the key can forge proofs',
           'vkey',
-          choices === 0 ? 'if you wrote these files yourself, add --saved-keys' : undefined,
+          choices === 0
+            ? 'name a key that you trust with --vkey or --circuit; only if you wrote these files yourself, add --saved-keys'
+            : undefined,
         );
       })
       .example('$0 verify proofs --saved-keys', 'Verify your own proofs')

@@ -21,10 +21,10 @@ export const ownKeyNote = (dir: string, network: { gatewayUrl: string; apiKey: s
   network.apiKey === undefined
     ? []
     : [
-        'This network cannot tell which user connects, so it needs an API key. The zkraft commands find it themselves.',
+        'This network cannot tell which user connects, so it needs this API key, which has every scope. The zkraft commands find it.',
         '',
         // A browser does not send the fragment to the server.
-        `  console         ${network.gatewayUrl}/#key=${network.apiKey}`,
-        `  other programs  export ZKRAFT_API_KEY=$(cat ${shellWord(apiKeyFile(dir))})`,
+        `  console        ${network.gatewayUrl}/#key=${network.apiKey}`,
+        `  your programs  export ZKRAFT_API_KEY=$(cat ${shellWord(apiKeyFile(dir))})`,
         '',
       ];

@@ -71,10 +71,14 @@ async function readExpected(argv: Args): Promise<{ readonly count?: number; read
   if (Array.isArray(json)) return { count: json.length, byFile: [...json.entries()].flatMap(expectation) };
   const entries = typeof json === 'object' && json !== null ? Object.entries(json) : [];
   if (entries.length === 0 || entries.some(([, value]) => value === null)) {
-    throw new ZkraftError('file_invalid', `--${FILE_FLAG} ${path} is neither a list nor an object with values`, {
-      field: FILE_FLAG,
-      remedy: 'write ["42", null] for values by position, or {"out": "42"} for values by name',
-    });
+    throw new ZkraftError(
+      'file_invalid',
+      `--${FILE_FLAG} ${path} must be a list, or an object with at least one value and no null`,
+      {
+        field: FILE_FLAG,
+        remedy: 'write ["42", null] for values by position, or {"out": "42"} for values by name',
+      },
+    );
   }
   if (argv.vkey !== undefined) {
     const remedy = 'list the values by position, as in ["42", null], or replace --vkey with --circuit ID';
@@ -118,11 +122,13 @@ function savedNames({ namedSignals, place }: SavedProof, signals: readonly strin
 const valueByName = (named: NamedSignals | undefined, name: string): string | undefined =>
   named && Object.hasOwn(named, name) ? named[name] : undefined;
 
+const NAMES_SHOWN_MAX = 20;
+
 function unknownName({ place }: SavedProof, name: string, flag: Flag, named: NamedSignals | undefined): ZkraftError {
   const unnamed = flag === FILE_FLAG ? 'was saved without names' : 'is of another circuit than a built-in Merkle one';
   const message = `--${flag} needs a public signal named ${name}, but the proof in ${place} ${named ? 'has none' : unnamed}`;
   const remedy = named
-    ? `give one of the names in --${FILE_FLAG} that the command prints for this proof without --${flag}`
+    ? printable(`use these names in --${FILE_FLAG}: ${Object.keys(named).slice(0, NAMES_SHOWN_MAX).join(', ')}`)
     : `use --circuit ID, or list the values by position in --${FILE_FLAG}`;
   return usageError(printable(message), flag, remedy);
 }
