@@ -11,7 +11,7 @@ const MAPPINGS = [{}, PEER, { id: 'a' }, { ...PEER, id: 1 }, { ...PEER, construc
 const SAMPLES = [null, true, Number.NaN, Infinity, '', '5s', '5 s', '1.2.3', 'x'.repeat(513), [], ...MAPPINGS];
 
 test('the settings validator agrees with Ajv for every setting but durations, on values of each type and around each limit', () => {
-  const ajv = new Ajv({ formats: { path: true } });
+  const ajv = new Ajv({ formats: { path: true, address: /^\S*$/ } });
   for (const [key, { schema, default: defaultValue }] of Object.entries(SETTINGS)) {
     // Durations are not JSON Schema; config.test.ts covers them.
     if (schema.type === 'duration') continue;
