@@ -110,8 +110,6 @@ describe('zkraft cluster', () => {
     const { owner } = await client.usage();
     const setOwner = async (flag: string) =>
       assert.equal((await zkraft(['admin', 'owners', 'set', owner, flag, '--dir', cluster.dir])).code, 0);
-    const ignored = await zkraft(['admin', 'owners', 'set', 'acme', '--dedicated-workers', '--dir', cluster.dir]);
-    assert.match(ignored.stderr, /ignores API keys.*auth\.mode/s);
     await setOwner('--dedicated-workers');
     const { task_id: taskId } = await submit(6);
     await until(async () => /dedicated workers/.test((await client.getTask(taskId)).waiting_reason ?? ''));

@@ -20,6 +20,7 @@ import { ServiceStack } from '../../src/launch/lifecycle.ts';
 import type { Store } from '../../src/store/index.ts';
 import { get, parseRaw, raw } from '../gateway/support.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
+import { zkraft } from '../support/cli.ts';
 import { freePort } from '../support/free-port.ts';
 import { listen } from '../support/listen.ts';
 import { startTestPostgres } from '../support/postgres.ts';
@@ -63,6 +64,12 @@ it('a client that has closed its socket is not taken for root', asRoot, async (t
 });
 
 describe('zkraft gateway', () => {
+  it("without authentication, setting another owner's limits warns that they have no effect", async () => {
+    const url = await gatewayWith(configOf({ ZKRAFT_AUTH_MODE: 'none' }));
+    const { stderr } = await zkraft(['admin', 'owners', 'set', 'acme', '--weight', '2', '--url', url]);
+    assert.match(stderr, /ignores API keys.*auth\.mode/s);
+  });
+
   it('needs a key by default, even from its own user, and a key of the owner anonymous reads what was stored without one', async () => {
     const open = await gatewayWith(configOf({ ZKRAFT_AUTH_MODE: 'none' }));
     await createClient({ url: open }).createTree({ name: 'earlier', depth: 4 });

@@ -46,7 +46,7 @@ describe('the examples that need a network', () => {
     const commands = codeBlock('range', 'sh');
     assert.match(
       await shell(commands),
-      /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n {2}public signals: \d+, 18, 120\n$/,
+      /\n {2}min = 18\n {2}max = 120\n[\s\S]*The proof verifies\.\n {2}commitment = \d+\n {2}min = 18\n {2}max = 120\n$/,
     );
     const { commitment } = JSON.parse(readFileSync(join(dir, 'examples/range/input.json'), 'utf8'));
     assert.deepEqual(JSON.parse(await shell('cat proofs/range/*/public.json')), [commitment, '18', '120']);
