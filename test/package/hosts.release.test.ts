@@ -544,7 +544,7 @@ describe('a network that is deployed from the tarball', { skip }, () => {
     await assert.rejects(first().run(`./${first().address}/start --foreground`), /schema_outdated/);
 
     for (const host of hosts) await host.run('rm -r .local/state/zkraft-coordinator/raft');
-    await operator.run(guide('Roll back from the backup'));
+    await operator.run(guide('Roll back from the backup').replace('-database zkraft', '-database postgres'));
     await Promise.all(hosts.map(copyAndStart));
     await settled();
     worker = await workerMachine.start(`exec ${await operator.run(guide('Add workers'))}`).untilReady();
