@@ -6,7 +6,7 @@
  * no connection passes there.
  */
 import { once } from 'node:events';
-import { readFile } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { type AddressInfo, connect, createServer, isIPv4, type Socket } from 'node:net';
 import { isLoopback, unmapAddress } from './network.ts';
 
@@ -14,17 +14,23 @@ import { isLoopback, unmapAddress } from './network.ts';
 type Endpoints = Readonly<Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddress' | 'remotePort'>>;
 
 type Table = 'tcp' | 'tcp6';
+/** The user of each open socket, by its endpoints as the table writes them. */
+type Users = ReadonlyMap<string, number>;
 
-const ESTABLISHED = '01';
+/** Matches a row in the state 01, established. Captures its local and remote endpoints, its user and its inode. */
+const ESTABLISHED_ROW = /: (\S+ \S+) 01 \S+ \S+ \S+ +(\d+) +\S+ (\d+)/g;
 /** The kernel writes a table in pages, and can skip a row if another socket closes between two of them. */
 const READINGS_MAX = 2;
+/** A read returns the whole rows that fit a page. A page has 4 to 64 KiB, and a row less than 256 bytes. */
+const FULL_PAGE_BYTES_MIN = 4_096 - 256;
+const READ_BYTES = 65_536;
 
 /** Looks up the users of connections. `read` returns the text of a table. */
 export class SocketTables {
-  readonly #read: Readonly<Record<Table, () => Promise<string>>>;
+  readonly #read: Readonly<Record<Table, () => Promise<Users>>>;
 
   constructor(read: (table: Table) => Promise<string>) {
-    const reader = (table: Table) => sharedReader(() => read(table).catch(() => ''));
+    const reader = (table: Table) => sharedReader(() => read(table).then(usersIn, () => new Map()));
     this.#read = { tcp: reader('tcp'), tcp6: reader('tcp6') };
   }
 
@@ -36,26 +42,31 @@ export class SocketTables {
     const tables: Table[] = isIPv4(client) ? ['tcp', 'tcp6'] : ['tcp6'];
     for (let reading = 0; reading < READINGS_MAX; reading++) {
       for (const table of tables) {
-        const start = `: ${endpointIn(table, client, remotePort)} ${endpointIn(table, server, localPort)} ${ESTABLISHED} `;
-        const text = await this.#read[table]();
-        const at = text.indexOf(start);
-        if (at === -1) continue;
-        const [, , , user, , inode] = text.slice(at + start.length, text.indexOf('\n', at)).split(/ +/);
-        // A socket that its program has closed has no inode, and is listed as root's.
-        return Number(inode) > 0 ? Number(user) : undefined;
+        const endpoints = `${endpointIn(table, client, remotePort)} ${endpointIn(table, server, localPort)}`;
+        const user = (await this.#read[table]()).get(endpoints);
+        if (user !== undefined) return user;
       }
     }
     return undefined;
   }
 }
 
+function usersIn(table: string): Users {
+  const users = new Map<string, number>();
+  for (const [, endpoints = '', user, inode] of table.matchAll(ESTABLISHED_ROW)) {
+    // A socket that its program has closed has no inode, and is listed as root's.
+    if (inode !== '0') users.set(endpoints, Number(user));
+  }
+  return users;
+}
+
 /**
  * Runs one `read` at a time, because a reading takes longer the more sockets the machine has. All calls that arrive during
  * a reading share the next one: the current one may have passed the rows of their connections.
  */
-function sharedReader(read: () => Promise<string>): () => Promise<string> {
+function sharedReader(read: () => Promise<Users>): () => Promise<Users> {
   let current: Promise<unknown> = Promise.resolve();
-  let next: Promise<string> | undefined;
+  let next: Promise<Users> | undefined;
   return () => {
     next ??= current.then(() => {
       next = undefined;
@@ -76,7 +87,25 @@ function endpointIn(table: Table, address: string, port: number): string {
   return `${Array.from(words, (word) => hex(word, 8)).join('')}:${hex(port, 4)}`;
 }
 
-const tables = new SocketTables((table) => readFile(`/proc/net/${table}`, 'latin1'));
+/**
+ * Reads a table up to its first short page. A read beyond that walks the whole table again, and repeats as many rows as it
+ * has gained since. While connections keep arriving, reading to the end of the file would therefore take seconds.
+ */
+async function readTable(table: Table): Promise<string> {
+  const file = await open(`/proc/net/${table}`);
+  try {
+    const buffer = Buffer.alloc(READ_BYTES);
+    for (let text = ''; ; ) {
+      const { bytesRead } = await file.read(buffer, 0, buffer.length, null);
+      text += buffer.toString('latin1', 0, bytesRead);
+      if (bytesRead < FULL_PAGE_BYTES_MIN) return text;
+    }
+  } finally {
+    await file.close();
+  }
+}
+
+const tables = new SocketTables(readTable);
 const verdicts = new WeakMap<Endpoints, Promise<boolean>>();
 
 /** Resolves to whether an accepted connection comes from this process's user or from root. Looks up each socket once. */
