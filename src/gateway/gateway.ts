@@ -8,7 +8,7 @@
 import { hostname } from 'node:os';
 import cors from '@fastify/cors';
 import { addLiveRoute, addMetricsRoute, createHttpServer, type HttpServer, listenHttp } from '../common/http/index.ts';
-import { isWildcard } from '../common/index.ts';
+import { isLoopback, isWildcard } from '../common/index.ts';
 import { createRegistry, recordCertificateExpiry } from '../common/metrics/index.ts';
 import { expiriesOf } from '../common/x509/index.ts';
 import type { Settings } from '../config/index.ts';
@@ -28,6 +28,7 @@ import { addRegistrationRoutes } from './circuits/registration-routes.ts';
 import { addCircuitRoutes } from './circuits/routes.ts';
 import { addUploadRoutes } from './circuits/upload-routes.ts';
 import { Validators } from './circuits/validators.ts';
+import { addHostCheck, admitsOwnUser } from './keyless.ts';
 import { runMaintenance } from './maintenance.ts';
 import { createGatewayMetrics, type GatewayMetrics, methodLabel } from './metrics.ts';
 import { addEventRoutes } from './notifications/event-routes.ts';
@@ -105,6 +106,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
   const access = { authenticator, settings: options, metrics };
 
   addRequestMetrics(app, metrics);
+  if (admitsOwnUser(options) && isLoopback(host)) addHostCheck(app);
   if (options['cors.enabled']) await allowOrigins(app, options);
   await addOpenApiRoute(app, options['auth.mode']);
   addLiveRoute(app, 'gateway', liveSchema);

@@ -3,7 +3,7 @@
  * it is those that the gateway's own user or root sends directly. All of them act as the owner `anonymous`.
  */
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { checkHostName } from '../common/http/index.ts';
+import { checkHostName, type HttpServer } from '../common/http/index.ts';
 import { isOwnUser, ZkraftError } from '../common/index.ts';
 import type { Settings } from '../config/index.ts';
 import { DEFAULT_SCOPES, type Scope } from '../store/index.ts';
@@ -20,6 +20,13 @@ const isForwarded = ({ headers }: FastifyRequest): boolean =>
 /** Returns whether these settings let the gateway's own user in without a key, on a system that can tell users apart. */
 export const admitsOwnUser = (settings: AccessSettings): boolean =>
   settings['auth.mode'] === 'local' && !hasProxy(settings);
+
+/** Protects the open routes too, such as `/health`, from DNS rebinding. A client with a key may use any host name. */
+export function addHostCheck(app: HttpServer): void {
+  app.addHook('onRequest', async (request) => {
+    if (bearerKey(request.headers.authorization) === undefined) checkHostName(request);
+  });
+}
 
 /** Resolves to whether a request is admitted without a key. With `local`, a key that it has anyway decides instead. */
 export async function needsNoKey(request: FastifyRequest, settings: AccessSettings): Promise<boolean> {
