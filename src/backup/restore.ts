@@ -337,7 +337,7 @@ async function checkLosses(from: string, part: DatabasePart, options: RestoreBac
   ];
   throw new ZkraftError('usage', lines.join('\n'), {
     field: 'yes',
-    remedy: `to keep a tree's changes, start the network, save them with zkraft trees export, and stop it again. Then confirm with ${confirmOption}`,
+    remedy: `to keep a tree's changes, start the network, save them with zkraft trees export TREE, and stop it again. Then confirm with ${confirmOption}`,
   });
 }
 

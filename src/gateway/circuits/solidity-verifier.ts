@@ -63,7 +63,7 @@ const CHAIN_CHECK = `    // One party generated the key, so this contract can be
         assembly { chain := chainid() }
         require(
             chain == 31337 || chain == 1337,
-            "Development key: whoever generated it can forge proofs, so it deploys only on chain IDs 31337 and 1337. Use a ceremony key, or export with zkraft circuits verifier --allow-single-party-keys."
+            "Development key: whoever generated it can forge proofs, so it deploys only on chain IDs 31337 and 1337. Use a ceremony key, or export with zkraft circuits verifier ID --allow-single-party-keys."
         );
     }
 

@@ -281,7 +281,7 @@ export class CircuitStore implements CircuitRegistry {
       await requireReady(
         run,
         version.digest,
-        'add its files again with zkraft circuits add --stage and --zkey or --from, and then repeat the activation',
+        'add its files again with zkraft circuits add ID --stage and --zkey or --from, and then repeat the activation',
       );
       return setDefault(run, version, version.digest);
     });

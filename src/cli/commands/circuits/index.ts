@@ -436,7 +436,7 @@ const versionFields = (circuit: Circuit) => ({
 function noteDevelopmentChains(terminal: Terminal, circuit: Circuit): void {
   if (circuit.trusted_setup !== 'single-party') return;
   terminal.note(
-    'The verifier has a development key, so it can be deployed only on the chain IDs 31337 and 1337. For another chain, install a ceremony key, or export it with zkraft circuits verifier --allow-single-party-keys.',
+    'The verifier has a development key, so it can be deployed only on the chain IDs 31337 and 1337. For another chain, install a ceremony key, or export it with zkraft circuits verifier ID --allow-single-party-keys.',
   );
 }
 
