@@ -37,9 +37,7 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
       if (typeof value !== 'string') return 'must be a string';
       if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
       if (!new RegExp(pattern, 'u').test(value)) return `must match the pattern ${pattern}`;
-      // YAML joins a wrongly indented line, which can be a secret, to the value before it. Later errors quote addresses.
-      if (schema.format === 'address' && /\s/.test(value))
-        return 'holds white space; remove it, or correct the indentation of the next line';
+      if (schema.format === 'address' && /\s/.test(value)) return 'holds white space; remove it';
       return schema.format === 'path' ? findPathViolation(value) : undefined;
     }
     case 'duration': {

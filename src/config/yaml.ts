@@ -1,9 +1,13 @@
 /** Parses the YAML of settings files. They hold secrets, so an error gives a place and never the parser's own message. */
 import { createRequire } from 'node:module';
+import type { Document } from 'yaml';
 import { ZkraftError } from '../common/index.ts';
 
 /** Bounds the expansion of aliases, with which a small file could otherwise fill the memory. */
 const ALIASES_MAX = 100;
+
+/** The YAML package, with which `cluster init` and `cluster up` write settings, folds only lines that are longer than this. */
+const FOLDED_CHARS_MIN = 78;
 
 /** Loads the YAML package on first use, because most commands run without a settings file. */
 export const yaml = (): typeof import('yaml') => createRequire(import.meta.url)('yaml');
@@ -23,6 +27,13 @@ export function parseYaml(text: string, path: string): unknown {
       'indent with spaces, give each key once, and put a value with special characters in single quotes',
     );
   }
+  const joined = findJoinedLine(document, text);
+  if (joined !== undefined) {
+    throw invalid(
+      `line ${joined} continues the value above it`,
+      'correct its indentation and put a space after its colon, or put a value of several lines in single quotes',
+    );
+  }
   try {
     return document.toJS({ maxAliasCount: ALIASES_MAX });
   } catch {
@@ -31,4 +42,28 @@ export function parseYaml(text: string, path: string): unknown {
       'define each &anchor before its *alias, and put a value that begins with * in single quotes',
     );
   }
+}
+
+/**
+ * Returns the number of a line that YAML joins to the unquoted value above it, although it is not the rest of a long value.
+ * Such a line is a wrongly indented setting, perhaps a secret, and later errors would quote it as part of a path or a name.
+ */
+function findJoinedLine(document: Document, text: string): number | undefined {
+  const lines = text.split('\n');
+  let found: number | undefined;
+  yaml().visit(document, {
+    Scalar(_, { type, range }) {
+      const [start = 0, end = 0] = range ?? [];
+      const rest = type === 'PLAIN' ? text.slice(start, end).split('\n').slice(1) : [];
+      if (rest.length === 0) return undefined;
+      const first = text.slice(0, start).split('\n').length;
+      const isFolded = (line: string, i: number): boolean =>
+        !line.includes(':') && `${lines[first + i - 1]} ${line.trim().split(' ')[0]}`.length > FOLDED_CHARS_MIN;
+      const at = rest.findIndex((line, i) => !isFolded(line, i));
+      if (at < 0) return undefined;
+      found = first + at + 1;
+      return yaml().visit.BREAK;
+    },
+  });
+  return found;
 }

@@ -39,7 +39,7 @@ export const postgresDir = (dir: string): string => join(dir, 'postgres');
 
 export const settingsFile = (dir: string, name: string): string => join(dir, 'config', `${name}.yaml`);
 
-/** Returns the database, the keys and the records of a network. */
+/** Returns the paths in a network's directory that hold secrets: its database, its keys and the records of its processes. */
 export const privatePaths = (dir: string): string[] => [
   postgresDir(dir),
   encryptionKeyFile(dir),

@@ -166,7 +166,7 @@ export async function launchDev(options: DevOptions): Promise<DevNetwork> {
     step(0.98, 'loading the proving keys');
     await waitForWorkers(Promise.race([worker.ready, worker.done]), logger, signal);
     await untilCapacityIsPublished(store, signal);
-    // Before the coordinator has claimed the database, a key would make it look like another network's.
+    // Wait with the key until the coordinator has claimed the database. The next start refuses an unclaimed database with a key.
     const apiKey = await ensureOwnKey(dataDir, store, config);
     const gatewayUrl = gateway.addresses.http as string;
     const databaseUrl = postgres.kind === 'external' ? undefined : postgres.connectionString;

@@ -3,6 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
+import { stringify } from 'yaml';
 import { type ErrorCode, isErrorCode, ZkraftError } from '../../src/common/index.ts';
 import { DEFAULT_SETTINGS, envOf, loadConfig, SETTING_KEYS, SETTINGS, type Setting } from '../../src/config/index.ts';
 import { isCodedError } from '../support/coded-errors.ts';
@@ -181,9 +182,12 @@ describe('loadConfig', () => {
       ['worker:\n  token: "\\hunter2"', /at line 2.*single quotes/],
       ['worker:\n  token: !hunter2', /at line 2.*single quotes/],
       ['worker:\n  token: *hunter2', /begins with \* in single quotes/],
-      ['worker:\n  concurrency: 2\n    token:hunter2', /worker\.concurrency: the value \(from file/],
-      ['server:\n  host: 127.0.0.1\n    password:hunter2', /server\.host: the value .* white space/],
-      ['server:\n  trust_proxy: 127.0.0.1\n    hunter2', /server\.trust_proxy: the value .* white space/],
+      ['worker:\n  concurrency: 2\n    token:hunter2', /line 3 continues the value above it/],
+      ['worker:\n  concurrency: 2 hunter2', /worker\.concurrency: the value \(from file/],
+      ['server:\n  host: 127.0.0.1 password:hunter2', /server\.host: the value .* white space/],
+      ['data:\n  dir: /x\n    hunter2', /line 3 continues/],
+      [`data:\r\n  dir: /x\r\n    token:${'hunter2'.repeat(12)}`, /line 3 continues/],
+      ['zkp:\n  command:\n    - prover\n      password=hunter2', /line 4 continues/],
       ['worker: { token:hunter2 }', /worker has a key that is not the name of a setting/],
       ['database: { password: a,hunter }', /database has a key/],
       ['worker: { id: a }\n---\nworker: { token: hunter2 }', /multiple docs at line 2/],
@@ -194,6 +198,15 @@ describe('loadConfig', () => {
       assert.throws(() => loadConfig({ file: yaml(text) }), isSafe, text);
     }
     assert.equal(warning.mock.callCount(), 0);
+  });
+
+  it('a long path that the YAML package has folded is read whole', () => {
+    for (let length = 1; length < 100; length++) {
+      const dir = `/${'a'.repeat(length)}/My Files/Application Support/${'b'.repeat(100 - length)} c/zkraft data`;
+      const text = stringify({ data: { dir } });
+      assert.ok(text.split('\n').length > 3);
+      assert.equal(loadConfig({ file: 'f', text }).get('data.dir'), dir);
+    }
   });
 
   it('aliases and merge keys work, but not without bound', () => {
