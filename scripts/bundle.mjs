@@ -36,6 +36,7 @@ const INCLUDED_PACKAGES = /^(@noble\/hashes|csv-parse|lru-cache|micro-eth-signer
 const INLINING_MODULES = [
   // These packages are slow to load.
   'src/api/typebox.ts',
+  'src/common/inputs/text.ts',
   'src/common/x509/libraries.ts',
   // Browsers load `zkraft/verifier` from `dist/src`.
   'src/prover/circuits/transition/keccak.ts',

@@ -12,6 +12,7 @@ export * from './fair-cache.ts';
 export * from './field.ts';
 export * from './file-formats.ts';
 export * from './limits.ts';
+export * from './lines.ts';
 export * from './merkle.ts';
 export * from './plaintext.ts';
 export * from './plural.ts';

@@ -7,3 +7,5 @@ export * from './leaf-text.ts';
 export * from './packed-files.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
+export * from './text.ts';
+export * from './tree-exports.ts';

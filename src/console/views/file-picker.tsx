@@ -6,11 +6,10 @@ import {
   type EntryOptions,
   entryColumnsOf,
   type LeafOptions,
-  type LeafTable,
   openEntries,
   openLeaves,
-  readLeafTable,
 } from '../../common/inputs/leaf-text.ts';
+import { type LeafTable, readLeafTable } from '../../common/inputs/tree-exports.ts';
 import { ErrorNotice, Notice, Table } from '../components.tsx';
 import { rowFileOf } from '../files.ts';
 import { contentsOf } from '../format.ts';
