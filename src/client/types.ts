@@ -419,6 +419,8 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Override of the client's `retry.retriesMax` for each request of this call. */
   readonly retriesMax?: number;
+  /** @internal Called with the error of each attempt that the client will repeat. */
+  readonly onFailure?: (error: ZkraftError) => void;
 }
 
 export interface WriteOptions extends CallOptions {
@@ -717,7 +719,8 @@ export interface TreeClient {
    * first change. Any other source is validated as it is read, and the earlier appends remain after an error.
    *
    * If `tree` describes a tree, the client creates it after that validation, unless a tree of that name exists. Rejects
-   * with `invalid_request` if the existing tree has another kind, depth or zero value.
+   * with `invalid_request` if the existing tree has another kind, depth or zero value. A refused import leaves no new tree
+   * empty, and a file without rows rejects with `file_invalid` instead of creating one.
    */
   importLeaves(tree: string | NewTree, leaves: LeafSource | LeafReader, options?: ImportOptions): Promise<ImportResult>;
   /**

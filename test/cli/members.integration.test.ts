@@ -77,6 +77,26 @@ describe('the members of a stored tree', () => {
     assert.equal(await contentsOf('twice'), `${SECRET},5,${SECRET}`);
   });
 
+  it('an import names its first five duplicates by their lines, and counts all', async () => {
+    await create('listed', [1, 2]);
+    const rows = [3, 2, ...Array.from({ length: 2000 }, (_, i) => 4 + i), 3, 4, 5, 6, 7, 8];
+    const list = file('many.txt', `# members\n${rows.join('\n')}`);
+    const message = await refusal('duplicate_leaf', `trees import listed --start 2 --leaves ${list}`);
+    const lines = message.split('\n').map((line) => line.match(/(?<=line )\d+/g)?.join());
+    assert.deepEqual(lines.filter(Boolean), ['3', '2004,2', '2005,4', '2006,5', '2007,6']);
+    assert.match(message, /7 leaves are duplicates/);
+    const other = `trees import listed --leaves ${list} --allow-duplicates`;
+    assert.match(await refusal('tree_version_conflict', other), /line 2 differs/);
+  });
+
+  it('an import of an empty file, or of entries with a wrong resulting root, creates no tree', async () => {
+    await refusal('file_invalid', `trees import none --depth 4 --leaves ${file('none.txt', '')}`);
+    await refusal('file_invalid', 'trees import none --kind sparse --entries none.txt');
+    const keys = file('keys.txt', '1\n2');
+    await refusal('tree_root_mismatch', `trees import none --kind sparse --entries ${keys} --resulting-root 7`);
+    await assert.rejects(client.getTree('none'), { code: 'tree_not_found' });
+  });
+
   it('the first command that a refused import prints adds the new rows, and loses none', async () => {
     await create('grown', [1, 2, 3, 4]);
     await follow(await refusal('tree_version_conflict', `trees import grown --leaves ${file('new.txt', '5\n6')}`));

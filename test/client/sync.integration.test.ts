@@ -258,6 +258,42 @@ describe('importing a changed list', () => {
     assert.equal((await client.rollbackTree(entries.tree_id, 0)).size, 0);
   });
 
+  it('a refused import leaves no empty tree behind, and deletes no tree that it found or filled', async () => {
+    const path = join(dir, 'header.csv');
+    writeFileSync(path, 'key,value\n');
+    const name = 'unborn';
+    const wrong = { resulting_root: 7n };
+    const refusals = [
+      ['file_invalid', () => client.importLeaves({ name }, new LeafFile(path, { column: 'key' }))],
+      ['file_invalid', () => client.importEntries({ name }, new EntryFile(path))],
+      ['tree_root_mismatch', () => client.importEntries({ name }, [{ key: 1n }], wrong)],
+      ['tree_root_mismatch', () => client.importEntries({ name }, [{ key: 1n }], { sync: true, ...wrong })],
+      ['tree_root_mismatch', () => client.importLeaves({ name }, [1n, 2n].values(), wrong)],
+    ] as const;
+    for (const [code, importing] of refusals) {
+      await assert.rejects(importing(), { code });
+      await assert.rejects(client.getTree(name), { code: 'tree_not_found' });
+    }
+    await assert.rejects(client.importLeaves({ name }, [1n, 2n].values(), { appendLeavesMax: 1, ...wrong }));
+    assert.equal((await client.getTree(name)).size, 1);
+    await client.createTree({ name: 'found', kind: 'sparse' });
+    await assert.rejects(client.importEntries({ name: 'found' }, [{ key: 1n }], wrong));
+    assert.equal((await client.getTree('found')).size, 0);
+  });
+
+  it('an import reports each failed attempt that it repeats', async () => {
+    let failures = 2;
+    const flaky = createClient({
+      url: fixture.gateway.url,
+      retry: { initialMs: 1 },
+      fetch: (url, init) =>
+        String(url).includes('/leaves') && failures-- > 0 ? Promise.reject(new TypeError()) : fetch(url, init),
+    });
+    const codes: string[] = [];
+    await flaky.importLeaves({ kind: 'lean' }, [1n, 2n], { onFailure: ({ code }) => codes.push(code) });
+    assert.deepEqual(codes, ['gateway_unavailable', 'gateway_unavailable']);
+  });
+
   it('a sync overwrites no change that another client makes after the comparison', async () => {
     for (const kind of ['lean', 'sparse'] as const) {
       const { tree_id: id } = await create(kind, [4n, 8n]);

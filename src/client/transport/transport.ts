@@ -114,6 +114,7 @@ export interface Request {
   readonly accept?: readonly number[];
   /** Callback invoked before each retry. The previous attempt may have taken effect. */
   readonly onRetry?: () => void;
+  readonly onFailure?: CallOptions['onFailure'];
 }
 
 export interface GatewayResponse {
@@ -145,9 +146,10 @@ export function checkShape<T>(body: unknown, shape: Shape<NoInfer<T>>): T {
 }
 
 /** Returns the request fields that correspond to a call's options. */
-export const callOptions = ({ signal, retriesMax }: CallOptions): Pick<Request, 'signal' | 'retriesMax'> => ({
+export const callOptions = ({ signal, retriesMax, onFailure }: CallOptions): CallOptions => ({
   ...(signal === undefined ? {} : { signal }),
   ...(retriesMax === undefined ? {} : { retriesMax }),
+  ...(onFailure === undefined ? {} : { onFailure }),
 });
 
 export const hexOf = (bytes: Uint8Array): string =>
@@ -297,7 +299,7 @@ export class Transport {
         this.#options.onPreparing?.(failure.error.problem);
         await pause(Math.max(failure.afterMs, this.#retry.initialMs), signal);
       } else {
-        await this.#backOff(failure, retries, retriesMax, signal);
+        await this.#backOff(failure, retries, retriesMax, request);
         retries += 1;
       }
     }
@@ -327,10 +329,16 @@ export class Transport {
   }
 
   /** Waits until a failed request may be retried. Rejects with its error if it may not. */
-  async #backOff(thrown: unknown, retries: number, retriesMax: number, signal: AbortSignal | undefined): Promise<void> {
+  async #backOff(
+    thrown: unknown,
+    retries: number,
+    retriesMax: number,
+    { signal, onFailure }: CallOptions,
+  ): Promise<void> {
     if (signal?.aborted) throw cancelled(signal);
     if (!(thrown instanceof Failure)) throw thrown;
     if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
+    onFailure?.(thrown.error);
     await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), signal);
   }
 
@@ -392,7 +400,7 @@ export class Transport {
 
   /** Sends a GET request whose query parameters are the fields of `options` other than the `CallOptions`. */
   query<T>(path: string, options: CallOptions | undefined, shape: Shape<NoInfer<T>>): Promise<T> {
-    const { signal: _signal, retriesMax: _retriesMax, ...parameters } = options ?? {};
+    const { signal: _signal, retriesMax: _retriesMax, onFailure: _onFailure, ...parameters } = options ?? {};
     return this.get(withQuery(path, parameters), options, shape);
   }
 
@@ -438,7 +446,7 @@ export class Transport {
         }
         return;
       } catch (thrown) {
-        await this.#backOff(thrown, resumptions, etag === null ? 0 : resumptionsMax, options.signal);
+        await this.#backOff(thrown, resumptions, etag === null ? 0 : resumptionsMax, options);
       }
     }
   }

@@ -6,7 +6,8 @@
  * therefore the only record of progress: an import needs no local state, and can resume on another machine after any
  * length of time.
  *
- * A source that can be read twice is checked completely before the first change.
+ * A source that can be read twice is checked completely before the first change. An import that is refused after it has
+ * created a tree deletes that tree again, if it is empty.
  *
  * Entries are sorted in path order and merged with the tree's own, which shows the entries that remain to be sent.
  *
@@ -60,7 +61,14 @@ import type {
   TreeClient,
 } from '../types.ts';
 import { checkInteger, hexOf, leafLines } from '../values.ts';
-import { type CompareOptions, type Duplicate, diffEntries, diffLeaves, duplicateFinder } from './tree-diff.ts';
+import {
+  type CompareOptions,
+  type Duplicate,
+  type Duplicates,
+  diffEntries,
+  diffLeaves,
+  duplicateFinder,
+} from './tree-diff.ts';
 
 const APPEND_LEAVES = 2 ** 16;
 const DEPTH_DEFAULT = 20;
@@ -96,8 +104,50 @@ class RequestSize {
   }
 }
 
-export async function importLeaves(
+type CreateTree = (tree: NewTree) => Promise<Tree>;
+
+/** Runs an import. If it creates a tree and is then refused, deletes that tree unless it has any contents. */
+async function leavingNoEmptyTree<Result>(
+  client: TreeClient,
+  options: CallOptions,
+  run: (create: CreateTree) => Promise<Result>,
+): Promise<Result> {
+  const call = callOptions(options);
+  let created: Tree | undefined;
+  try {
+    return await run(async (tree) => {
+      created = await client.createTree(tree, call);
+      return created;
+    });
+  } catch (thrown) {
+    const { code, retryable } = ZkraftError.from(thrown);
+    // After an interruption, a change may still arrive. After a conflict, another client is using the tree.
+    const isRefused = !retryable && !options.signal?.aborted && code !== 'tree_version_conflict';
+    const current = isRefused && created && (await client.getTree(created.tree_id, call).catch(() => undefined));
+    if (current && current.size === 0) await client.deleteTree(current.tree_id, call).catch(() => {});
+    throw thrown;
+  }
+}
+
+export const importLeaves = (
   target: ImportTarget,
+  destination: string | NewTree,
+  source: LeafSource | LeafReader,
+  options: ImportOptions,
+): Promise<ImportResult> =>
+  leavingNoEmptyTree(target, options, (create) => storeLeaves(target, create, destination, source, options));
+
+export const importEntries = (
+  client: TreeClient,
+  destination: string | NewTree,
+  source: EntrySource,
+  options: EntryImportOptions,
+): Promise<EntryImportResult> =>
+  leavingNoEmptyTree(client, options, (create) => storeEntries(client, create, destination, source, options));
+
+async function storeLeaves(
+  target: ImportTarget,
+  create: CreateTree,
   destination: string | NewTree,
   source: LeafSource | LeafReader,
   options: ImportOptions,
@@ -139,15 +189,17 @@ export async function importLeaves(
   const duplicates = options.allowDuplicates
     ? undefined
     : await duplicateFinder(target, base, { leaves, start, zero: shape.zeroValue ?? 0n }, comparing);
-  async function checkNew(batch: readonly bigint[], current = base): Promise<void> {
-    const found = await duplicates?.find(batch, current);
-    if (found) throw await duplicateError(found, base, leaves, start, wording);
+  async function refuseDuplicates(): Promise<void> {
+    if (duplicates?.found.count) throw await duplicateError(duplicates.found, base, leaves, start, wording);
   }
-  if (leaves) count = await checkLeaves(target, existing, shape, leaves, root, checkNew, options);
+  if (leaves) {
+    const checks = { onBatch: (batch: readonly bigint[]) => duplicates?.add(batch, base), onEnd: refuseDuplicates };
+    count = await checkLeaves(target, existing, shape, leaves, root, checks, options);
+  }
   if (leaves && count === 0) checkEmptySource(source, leaves.name, existing, options);
   root ??= leaves?.exported.root;
   const declared = rowLength === undefined ? {} : { row_length: rowLength };
-  let tree = existing ?? (await target.createTree({ ...(destination as NewTree), ...declared }, callOptions(options)));
+  let tree = existing ?? (await create({ ...(destination as NewTree), ...declared }));
 
   function withWarning(result: ImportResult): ImportResult {
     const { row_length: length } = result.tree;
@@ -178,7 +230,8 @@ export async function importLeaves(
   const size = new RequestSize();
 
   async function store(chunk: readonly string[], isLast: boolean): Promise<void> {
-    if (!leaves && duplicates) await checkNew(chunk.map(BigInt), tree);
+    if (!leaves) await duplicates?.add(chunk.map(BigInt), tree);
+    await refuseDuplicates();
     let lines = chunk;
     for (let conflicts = 0; ; ) {
       const offset = appended + skipped;
@@ -190,7 +243,8 @@ export async function importLeaves(
           { remedy: 'run the import again' },
         );
       }
-      if (present > 0) await compare(target, tree, lines.slice(0, present), start, offset, call, wording);
+      const difference = await firstDifference(target, tree, lines.slice(0, present), start + offset, call);
+      if (difference) throw await leafDiffers(tree, difference, leaves, start, wording);
       skipped += present;
       lines = lines.slice(present);
       if (lines.length === 0) break;
@@ -280,13 +334,15 @@ function checkMode(tree: Tree | undefined, destination: string | NewTree, { sync
 
 /**
  * Throws if a source without rows is meant to be the complete list, unless it is an array. A failed download or query
- * leaves an empty file, and a scheduled sync would then remove every row.
+ * leaves an empty file. A scheduled sync would then remove every row, and a new tree would have none.
  */
 function checkEmptySource(source: unknown, name: string, tree: Tree | undefined, options: ImportOptions): void {
   const { sync, merge, start } = options;
   const isShorter = tree !== undefined && tree.size > 0 && !merge && !start && !syncObstacle(tree);
-  if (Array.isArray(source) || !(sync || isShorter)) return;
+  const isNew = tree === undefined && isReader(source);
+  if (Array.isArray(source) || !(sync || isShorter || isNew)) return;
   let remedy = 'check the program that wrote it';
+  if (isNew) remedy += '. For an empty tree, create one without a file';
   if (tree?.size) {
     const id = tree.name ?? tree.tree_id;
     const sparse = tree.oldest_version === 0 ? `rollback ${id} --to-version 0` : `rm ${id} and create it again`;
@@ -317,36 +373,49 @@ function syncAdvice(tree: Tree, { rerun }: Wording): string {
 const differs = (problem: string, ...advice: (string | false)[]): ZkraftError =>
   new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy: remedyOf(advice) });
 
-/** Returns the error that names both positions of a duplicate. `base` is the tree that the source continues. */
+/** Names a leaf by its place in a file, or else by its position in the source. */
+const nameOf = async (position: number, leaves: OpenLeaves | undefined): Promise<string> =>
+  (await leaves?.locate?.(position)) ?? `leaves[${position}]`;
+
+/** Returns the error with a line for each listed duplicate. `base` is the tree that the source continues. */
 async function duplicateError(
-  { index, first }: Duplicate,
+  { listed, count }: Duplicates,
   base: Tree | undefined,
   leaves: OpenLeaves | undefined,
   start: number,
   wording: Wording,
 ): Promise<ZkraftError> {
-  async function nameOf(at: number): Promise<string> {
-    const place = await leaves?.locate?.(at - start);
-    return `leaves[${at - start}]${place === undefined ? '' : ` (${place})`}`;
+  const isStored = ({ first }: Duplicate): boolean => first !== undefined && first < start;
+  async function describe(duplicate: Duplicate): Promise<string> {
+    const { index, first } = duplicate;
+    const name = await nameOf(index - start, leaves);
+    if (first === undefined) {
+      return `${name} almost certainly repeats an earlier leaf of the source, which only an API key with the leaves scope can find`;
+    }
+    if (isStored(duplicate)) {
+      return `${name} is already in the tree at index ${first}, so the import would duplicate it at index ${index}`;
+    }
+    // Both places start with the name of the file.
+    const earlier = (await nameOf(first - start, leaves)).replace(`${leaves?.name}, `, '');
+    return `${name} repeats ${earlier}, so the tree would have that leaf at index ${first} and at index ${index}`;
   }
-  const field = `leaves[${index - start}]`;
-  const name = await nameOf(index);
-  const allowing = `to store the leaf twice, ${passing('allow-duplicates', wording)}. `;
-  const refusal = (problem: string, ...advice: string[]) =>
-    new ZkraftError('duplicate_leaf', problem, { field, remedy: remedyOf([...advice, allowing]) });
-  if (first === undefined) {
-    const problem = `${name} almost certainly repeats an earlier leaf of the source, which only an API key with the leaves scope can find`;
-    return refusal(problem, 'remove the repeated leaf. ');
+  const lines: string[] = [];
+  for (const duplicate of listed) lines.push(await describe(duplicate));
+  if (count > 1) lines.push(`${count} leaves are duplicates`);
+
+  const advice: string[] = [];
+  const stored = listed.find(isStored);
+  if (stored && base) {
+    advice.push('to add only the new leaves, remove the rows that the tree has. ', syncAdvice(base, wording));
+    // A source that has a leaf at the same position as the tree is probably the complete list.
+    if (stored.first === stored.index - start) advice.reverse();
   }
-  if (first >= start || base === undefined) {
-    const firstName = await nameOf(first);
-    const problem = `${name} repeats ${firstName}, so the tree would have that leaf at index ${first} and at index ${index}`;
-    return refusal(problem, 'remove one of the two rows, or select other columns if these do not identify a member. ');
+  if (!listed.every(isStored)) {
+    advice.push('keep one row for each member, or select other columns if these do not identify a member. ');
   }
-  const problem = `${name} is already in the tree at index ${first}, so the import would duplicate it at index ${index}`;
-  const advice = ['to add only the new leaves, remove the rows that the tree has. ', syncAdvice(base, wording)];
-  // A source that has a leaf at the same position as the tree is probably the complete list.
-  return refusal(problem, ...(first === index - start ? advice.toReversed() : advice));
+  advice.push(`to store a leaf twice, ${passing('allow-duplicates', wording)}. `);
+  const field = `leaves[${(listed[0] as Duplicate).index - start}]`;
+  return new ZkraftError('duplicate_leaf', lines.join('\n'), { field, remedy: remedyOf(advice) });
 }
 
 /** One change of a sync. `imported` is the number of source rows that are in place afterwards. */
@@ -516,8 +585,9 @@ async function syncEntries(
   return { tree, written: diff.missing.length, skipped: count - diff.missing.length, sync };
 }
 
-export async function importEntries(
+async function storeEntries(
   client: TreeClient,
+  create: CreateTree,
   given: string | NewTree,
   source: EntrySource,
   options: EntryImportOptions,
@@ -531,8 +601,9 @@ export async function importEntries(
   checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
   checkMode(existing, destination, options);
   const entries = await SortedEntries.read(source, depth, options.signal);
-  if (entries.size === 0) checkEmptySource(source, 'the source of the entries', existing, options);
-  const tree = existing ?? (await client.createTree(destination as NewTree, callOptions(options)));
+  if (entries.size === 0)
+    checkEmptySource(source, isReader(source) ? 'the file' : 'the source of the entries', existing, options);
+  const tree = existing ?? (await create(destination as NewTree));
   const stored = await (options.sync ? syncEntries : addEntries)(client, tree, entries, root, options);
   const result = { ...stored, repeated: entries.repeated };
   const safeDepth = Math.min(SPARSE_DEPTH_MAX, entries.largestKey.toString(2).length + 1);
@@ -583,7 +654,7 @@ async function addEntries(
       if (!REFUSALS.includes(code)) throw thrown;
       const undo = () => client.rollbackTree(tree.tree_id, base, { ...call, expected_version: base + changes });
       const failure = changes === 0 ? undefined : await undo().then(() => undefined, ZkraftError.from);
-      let outcome = 'The tree has the same entries as before the import';
+      let outcome = first.version === 0 ? 'No entry was stored' : 'The tree has the same entries as before the import';
       if (failure) {
         outcome = `The import's changes after version ${base} remain, because the rollback failed with ${failure.code}`;
       } else if (base !== comparedVersion) {
@@ -682,7 +753,7 @@ async function checkLeaves(
   shape: Shape,
   leaves: OpenLeaves,
   resultingRoot: bigint | undefined,
-  checkNew: (batch: readonly bigint[]) => Promise<void>,
+  checks: { onBatch(batch: readonly bigint[]): Promise<void> | undefined; onEnd(): Promise<void> },
   { start = 0, ...options }: ImportOptions,
 ): Promise<number> {
   checkExportedShape(leaves, shape, options.wording);
@@ -697,10 +768,11 @@ async function checkLeaves(
   let count = 0;
   for await (const batch of leaves.batches()) {
     options.signal?.throwIfAborted();
-    await checkNew(batch);
+    await checks.onBatch(batch);
     count += batch.length;
     await builder?.add(batch);
   }
+  await checks.onEnd();
   checkCapacity(shape, start, count);
   if (builder)
     checkRoot(
@@ -726,34 +798,44 @@ function checkCapacity({ depth = Number.POSITIVE_INFINITY }: Shape, start: numbe
   );
 }
 
-/** Throws unless the tree's leaves, starting at index `start + offset`, match `lines`. */
-async function compare(
+/** A leaf that the tree has at an index for which the source has another. */
+interface Difference {
+  readonly index: number;
+  readonly stored: string;
+}
+
+/** Compares the tree's leaves from the index `start` with `lines`. */
+async function firstDifference(
   target: ImportTarget,
-  tree: Tree,
+  { tree_id, version }: Tree,
   lines: readonly string[],
   start: number,
-  offset: number,
   call: CallOptions,
-  wording: Wording,
-): Promise<void> {
-  const { tree_id, version } = tree;
+): Promise<Difference | undefined> {
+  if (lines.length === 0) return undefined;
   let i = 0;
-  const range = { version, start: start + offset, count: lines.length };
-  for await (const page of target.treeLeaves(tree_id, { ...call, ...range })) {
-    for (const leaf of page) {
-      if (BigInt(leaf) !== BigInt(lines[i] as string)) throw leafDiffers(tree, leaf, start, offset + i, wording);
+  for await (const page of target.treeLeaves(tree_id, { ...call, version, start, count: lines.length })) {
+    for (const stored of page) {
+      if (BigInt(stored) !== BigInt(lines[i] as string)) return { index: start + i, stored };
       i += 1;
     }
   }
+  return undefined;
 }
 
-/** Returns the error for a `position` of the source at which the tree has another leaf, which is `stored`. */
-function leafDiffers(tree: Tree, stored: string, start: number, position: number, wording: Wording): ZkraftError {
-  const index = start + position;
+async function leafDiffers(
+  tree: Tree,
+  { index, stored }: Difference,
+  leaves: OpenLeaves | undefined,
+  start: number,
+  wording: Wording,
+): Promise<ZkraftError> {
+  const position = index - start;
+  const name = await nameOf(position, leaves);
   const isRemoved = stored === tree.zero_value;
   const problem = isRemoved
-    ? `leaves[${position}] belongs at index ${index}, whose member was removed from the tree, so the import stopped. A sync would fill that index again`
-    : `leaves[${position}] differs from the leaf that the tree already has at index ${index}, so the import stopped`;
+    ? `${name} belongs at index ${index}, whose member was removed from the tree, so the import stopped. A sync would fill that index again`
+    : `${name} differs from the leaf that the tree already has at index ${index}, so the import stopped`;
   const syncing = syncAdvice(tree, wording);
   const appending =
     position === 0

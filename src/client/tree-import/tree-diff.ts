@@ -11,6 +11,7 @@ import { collision, type OpenLeaves, type SortedEntries } from '../../common/inp
 import type { LeafUpdate, Tree } from '../api-types.ts';
 import type { CallOptions, ImportOptions, SyncChanges, TreeClient } from '../types.ts';
 
+/** Maximum number of rows that a report or an error names. */
 const PLACES_MAX = 5;
 /** The largest prime below 2^53. */
 const FINGERPRINT_MODULUS = 2n ** 53n - 111n;
@@ -167,13 +168,19 @@ export interface Duplicate {
   readonly first: number | undefined;
 }
 
+export interface Duplicates {
+  readonly listed: Duplicate[];
+  count: number;
+}
+
 /**
- * Returns a function that takes the batches of a source in order, with the `current` version of the tree, and returns
- * their first new duplicate. The source belongs at the index `start` of `base`, whose earlier leaves are downloaded if
- * the API key may read them. A leaf at an index that `base` already has is not new, and the zero value may repeat.
+ * Returns a function `add` that takes the batches of a source in order, with the `current` version of the tree. It counts
+ * their new duplicates in `found`, and lists the first few there. The source belongs at the index `start` of `base`, whose
+ * earlier leaves are downloaded if the API key may read them. A leaf at an index that `base` already has is not new, and
+ * the zero value may repeat.
  *
- * A repeated fingerprint is confirmed by searching for the leaf itself. A stream has no `leaves` to read again, so its
- * earlier batches must already be in the tree.
+ * Each listed duplicate is confirmed by searching for the leaf itself; the others are counted by their fingerprints. A
+ * stream has no `leaves` to read again, so its earlier batches must already be in the tree.
  */
 export async function duplicateFinder(
   client: TreeClient,
@@ -217,19 +224,23 @@ export async function duplicateFinder(
   }
 
   let end = start;
-  async function find(batch: readonly bigint[], current: Tree | undefined): Promise<Duplicate | undefined> {
+  const found: Duplicates = { listed: [], count: 0 };
+  async function add(batch: readonly bigint[], current: Tree | undefined): Promise<void> {
     const at = end;
     end += batch.length;
     for (let index = at; index < end; index++) {
       const leaf = batch[index - at] as bigint;
       const isSuspect = leaf !== zero && !seen.add(leaf) && index >= (base?.size ?? 0);
       if (!isSuspect) continue;
-      const first = await firstIndexOf(batch, index - at, at, current);
-      if (first === undefined || first < index) return { index, first };
+      if (found.count < PLACES_MAX) {
+        const first = await firstIndexOf(batch, index - at, at, current);
+        if (first !== undefined && first >= index) continue;
+        found.listed.push({ index, first });
+      }
+      found.count += 1;
     }
-    return undefined;
   }
-  return { find, readsTree };
+  return { add, found, readsTree };
 }
 
 /**

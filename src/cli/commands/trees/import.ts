@@ -67,6 +67,7 @@ export const importFile = gatewayCommand(
       mode.startsWith('start') && argv['index-column'] !== undefined
         ? `renumber its rows to continue the tree, and add --${mode}. `
         : `run:\n  ${importCommand(args, mode)}\n`;
+    let lastFailure: string | undefined;
     const options: ImportOptions = {
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
@@ -74,6 +75,10 @@ export const importFile = gatewayCommand(
       wording: { ...FLAG_WORDING, rerun },
       confirm: argv.yes ? undefined : (changes) => confirmSync(changes, args, context),
       signal,
+      onFailure({ problem }) {
+        if (problem !== lastFailure) terminal.warn(`${problem}. Retrying.`);
+        lastFailure = problem;
+      },
       onCompare: (compared, total) => report('Comparing', compared, total),
       onProgress: ({ imported, count = 0 }) => report('Importing', imported, count),
     };
