@@ -2,12 +2,14 @@
  * Downloads npm packages that contain circuits and ceremony keys, which are too large to be dependencies. The download
  * runs `npm pack`, so it uses the registry, proxy and cache in the user's npm configuration.
  */
+
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { shellWord } from '../../src/common/core/index.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 import { pathsIn } from './files.ts';
 
@@ -44,7 +46,7 @@ export async function unpackPackage(
   const { stdout } = await run('npm', ['pack', spec, ...flags, '--pack-destination', directory]).catch((cause) => {
     throw new ZkraftError('bench_failed', `cannot download ${spec}`, {
       cause,
-      remedy: `run "npm pack ${spec}" to see the reason`,
+      remedy: `run npm pack ${shellWord(spec)} to see the reason`,
     });
   });
   const tarball = join(directory, stdout.trim());

@@ -2,8 +2,10 @@
  * `zkraft bench cluster`: the cost of a million proofs on a new local cluster, or on the network at `--url`. It acts as an
  * ordinary client of either. bench/results/README.md describes the method.
  */
+
 import { basename, join } from 'node:path';
 import { type Client, createClient, type TaskOrBatch } from '../../src/client/node.ts';
+import { shellFlag } from '../../src/common/core/index.ts';
 import { plural, ZkraftError } from '../../src/common/index.ts';
 import { createProver, merkleCircuitId, openDirectoryArtifacts, setUpCircuit } from '../../src/prover/internal.ts';
 import { unpackCircuit } from '../circuits/fixtures.ts';
@@ -83,7 +85,7 @@ async function measureDeployed(client: Client, options: Options<'cluster'>, cont
   const needed = ['submit', 'read', 'cancel', ...(options.input === undefined ? ['trees'] : [])];
   const missing = needed.filter((scope) => !isAdmin && !scopes.some((granted) => granted === scope));
   if (missing.length > 0) {
-    const remedy = `use a key that an administrator creates with zkraft admin keys create --owner ${owner} --scopes ${needed}`;
+    const remedy = `use a key that an administrator creates with zkraft admin keys create ${shellFlag('owner', owner)} --scopes ${needed}`;
     throw new ZkraftError('forbidden', `this API key lacks scopes that the benchmark needs: ${missing}`, { remedy });
   }
   const found =

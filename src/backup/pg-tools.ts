@@ -113,7 +113,7 @@ export function runPgTool({ path, args, env, code, consequence, signal, stdin }:
       else if (signal?.aborted) reject(new ZkraftError('cancelled', `${path} was interrupted`));
       else {
         const reason = stderr.trim() || `exited with ${exitCode ?? killedBy}`;
-        reject(new ZkraftError(code, `${path} failed; ${consequence}. Output:\n${reason}`));
+        reject(new ZkraftError(code, [`${path} failed; ${consequence}. Output:`, ...reason.split('\n')]));
       }
     });
   }).finally(() => {

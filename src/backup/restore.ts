@@ -16,7 +16,16 @@
 import { existsSync } from 'node:fs';
 import { copyFile, mkdir, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { diskFailure, formatBytes, GIT_IGNORE, makePrivateDirectory, messageOf, ZkraftError } from '../common/index.ts';
+import {
+  diskFailure,
+  formatBytes,
+  GIT_IGNORE,
+  makePrivateDirectory,
+  messageOf,
+  shellFlag,
+  shellPath,
+  ZkraftError,
+} from '../common/index.ts';
 import {
   checkDirectoryFormat,
   inspectDirectory,
@@ -300,7 +309,7 @@ async function checkDatabase(from: string, part: DatabasePart, options: RestoreB
       { field: 'database', remedy: 'stop those processes before restoring' },
     );
   }
-  const { replaceDatabase, replaceOption = (database) => `--replace-database ${database}` } = options;
+  const { replaceDatabase, replaceOption = (database) => shellFlag('replace-database', database) } = options;
   if (replaceDatabase !== undefined && replaceDatabase !== name) {
     throw new ZkraftError('usage', `${replaceOption(replaceDatabase)} does not match the configured database ${name}`, {
       field: 'replace-database',
@@ -335,7 +344,7 @@ async function checkLosses(from: string, part: DatabasePart, options: RestoreBac
     ...losses.undone.map((line) => `  ${line}`),
     'Nothing was restored',
   ];
-  throw new ZkraftError('usage', lines.join('\n'), {
+  throw new ZkraftError('usage', lines, {
     field: 'yes',
     remedy: `to keep a tree's changes, start the network, save them with zkraft trees export TREE, and stop it again. Then confirm with ${confirmOption}`,
   });
@@ -385,7 +394,7 @@ async function checkRaftDir({ raftDir, replaceRaftDir }: RestoreBackupOptions): 
   if (replaceRaftDir === undefined) {
     throw new ZkraftError('target_not_empty', `${dir} is not empty`, {
       field: 'replace-raft-dir',
-      remedy: `use an empty directory, or move its contents aside with --replace-raft-dir ${dir}`,
+      remedy: `use an empty directory, or move its contents aside with --replace-raft-dir ${shellPath(dir)}`,
     });
   }
   await checkNotRunning(dir);

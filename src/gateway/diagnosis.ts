@@ -441,7 +441,7 @@ function workerProblem({ capacity, status }: HealthFacts, live: readonly Service
     ? { remedy: 'Start a worker, or invite one and run the printed command.', command: 'zkraft admin workers invite' }
     : {
         remedy: "Start a worker. Add the network's worker.token and TLS settings, if it has any.",
-        command: `zkraft worker --worker-coordinator-address ${leader?.address ?? 'HOST:PORT'}`,
+        command: `zkraft worker --worker-coordinator-address ${shellWord(leader?.address ?? 'HOST:PORT')}`,
       };
   const release = held && {
     remedy: 'Release a worker. If it is quarantined, first read its log.',

@@ -219,6 +219,6 @@ const [program, values = ''] = process.argv.slice(2);
 try {
   await PROGRAMS[program as keyof typeof PROGRAMS](JSON.parse(values));
 } catch (error) {
-  logger.error(messageOf(error));
+  for (const line of ZkraftError.from(error).lines) logger.error(line);
   process.exitCode = 1;
 }

@@ -15,7 +15,7 @@ import { createInterface } from 'node:readline';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { fileURLToPath } from 'node:url';
 import { type Client, createClient } from '../client/node.ts';
-import { ZkraftError } from '../common/core/index.ts';
+import { printable, ZkraftError } from '../common/core/index.ts';
 
 export interface NetworkOptions {
   /**
@@ -124,7 +124,7 @@ export async function startNetwork(options: NetworkOptions = {}): Promise<TestNe
   }).finally(() => signal?.removeEventListener('abort', abort));
   for (const handle of handles) handle.unref();
   // Otherwise the tests would report only that the gateway cannot be reached.
-  const report = (error: Error) => isStopping || process.stderr.write(`zkraft/testing: ${error.message}\n`);
+  const report = (error: Error) => isStopping || process.stderr.write(`zkraft/testing: ${printable(error.message)}\n`);
   void exited.then(report, report);
   const keyFile = join(dir, 'api-key');
   const apiKey = existsSync(keyFile) ? readFileSync(keyFile, 'utf8').trim() : undefined;

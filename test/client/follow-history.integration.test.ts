@@ -162,7 +162,7 @@ describe('followTree on a simulated chain', () => {
     it('stops at an event on which the mapping fails, with the earlier events and none of its changes', async () => {
       append([11, 22, 33]);
       for (const [bad, message] of [
-        [() => assert.fail('no \x1b[2J'), /failed on Put\(index, leaf, root\): no {2}\[2J/],
+        [() => assert.fail('no leaf'), /failed on Put\(index, leaf, root\): no leaf/],
         [() => [{ leaf: 1n }, { leaf: -1n }], /bad change for Put.*: changes\[1\].leaf is not a field element/],
         [() => [{ leaf: 1n }, { index: 5n, leaf: 1n }], /is for index 5, but the tree's next index is 2/],
         [() => [{ index: undefined, leaf: 1n }], /changes\[0\].index is undefined; check the names/],

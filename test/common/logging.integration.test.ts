@@ -36,6 +36,17 @@ it('the logger redacts leaves, witnesses, tokens and passwords', () => {
   }
 });
 
+it('a log has no control character from a message, a field or an error, and its JSON keeps the values', () => {
+  const text = 'a\x1b[2K\r\x9b\u202e\nforged';
+  for (const format of ['json', 'console'] as const) {
+    const file = join(temporaryDirectory('log'), 'log');
+    createLogger({ level: 'info', format, output: file }).warn({ [text]: text, err: new Error(text) }, text);
+    const log = readFileSync(file, 'utf8');
+    assert.doesNotMatch(log, /[^\P{C}\n]|^forged/mu);
+    if (format === 'json') assert.equal(JSON.parse(log).msg, text);
+  }
+});
+
 it('the logger does not crash the process if the disk is full, but throws if the log file cannot be opened', {
   skip: !existsSync('/dev/full'),
 }, () => {

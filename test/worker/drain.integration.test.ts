@@ -183,7 +183,7 @@ describe('worker HTTP endpoints', () => {
   });
 
   it("the endpoints follow the leader's view, and an incompatible worker never announces that it is ready", async () => {
-    leader.condition = { state: 'incompatible', reason: 'Too\u001bold.', remedy: 'Upgrade.', command: '' };
+    leader.condition = { state: 'incompatible', reason: 'Too old.', remedy: 'Upgrade.', command: '' };
     const started = await worker({ httpPort: 0 });
     for (const state of ['incompatible', 'drained']) {
       leader.condition = { ...leader.condition, state };

@@ -296,10 +296,10 @@ export class EvmNode {
     throw failure;
   }
 
-  /** Makes a provider's text safe to print. */
+  /** Shortens a provider's text, and removes the secrets from it. */
   #quote(text: unknown): string {
     const redacted = this.#secrets.reduce((rest, secret) => rest.replaceAll(secret, '***'), String(text));
-    return redacted.replace(/\p{Cc}/gu, ' ').slice(0, QUOTED_CHARS_MAX);
+    return redacted.slice(0, QUOTED_CHARS_MAX);
   }
 }
 

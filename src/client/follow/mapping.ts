@@ -207,8 +207,7 @@ function explained<T>(context: string, compute: () => T): T {
     return compute();
   } catch (error) {
     // The message can quote a string from a log.
-    const message = messageOf(error).replace(/\p{Cc}/gu, ' ');
-    throw new Error(`${context}: ${message.slice(0, QUOTED_CHARS_MAX)}`);
+    throw new Error(`${context}: ${messageOf(error).slice(0, QUOTED_CHARS_MAX)}`);
   }
 }
 

@@ -141,13 +141,28 @@ export class ZkraftError extends Error {
   readonly remedy: string | undefined;
   readonly details: ErrorDetails;
 
-  constructor(code: ErrorCode, problem: string, options: ErrorOptions = {}) {
+  readonly #hasLines: boolean;
+
+  /** `problem` is a list for a message of several lines. */
+  constructor(code: ErrorCode, problem: string | readonly string[], options: ErrorOptions = {}) {
     const { field, cause, remedy, details, quotes } = options;
-    super(remedy ? `${problem}; ${remedy}` : problem, cause === undefined ? undefined : { cause });
+    const isList = typeof problem !== 'string';
+    const text = isList ? problem.map((line) => line.replaceAll('\n', '\\n')).join('\n') : problem;
+    super(remedy ? `${text}; ${remedy}` : text, cause === undefined ? undefined : { cause });
+    this.#hasLines = isList || (quotes instanceof ZkraftError && quotes.lines.length > 1);
     this.code = code;
     this.field = field;
     this.remedy = remedy || (quotes?.remedy ?? ERROR_TABLE[code]?.remedy);
     this.details = details ?? quotes?.details ?? {};
+  }
+
+  /**
+   * The lines of `message`. It has several only if it was given as a list, or quotes such an error. Any other line break
+   * comes from a name, and stays inside its line.
+   * @internal
+   */
+  get lines(): string[] {
+    return this.#hasLines ? this.message.split('\n') : [this.message];
   }
 
   /** What failed: `message` without the `remedy` at its end. */

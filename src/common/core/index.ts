@@ -18,6 +18,7 @@ export * from './plaintext.ts';
 export * from './plural.ts';
 export * from './poseidon.ts';
 export * from './ppot-files.ts';
+export * from './printable.ts';
 export * from './setup-status.ts';
 export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';

@@ -4,9 +4,11 @@
  * Callers must never log leaves, Merkle paths, witnesses, keys or connection strings. The redaction here is only a
  * safeguard against mistakes.
  */
+
 import { createRequire } from 'node:module';
 import { Writable } from 'node:stream';
 import pino, { type Logger, type LoggerOptions } from 'pino';
+import { printable, printableLines } from '../core/index.ts';
 import { LogFile, reportOutputProblemsTo, standardWriter } from './outputs.ts';
 
 export type { Logger };
@@ -81,7 +83,14 @@ function messageWithFields({
 }: Record<string, unknown>): string {
   const text = (value: unknown) =>
     typeof value === 'string' && /^[\w.:/-]+$/.test(value) ? value : JSON.stringify(value);
-  return [msg, ...Object.entries(fields).map(([name, value]) => `${name}=${text(value)}`)].join(' ');
+  return printable([msg, ...Object.entries(fields).map(([name, value]) => `${name}=${text(value)}`)].join(' '));
+}
+
+/** Formats an error as JSON. The formatter of the log then writes the lines of its `stack` without JSON's escapes. */
+function errorText(error: unknown): string {
+  const withSafeStack = (name: string, value: unknown) =>
+    name === 'stack' && typeof value === 'string' ? printableLines(value) : value;
+  return printableLines(JSON.stringify(error, withSafeStack, 2));
 }
 
 /** Creates the logger of this process, which also reports dropped output. Throws if its file cannot be opened. */
@@ -117,12 +126,14 @@ function openLogger(options: LoggingOptions): Logger {
       colorize: isTerminal(options.output),
       translateTime: 'SYS:HH:MM:ss.l',
       messageFormat: messageWithFields,
+      customPrettifiers: { err: errorText },
       // Only an error, with its stack trace, gets further lines.
       include: 'time,level,err',
     });
     return pino(config, stream);
   }
-  return pino(config, destination);
+  // JSON escapes only the C0 controls.
+  return pino(config, { write: (line) => destination.write(printableLines(line)) });
 }
 
 /** A logger that discards all records, for library use and tests. */

@@ -4,7 +4,7 @@
  * Callers check before slow work and before they change anything. docs/reference/commands.md states the rule for users.
  */
 
-import { constants, createReadStream, type Stats } from 'node:fs';
+import { constants, createReadStream, fstatSync, type Stats, writeFileSync } from 'node:fs';
 import {
   access,
   chmod,
@@ -28,6 +28,7 @@ import { messageOf, systemCodeOf, ZkraftError } from '../core/errors.ts';
 import { digestChunks, sha256Hex } from './digest.ts';
 import { lockDir } from './dir-lock.ts';
 import { diskFailure, type FileContent, syncDirectory, writeBeside } from './files.ts';
+import { SOCKET_STAT } from './processes.ts';
 
 const HEAD_BYTES = 64 * 1024;
 const JSON_BYTES_MAX = 64 * 1024 * 1024;
@@ -259,6 +260,22 @@ async function stage(output: Output, destination: Destination, content: OutputCo
   return undefined;
 }
 
+/**
+ * Makes a standard stream report a disk that fills up during a write. If the stream is a file, Node.js ignores that
+ * only a part was written, so a command would succeed although its last output is cut off.
+ */
+export function completeWrites(stream: NodeJS.WriteStream & { readonly fd: number }): void {
+  if (!fstatSync(stream.fd, SOCKET_STAT).isFile()) return;
+  stream._write = (chunk: Uint8Array, _encoding, done) => {
+    try {
+      writeFileSync(stream.fd, chunk);
+    } catch (error) {
+      return done(error as Error);
+    }
+    done();
+  };
+}
+
 /** Yields a copy of each chunk, because a stream keeps chunks whose memory the source can reuse. */
 async function* copies(content: FileContent): AsyncGenerator<Buffer> {
   const chunks = typeof content === 'string' || content instanceof Uint8Array ? [content] : content;
@@ -301,10 +318,16 @@ async function install({ isPrivate, isEarlier }: Output, destination: Destinatio
 }
 
 /**
- * Runs a short `action` while no other caller runs one for `path`, so that it can create that file unless it exists. A
+ * Runs `action` while no other caller runs one for `path`, so that it can create that file unless it exists. A
  * hard link would do that without a lock, but many file systems have none. Errors of the lock name `field`.
+ * Rejects with `already_running` after waiting for a minute.
  */
-export async function exclusively<T>(path: string, field: string, action: () => Promise<T>): Promise<T> {
+export async function exclusively<T>(
+  path: string,
+  field: string,
+  action: () => Promise<T>,
+  signal?: AbortSignal,
+): Promise<T> {
   const file = `.zkraft-${sha256Hex(basename(path)).slice(0, 8)}.lock`;
   const deadlineMs = performance.now() + LOCK_WAIT_MS;
   for (;;) {
@@ -313,6 +336,7 @@ export async function exclusively<T>(path: string, field: string, action: () => 
     });
     if (lock) return await action().finally(() => lock.release());
     await sleep(Math.random() * LOCK_RETRY_MS_MAX);
+    signal?.throwIfAborted();
   }
 }
 

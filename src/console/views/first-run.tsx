@@ -1,5 +1,7 @@
 /** What the Overview page shows before the first task: what the network still lacks, and how to get a proof. */
+
 import { Link } from 'wouter';
+import { shellWord } from '../../common/core/index.ts';
 import { type Action, useAccess, useCircuits } from '../api.ts';
 import { Badge, Card, Commands, Facts, Status } from '../components.tsx';
 import { ActionButton } from '../forms.tsx';
@@ -53,7 +55,7 @@ export function FirstRun() {
       <div className="columns">
         <div className="stack">
           <Card title="1. Connect the command line">
-            <Commands lines={[`zkraft login ${url}`]} />
+            <Commands lines={[`zkraft login ${shellWord(url)}`]} />
             <p className="muted">
               If the package is installed in a project, write <code>npx zkraft</code> in each command.
             </p>

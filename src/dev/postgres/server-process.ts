@@ -327,5 +327,8 @@ function failure(options: ServerOptions, reason: string): ZkraftError {
   const remedy = tail.includes('could not look up effective user ID')
     ? `this process runs under a user ID that has no name: add an entry for that ID to /etc/passwd, or ${USE_ANOTHER_DATABASE}`
     : `see ${options.logFile}, or ${USE_ANOTHER_DATABASE}`;
-  return new ZkraftError('postgres_failed', `${reason}; ${remedy}. The PostgreSQL log ends with:\n${tail}`);
+  return new ZkraftError('postgres_failed', [
+    `${reason}; ${remedy}. The PostgreSQL log ends with:`,
+    ...tail.split('\n'),
+  ]);
 }

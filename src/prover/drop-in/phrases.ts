@@ -2,7 +2,7 @@
  * The phrases with which snarkjs 0.7.6 reports bad input, and which the tests of projects match. Each follows from an
  * error's code, field and details, so none can contain an input value.
  */
-import { BEACON_BYTES_MAX, type ErrorDetails, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
+import { BEACON_BYTES_MAX, type ErrorDetails, printable, systemCodeOf, ZkraftError } from '../../common/core/index.ts';
 import { toFileSource, type ZKArtifact } from './arguments.ts';
 
 /** The file arguments of a call, by the `field` that their errors have. */
@@ -20,12 +20,12 @@ function lengthPhrase(
   { expected, given = Number.POSITIVE_INFINITY }: ErrorDetails,
 ): string | undefined {
   if (expected === undefined) return undefined;
-  const phrase = `${given < expected ? 'Not enough' : 'Too many'} values for input signal ${signal}`;
+  const phrase = `${given < expected ? 'Not enough' : 'Too many'} values for input signal ${printable(signal)}`;
   if (expected > 0) return phrase;
   // zkraft reads an object as a bus, whose fields are then unknown signals.
   if (signal.includes('.')) return 'Cannot convert [object Object] to a BigInt';
   // The phrase for an unknown signal depends on the version of circom.
-  return `${phrase}\nSignal ${signal} not found\nSignal not found.`;
+  return `${phrase}\nSignal ${printable(signal)} not found\nSignal not found.`;
 }
 
 function phraseOf({ code, field = '', details, cause }: ZkraftError, files: Files): string | undefined {
@@ -98,5 +98,7 @@ export function withPhrase<Thrown>(error: Thrown, files: Files = {}): Thrown | Z
   if (!(error instanceof ZkraftError)) return error;
   const phrase = phraseOf(error, files)?.replace(/\n$/, '');
   const { code, message, field, cause } = error;
-  return phrase === undefined ? error : new ZkraftError(code, `${phrase}\n${message}`, { field, cause, quotes: error });
+  return phrase === undefined
+    ? error
+    : new ZkraftError(code, [...phrase.split('\n'), message], { field, cause, quotes: error });
 }

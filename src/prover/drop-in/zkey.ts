@@ -3,7 +3,7 @@
  * support go to the original snarkjs. See docs/guides/prove-locally.md.
  */
 
-import { R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
+import { printable, R, readInteger, viewOf, ZkraftError } from '../../common/core/index.ts';
 import { formatHashRows, fromHex, toHex } from '../../common/node/index.ts';
 import { locateSections, NAME_CHARS_MAX, prefixReader, R1CS_FORMAT } from '../formats/index.ts';
 import { openFile } from '../node/index.ts';
@@ -79,7 +79,7 @@ const optionsFor = (logger?: Logger | null): CeremonyOptions => ({
 const toName = (name?: string | null): string | undefined => (name ? name.slice(0, NAME_CHARS_MAX) : undefined);
 
 const logHash = (logger: Logger | null | undefined, title: string, hash: Uint8Array): void =>
-  logger?.info?.([title, ...formatHashRows(hash)].join('\n\t\t'));
+  logger?.info?.([printable(title), ...formatHashRows(hash)].join('\n\t\t'));
 
 /** Logs and returns the hash of the last contribution. */
 function reportContribution({ contributions }: Transcript, logger?: Logger | null): Uint8Array {

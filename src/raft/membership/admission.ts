@@ -4,7 +4,7 @@
  * A node that knows no leader accepts unknown peers, because the node's membership record may be stale and the peer may
  * be the new leader. This is safe: the core counts votes only from members.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { shellWord, ZkraftError } from '../../common/index.ts';
 import type { PeerIdentity } from '../node/ports.ts';
 import { type ConfState, NO_NODE, type NodeId } from '../types.ts';
 import { idsOf, type Members } from './members.ts';
@@ -38,7 +38,7 @@ export function checkMember(peer: PeerIdentity, { id, lead, members, confState }
   if (ids.includes(peer.nodeId) || !ids.includes(id)) return;
   throw peerRefused(
     `"${peer.name}" is not a member of this cluster: it was removed or has not been added yet. Stop that node, or add it to the cluster ` +
-      `(zkraft admin raft add-peer ${peer.raftAddress})`,
+      `(zkraft admin raft add-peer ${shellWord(peer.raftAddress)})`,
   );
 }
 

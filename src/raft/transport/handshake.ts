@@ -5,7 +5,7 @@
  * membership in `TransportHost.admit`. Mismatch errors include a remedy, because operators read them when a cluster
  * fails to form.
  */
-import { ZkraftError } from '../../common/index.ts';
+import { shellWord, ZkraftError } from '../../common/index.ts';
 import type { raftPeer } from '../../common/rpc/index.ts';
 import { peerRefused } from '../membership/admission.ts';
 import type { Member } from '../membership/members.ts';
@@ -127,6 +127,6 @@ export function checkName(name: string, presented: AuthenticatedName): void {
   if (presented.kind === 'none' || presented.name === name) return;
   throw peerRefused(
     `node name "${name}" does not match the certificate common name "${presented.name}"`,
-    `issue a matching certificate with zkraft admin certs issue ${name} --role coordinator, or change the node name`,
+    `issue a matching certificate with zkraft admin certs issue ${shellWord(name)} --role coordinator, or change the node name`,
   );
 }

@@ -8,7 +8,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import { ChannelCredentials, ServerCredentials } from '@grpc/grpc-js';
-import { ZkraftError } from '../../common/index.ts';
+import { shellWord, ZkraftError } from '../../common/index.ts';
 import { hasRole, type Role, type SubjectFields } from '../../common/x509/index.ts';
 import { peerRefused } from '../membership/admission.ts';
 import type { AuthenticatedName } from './handshake.ts';
@@ -58,7 +58,7 @@ export function checkSecurity(security: TransportSecurity, name: string): void {
   throw invalid(
     'cert_file',
     `this node is "${name}", but its certificate was issued to "${presented ?? ''}"; issue one with the common name "${name}" ` +
-      `(zkraft admin certs issue ${name} --role coordinator)`,
+      `(zkraft admin certs issue ${shellWord(name)} --role coordinator)`,
   );
 }
 
@@ -124,7 +124,7 @@ export function requireAdministrator(security: TransportSecurity, context: AuthC
 }
 
 const lacksRole = (certificate: string, role: Role, name = 'NAME'): string =>
-  `${certificate} does not have the role ${role}; use a certificate whose subject has OU=zkraft-${role} (zkraft admin certs issue ${name} --role ${role})`;
+  `${certificate} does not have the role ${role}; use a certificate whose subject has OU=zkraft-${role} (zkraft admin certs issue ${shellWord(name)} --role ${role})`;
 
 function commonName(subject: SubjectFields | undefined): string | undefined {
   const name = subject?.CN;

@@ -2,7 +2,7 @@
  * Explains why a task has not started. The reason is derived on each read from the task's row, the circuit version and
  * what the leader publishes, so a waiting backlog causes no writes.
  */
-import { formatBytes } from '../../common/index.ts';
+import { formatBytes, shellFlag } from '../../common/index.ts';
 import { type CircuitManifest, estimateCost, isCacheSpaceCode } from '../../prover/internal.ts';
 import { CLAIMED_FAULTS, type Fault, failureRuleOf, type TaskPayload } from '../../tasks/index.ts';
 import { joinSql, raw, type Sql, sql } from '../sql.ts';
@@ -98,7 +98,7 @@ function obstacleOf(waiting: Waiting, kind: string): string | undefined {
   const pools = dedicated ? [owner] : [owner, undefined];
   const offeredBytes = Math.max(...pools.map((pool) => capacity[capacityKey(kind, pool)] ?? -1));
   if (offeredBytes < 0 && dedicated)
-    return `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite --owners ${owner}`;
+    return `the owner has dedicated workers, and none of them is available for this kind of task; start one, or invite one with zkraft admin workers invite ${shellFlag('owners', owner)}`;
   if (offeredBytes < 0) return 'no worker is available for this kind of task; zkraft status shows the remedy';
   const { keyBytes, proofBytes } = cost ?? estimateCost(manifest as CircuitManifest);
   if (keyBytes + proofBytes <= offeredBytes) return undefined;

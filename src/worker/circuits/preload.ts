@@ -9,7 +9,7 @@ import type { CircuitRef } from '../../common/rpc/index.ts';
 import { builtInCircuit, estimateCost, merkleCircuitDepth, witnessBytesMax } from '../../prover/internal.ts';
 import type { Prover } from '../../prover/types.ts';
 import type { Connection } from '../link/connection.ts';
-import { printable } from '../link/connection-faults.ts';
+import { shortened } from '../link/connection-faults.ts';
 import type { StartSteps } from '../start-steps.ts';
 import type { Circuits } from './circuits.ts';
 
@@ -40,7 +40,7 @@ export async function preloadKeys(options: PreloadOptions, signal: AbortSignal):
       if (cost.keyBytes > freeBytes) continue;
       freeBytes -= cost.keyBytes;
       signal.throwIfAborted();
-      options.steps?.begin(`loading the key of ${printable(circuitId)}`);
+      options.steps?.begin(`loading the key of ${shortened(circuitId)}`);
       const circuit = await untilAborted(circuits.get(name, inUse.signal), signal);
       const memoryBytes = witnessBytesMax(manifest, cost);
       const witnessLimits = memoryBytes === undefined ? undefined : { memoryBytes, timeoutMs: WITNESS_TIMEOUT_MS };

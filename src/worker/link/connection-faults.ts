@@ -60,7 +60,7 @@ export function describeFault(address: string, error: RemoteError, usesTls?: boo
   if (error.code === 'not_leader')
     return fault('is not the leader', 'If this lasts, start a majority of the coordinators.');
   if (error.isTyped)
-    return fault(`responded: ${printable(error.message)}`, "If this lasts, read that coordinator's log.");
+    return fault(`responded: ${shortened(error.message)}`, "If this lasts, read that coordinator's log.");
   const known = TRANSPORT_FAULTS.find(([pattern]) => pattern.test(error.message));
   if (known !== undefined) return fault(known[1], known[2]);
   const checkTls = usesTls
@@ -69,8 +69,8 @@ export function describeFault(address: string, error: RemoteError, usesTls?: boo
   return fault('closed the connection', usesTls === undefined ? CHECK_NETWORK : checkTls);
 }
 
-/** Limits the length of a coordinator's text, and removes the characters that could control a terminal. */
-export const printable = (text: string): string => text.slice(0, 500).replace(/\p{Cc}/gu, ' ');
+/** Limits the length of a coordinator's text. */
+export const shortened = (text: string): string => text.slice(0, 500);
 
 /** Time after which the fault of an address that is no longer tried, such as a former leader's, is forgotten. */
 const FAULT_MS_MAX = 120_000;
@@ -107,7 +107,7 @@ export class ConnectionFaults {
       return { state: 'quarantined', ...quarantineAdvice(quarantine.error.details.worker ?? workerId) };
     const deferred = faults.find(({ error }) => error.code === 'join_deferred');
     if (deferred !== undefined) {
-      const reason = `The leader has forgotten the worker, and ${printable(deferred.error.message)}.`;
+      const reason = `The leader has forgotten the worker, and ${shortened(deferred.error.message)}.`;
       return { state, ...workerAdvice(reason, 'The worker joins again as soon as it can.') };
     }
     const problems = faults

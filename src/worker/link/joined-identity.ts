@@ -43,7 +43,7 @@ import {
 import { keyFingerprint } from '../../common/x509/index.ts';
 import type { WorkerAccess } from '../options.ts';
 import type { StartSteps } from '../start-steps.ts';
-import { describeFault, printable } from './connection-faults.ts';
+import { describeFault, shortened } from './connection-faults.ts';
 
 export interface JoinOptions {
   /** Directory for the key and the certificate. */
@@ -303,7 +303,7 @@ async function joinCluster(first: JoinToken, options: JoinOptions): Promise<Stor
         throw error;
       if (error.message !== logged) {
         logger.warn({ code: error.code }, `could not join the cluster; retrying: ${error.message}`);
-        options.steps?.setDetail(`last attempt: ${printable(error.message)}`);
+        options.steps?.setDetail(`last attempt: ${shortened(error.message)}`);
       }
       logged = error.message;
       const latest = options.latestToken?.() ?? '';

@@ -45,7 +45,7 @@ import {
   ConnectionFaults,
   describeFault,
   type Fault,
-  printable,
+  shortened,
 } from './connection-faults.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import { leaseKey } from './report.ts';
@@ -434,8 +434,8 @@ export class Link {
   #recordResponse(condition: WorkerCondition | undefined): void {
     this.#silentSinceMs = undefined;
     const { state = 'active', reason = '', remedy = '', command = '' } = condition ?? {};
-    const advice = workerAdvice(printable(reason), printable(remedy), printable(command));
-    this.#leaderView = { state: printable(state), ...advice };
+    const advice = workerAdvice(shortened(reason), shortened(remedy), shortened(command));
+    this.#leaderView = { state: shortened(state), ...advice };
   }
 
   /**

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { PACKAGE_ROOT, ZkraftError } from '../../common/index.ts';
 import { type CircuitArtifacts, circuitFromFiles, createProver, type ProverConfig } from '../../prover/internal.ts';
-import { printable } from '../link/connection-faults.ts';
+import { shortened } from '../link/connection-faults.ts';
 import type { StartSteps } from '../start-steps.ts';
 
 /** A circuit that squares its input 100 times. `npm run gen:test-key` writes its files. */
@@ -85,10 +85,10 @@ export async function runTestProof(config: ProverConfig, signal: AbortSignal, st
       .split(/[\r\n]+/)
       .filter((line) => line.trim() !== '')
       .slice(-TAIL_LINES)
-      .map((line) => `\n  | ${printable(line)}`);
-    const output = lines.length > 0 ? `. The program's output ended with:${lines.join('')}` : '';
+      .map((line) => `  | ${shortened(line)}`);
+    const output = lines.length > 0 ? ". The program's output ended with:" : '';
     const field = prover.backend === 'command' ? 'zkp.command' : 'zkp.backend';
-    throw new ZkraftError('backend_unavailable', `the worker's test proof failed: ${problem}${output}`, {
+    throw new ZkraftError('backend_unavailable', [`the worker's test proof failed: ${problem}${output}`, ...lines], {
       field,
       cause,
       quotes: { remedy: 'correct that cause, or select another backend with zkp.backend' },
