@@ -207,7 +207,7 @@ async function bundleWeb(root) {
       { in: 'src/console/console.css', out: 'console' },
     ],
     outdir,
-    alias: { 'csv-parse': 'csv-parse/browser/esm' },
+    alias: { 'csv-parse/sync': 'csv-parse/browser/esm/sync' },
     splitting: true,
     minify: true,
     format: 'esm',

@@ -47,7 +47,7 @@ const PACKAGES = {
       './kernels/*.wasm': './kernels/*.wasm',
     },
     copies: { 'dist/bundles/int2-unshared.wasm': 'dist/bundles/int2-unshared.wasm' },
-    vendored: ['@noble/hashes/sha2', '@noble/hashes/sha3', 'csv-parse', 'micro-eth-signer/abi.js'],
+    vendored: ['@noble/hashes/sha2', '@noble/hashes/sha3', 'csv-parse/sync', 'micro-eth-signer/abi.js'],
     manifest: {
       description: 'The client SDK of the zkraft proving network, and a Groth16 verifier for Node.js and browsers.',
       dependencies: dependencies('eventsource-parser'),

@@ -315,7 +315,7 @@ describe('stored trees', () => {
   it('the command that a refused import prints corrects the list, and a mistyped address gives a warning', async () => {
     const [a, b, c] = ['a', 'b', 'c'].map((digit) => `0x${digit.repeat(40)}`) as [string, string, string];
     const command = `trees import fix --depth 4 --leaves ${file("it's.txt", `${a}\n${b.slice(0, -1)}\n${c}`)}`;
-    assert.match((await run(command)).stderr, /mistyped: column 1 .* not in row 1 \(--leaves it's.txt, line 2\)/);
+    assert.match((await run(command)).stderr, /mistyped: column 1 .* not in --leaves it's.txt, line 2/);
     file("it's.txt", `${a}\n${b}`);
     const [doubled, unconfirmed] = await Promise.all([cli(`${command} --start 3`), cli(`${command} --sync`)]);
     const [printed, confirmed] = [doubled, unconfirmed].map(

@@ -63,7 +63,7 @@ test('readItems reads JSON, JSON lines and CSV, and reports the position of an i
     [`${a}\n{"leaf_index":1}`, /^row 1 .*line 2.*column external_hash/],
     [`${a}\n{secret}`, /line 2 is not valid JSON/],
     [`${csv}c,1,secret`, /^row 1 .*line 3.*column leaf_index/],
-    [`${csv}c,secret"1,1`, /not valid CSV at line 3/],
+    [`${csv}c,secret"1,1`, /quote in line 3/],
     ['1,secret', /begin it with the header leaf,external_hash/],
     ['leaf,leaf_index,external_hash\n1,1,1', /both leaf and leaf_index/],
     ['[]', /no rows/],
@@ -126,7 +126,7 @@ test('a job checks the template and every row first, and names the row and the c
   const csv = `tree,i,a\n${'t,0,1\n'.repeat(3000)}`;
   const trees = Array.from({ length: 17 }, (_, i) => ({ tree: `t${i}`, i, a: 1 }));
   for (const [template, rows, expected] of [
-    [TEMPLATE, `${csv}t,0,secret`, /^row 3000 \(.*line 3002\): column a is not a field element/],
+    [TEMPLATE, `${csv}t,0,secret`, /^row 3000 \(.*line 3002\): column a is text/],
     // A pattern that backtracks over the zeros would take minutes.
     [TEMPLATE, `tree,i,a\nt,0,${'0'.repeat(1e6)}x`, /^row 0 .*column a is not a field element/],
     [{ ...TEMPLATE, paths: '$row.a' }, csv, /template\.paths must be an object/],

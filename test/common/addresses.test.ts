@@ -27,7 +27,7 @@ async function warningsOf(keys: readonly string[]): Promise<string[]> {
   return warnings;
 }
 
-it('each reader warns once of a lost, extra or wrong digit, by row and column and without the value', async () => {
+it('each reader warns once of a lost, extra or wrong digit, by line and column and without the value', async () => {
   for (const [typo, fault] of [
     [THIRD.slice(0, -1), '40 hexadecimal digits'],
     [`${THIRD}0`, '40 hexadecimal digits'],
@@ -36,7 +36,7 @@ it('each reader warns once of a lost, extra or wrong digit, by row and column an
     const warnings = await warningsOf(ADDRESSES.with(2, typo));
     assert.equal(warnings.length, 3);
     for (const warning of warnings) {
-      assert.match(warning, new RegExp(`column key has ${fault}.* in row 2 \\(f, line 4\\)\\. `));
+      assert.match(warning, new RegExp(`column key has ${fault}.* in f, line 4\\. `));
       assert.doesNotMatch(warning, /[0-9a-f]{8}/i);
     }
   }

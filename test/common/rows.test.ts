@@ -72,17 +72,17 @@ describe('readRows', () => {
         [A, BIG],
         [B, '0x4'],
       ];
-      assert.deepEqual(await read(content, selectors, { hasColumns: true }), expected, content);
+      assert.deepEqual(await read(content, selectors, { selectors }), expected, content);
     }
   });
 
   it('reads one line of JSON as one row if the caller selects columns', async () => {
-    assert.deepEqual(await read('{"a":1,"b":[2,3]}\n', ['a', 'b'], { hasColumns: true }), [['1', ['2', '3']]]);
+    assert.deepEqual(await read('{"a":1,"b":[2,3]}\n', ['a', 'b'], { selectors: [] }), [['1', ['2', '3']]]);
   });
 
   it('skips the comments of a list whether or not the caller selects columns, so that rows keep their numbers', async () => {
-    for (const hasColumns of [false, true]) {
-      assert.deepEqual(await read('# a\n# b\n1\n# c\n\n2\n', ['1'], { hasColumns }), [['1'], ['2']]);
+    for (const selectors of [undefined, [1]]) {
+      assert.deepEqual(await read('# a\n# b\n1\n# c\n\n2\n', ['1'], { selectors }), [['1'], ['2']]);
     }
   });
 
@@ -110,7 +110,7 @@ describe('readRows', () => {
         /--column selects a column that the file does not have \(c\); f looks like CSV with the columns a, b$/,
       ],
       ['secret,987\n', 'c', /CSV with 2 unnamed columns, numbered from 1 to 2$/],
-      ['secret@example.com,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
+      ['secret?,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
       ['secret,\nbob,987', 'c', /2 unnamed columns/],
       ['a,a\n987,987', 'a', /occurs more than once/],
       [
@@ -141,9 +141,9 @@ describe('readRows', () => {
       ['{"x":[987', '1', /truncated/],
       ['["987","987",]', '1', /syntax error after element 1/],
       ['["987"] []', '1', /syntax error/],
-      ['[[987,987],[987]]', '1', /element 1 has a different number of columns/],
-      ['a,b\n1,2\n987\n1,2\n1,2\n1,2\n', 'a', /not valid CSV at line 3/],
-      ['a,b\n1,"987', 'a', /not valid CSV at line 2/],
+      ['[[987,987],[987]]', '1', /element 1 has 1 column, but the first row/],
+      ['a,b\n1,2\n987,1,\n1,2\n1,2\n1,2\n', 'a', /line 3 has 3 columns, but the header in line 1 has 2/],
+      ['a,b\n1,"987', 'a', /unclosed quote in line 2/],
       [Buffer.from('PK\x03\x04\xff', 'latin1'), 'a', /looks like a spreadsheet/],
     ] as const) {
       await assert.rejects(read(content, [selector]), isCodedError('file_invalid', message));

@@ -98,8 +98,8 @@ describe('openEntries', () => {
   it('does not take a damaged first key for a header', async () => {
     const address = `0x${'ab'.repeat(20)}`;
     for (const first of [`\u200b${address}`, `'${address}`, `eth:${address}`, '~123456789012']) {
-      await assert.rejects(read(file(`${first}\n2\n`, {}, 'f.csv')), /f.csv.* first row/, first);
-      await assert.rejects(read(file(`x,${first}\ny,2\n`, { keyColumn: 2 })), /first row/, first);
+      await assert.rejects(read(file(`${first}\n2\n`, {}, 'f.csv')), /f.csv, line 1: /, first);
+      await assert.rejects(read(file(`x,${first}\ny,2\n`, { keyColumn: 2 })), /line 1: column 2 /, first);
     }
     assert.equal((await read(file(`holder,balance of ${address}\n2,7`, { keyColumn: 'holder' }))).length, 1);
   });
@@ -115,7 +115,7 @@ describe('openEntries', () => {
   });
 
   it('names the line or the element of a damaged key, but not the key', async () => {
-    const message = /^entries\[1\]\.key \(f, line 2\) is in scientific notation[^\d]+$/;
+    const message = /^f, line 2: the value is in scientific notation[^\d]+$/;
     await assert.rejects(read(file('5\n1.23E+47\n')), { code: 'invalid_entry', message });
     await assert.rejects(read(file('[[5,1],[5,2]]')), /f, element 0 and f, element 1/);
   });

@@ -264,14 +264,14 @@ describe('LeafFile', () => {
 
   it('LeafFile reports the line number of an invalid CSV row, and omits cell values from errors', async () => {
     for (const [content, column, code, message] of [
-      ['a,b\n1,2\n\n3,\n', 'b', 'invalid_leaf', /leaves\[1\] \(f, line 4\)/],
-      ['abcdef987\n2\n', 1, 'invalid_leaf', /leaves\[0\] \(f, line 1\)/],
-      ['a,b\n1,2\n987\n', 'a', 'file_invalid', /not valid CSV at line 3/],
-      ['a\n987"\n', 'a', 'file_invalid', /not valid CSV at line 2/],
+      ['a,b\n1,2\n\n3,\n', 'b', 'invalid_leaf', /f, line 4: column b is empty/],
+      ['abcdef987\n2\n', 1, 'invalid_leaf', /f, line 1: /],
+      ['a,b\n1,2\n987,1,2\n', 'a', 'file_invalid', /line 3 has 3 columns/],
+      ['a\n987"\n', 'a', 'file_invalid', /quote in line 2/],
       ['987,2\n', 'c', 'file_invalid', /2 unnamed columns/],
       ['a,a\n', 'a', 'file_invalid', /more than once/],
-      ['1,2\n', undefined, 'file_invalid', /from 1 to 2; select the leaves/],
-      [Uint8Array.of(0xff), 1, 'file_invalid', /UTF-8/],
+      ['1,2\n', undefined, 'file_invalid', /from 1 to 2, .* select the leaves/],
+      [Uint8Array.of(0xff), 1, 'invalid_leaf', /UTF-8/],
     ] as const) {
       const reading = read('a.csv', content, { column, name: 'f' });
       await assert.rejects(reading, isCodedError(code, message));
@@ -301,21 +301,16 @@ describe('LeafFile', () => {
         assert.match(error.message, text);
         return true;
       });
-    await wrong(
-      '1\n# no\n\n-1\n',
-      'invalid_leaf',
-      /leaves\[1\] \(the file, line 4\) is not a field element/,
-      'leaves[1]',
-    );
-    await wrong('1\n2\n0x\n', 'invalid_leaf', /leaves\[2\] \(the file, line 3\) is not a field element/, 'leaves[2]');
-    await wrong(`1\n${R}`, 'invalid_leaf', /leaves\[1\] \(the file, line 2\) is not below r/, 'leaves[1]');
-    await wrong('["1", 2, "x"]', 'invalid_leaf', /leaves\[2\] \(the file, element 2\) is not a field/, 'leaves[2]');
+    await wrong('1\n# no\n\n-1\n', 'invalid_leaf', /the file, line 4: the value is not a field element/, 'leaves[1]');
+    await wrong('1\n2\n0x\n', 'invalid_leaf', /the file, line 3: the value is not a field element/, 'leaves[2]');
+    await wrong(`1\n${R}`, 'invalid_leaf', /the file, line 2: the value is not below r/, 'leaves[1]');
+    await wrong('["1", 2, "x"]', 'invalid_leaf', /the file, element 2: the value is text/, 'leaves[2]');
     for (const content of ['["1" "2"]', '["1", "2"', '["1", "2']) await wrong(content, 'file_invalid', /syntax error/);
   });
 
   it('LeafFile rejects a missing file, a directory and invalid UTF-8', async () => {
     await assert.rejects(rootOf(join(directory, 'none')), isCodedError('file_not_found'));
     await assert.rejects(rootOf(directory), isCodedError('file_invalid', /regular/));
-    await assert.rejects(rootOf(file('bytes', Uint8Array.of(0x31, 0xff, 0xfe))), isCodedError('file_invalid', /UTF-8/));
+    await assert.rejects(rootOf(file('bytes', Uint8Array.of(0x31, 0xff, 0xfe))), isCodedError('invalid_leaf', /UTF-8/));
   });
 });

@@ -122,7 +122,7 @@ export async function checkRows<Item>(
   { signal, onWarning = process.emitWarning }: { readonly signal?: AbortSignal; readonly onWarning?: OnWarning } = {},
 ): Promise<Rows<Item>> {
   const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field);
-  const table = withAddressCheck(await readRows(file, { hasColumns: true }), onWarning);
+  const table = withAddressCheck(await readRows(file, { selectors: [] }), onWarning);
   const badFile = (problem: string, remedy?: string) =>
     new ZkraftError('file_invalid', `${file.name} ${problem}`, { field, remedy });
   if (table.first === undefined) throw badFile('has no rows');

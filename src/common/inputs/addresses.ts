@@ -30,12 +30,12 @@ class Suspects {
 
   add(table: RowTable, row: Row): void {
     this.count += 1;
-    if (this.count <= ROWS_LISTED_MAX) this.#places.push(`row ${row.number} (${table.locate(row)})`);
+    if (this.count <= ROWS_LISTED_MAX) this.#places.push(table.locate(row));
   }
 
   toString(): string {
     const more = this.count - this.#places.length;
-    return `${this.#places.join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+    return `${this.#places.join(' and ')}${more > 0 ? ` and ${more} more` : ''}`;
   }
 }
 

@@ -2,7 +2,9 @@
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
-import { type Row, type RowFile, type RowTable, readRows } from './rows.ts';
+import { explainCell } from './cell-values.ts';
+import { FLAG_WORDING, type Wording } from './leaf-checks.ts';
+import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows } from './rows.ts';
 
 type LeafItem = ({ leaf_index: number } | { leaf: bigint } | { row: bigint[] }) & { external_hash: bigint };
 type Item = LeafItem | { key: bigint; external_hash: bigint };
@@ -20,6 +22,16 @@ export interface ItemOptions extends MemberColumns {
   readonly isForLeaves?: boolean;
   /** The external hash of every item, if the file has no such column. Default: 0 if the options select the members. */
   readonly externalHash?: bigint | undefined;
+  /** @internal */
+  readonly wording?: Wording;
+}
+
+/** Returns the options with which `readRows` finds the header of a file of items. */
+export function itemHeaderOf({ column, hashColumns, isForLeaves }: ItemOptions = {}): RowOptions {
+  const selectors = hashColumns ?? (column === undefined ? [] : [column]);
+  const usualNames = ['leaf', 'leaf_index', 'key', 'row'];
+  if (!isForLeaves) return { selectors, usualNames };
+  return { selectors: [], usualNames: [...usualNames, ...selectors.map(String)] };
 }
 
 const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
@@ -47,7 +59,12 @@ export function columnOf<T>(
   return (row: Row): T => {
     const value = read(row);
     if (value === undefined || value === '') throw invalid(name, `is missing or empty, but ${place} needs it`);
-    return check(value, name);
+    try {
+      return check(value, name);
+    } catch (thrown) {
+      const { problem, remedy } = explainCell(thrown, value, name);
+      throw new ZkraftError(ZkraftError.from(thrown).code, problem, { field: name, remedy });
+    }
   };
 }
 
@@ -59,45 +76,57 @@ export function rowError(thrown: unknown, table: RowTable, row: Row, field: stri
 
 /** Returns the converter of rows to items. It selects by `key` if that is a column, unless `leaf_index` or `options` select. */
 export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row) => Item {
-  const isByKey = table.columns.includes('key') && !table.columns.includes('leaf_index') && !hasColumns(options);
+  const own = ownColumns(table, ['key', 'leaf_index', 'leaf']);
+  const isByKey = own.includes('key') && !own.includes('leaf_index') && !hasColumns(options);
   if (!isByKey) return bindLeafItems(table, options);
   const key = columnOf(table, 'key', 'an item', parseElement);
   const externalHash = externalHashOf(table, options.externalHash);
   return (row) => ({ key: key(row), external_hash: externalHash(row) });
 }
 
+/** Returns those of the `names` that are columns. Another case counts only if no name is a column as it is. */
+function ownColumns(table: RowTable, names: readonly string[]): string[] {
+  const exact = names.filter((name) => table.columns.includes(name));
+  return exact.length > 0 ? exact : names.filter((name) => table.find(name) !== undefined);
+}
+
 const hasColumns = ({ column, hashColumns }: MemberColumns): boolean => (column ?? hashColumns) !== undefined;
 
 /** Like `bindItems`, but ignores a column `key`. */
 export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row: Row) => LeafItem {
-  const { first, columns } = table;
+  const { first } = table;
   // In a spreadsheet, a column with the name `row` holds row numbers.
-  const hasRow = first !== undefined && columns.includes('row') && Array.isArray(table.column('row', 'an item')(first));
-  const own = [...['leaf', 'leaf_index'].filter((name) => columns.includes(name)), ...(hasRow ? ['row'] : [])];
+  const hasRow =
+    first !== undefined && table.columns.includes('row') && Array.isArray(table.column('row', 'an item')(first));
+  const own = ownColumns(table, ['leaf', 'leaf_index', ...(hasRow ? ['row'] : [])]);
   const usesOptions = hasColumns(options) && !(options.isForLeaves && own.length > 0);
-  const select = usesOptions ? bindMemberColumns(table, options) : bindOwnColumn(table, own);
+  const select = usesOptions ? bindMemberColumns(table, options) : bindOwnColumn(table, own, options);
   const externalHash = externalHashOf(table, options.externalHash, usesOptions);
   return (row) => ({ ...select(row), external_hash: externalHash(row) });
 }
 
-function bindMemberColumns(table: RowTable, { column, hashColumns }: MemberColumns) {
-  const usage = (field: string, problem: string) => new ZkraftError('usage', `--${field} ${problem}`, { field });
+function bindMemberColumns(table: RowTable, { column, hashColumns, wording: { option } = FLAG_WORDING }: ItemOptions) {
+  const usage = (field: string, problem: string) => new ZkraftError('usage', `${option(field)} ${problem}`, { field });
   if (hashColumns === undefined) {
     if (String(column).includes(',') && !table.columns.includes(String(column))) {
-      throw usage('column', `takes one column; to hash several, use --hash-columns ${column}`);
+      throw usage('column', `takes one column; to hash several, use ${option('hash-columns')} ${column}`);
     }
-    return columnOf(table, String(column), '--column', (value, name) => ({ leaf: parseElement(value, name) }));
+    return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseElement(value, name) }));
   }
-  if (column !== undefined) throw usage('column', 'cannot be used with --hash-columns');
+  if (column !== undefined) throw usage('column', `cannot be used with ${option('hash-columns')}`);
   if (hashColumns.length < 1 || hashColumns.length > POSEIDON_INPUTS_MAX) {
     throw usage('hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`);
   }
-  const cells = hashColumns.map((selector) => columnOf(table, String(selector), '--hash-columns', parseElement));
+  const cells = hashColumns.map((selector) => columnOf(table, String(selector), option('hash-columns'), parseElement));
   return (row: Row) => ({ row: cells.map((cell) => cell(row)) });
 }
 
 /** Selects by the one column of the items that is named `leaf`, `leaf_index` or `row`. */
-function bindOwnColumn(table: RowTable, [column, other]: readonly string[]) {
+function bindOwnColumn(
+  table: RowTable,
+  [column, other]: readonly string[],
+  { wording: { option, pass } = FLAG_WORDING }: ItemOptions,
+) {
   if (other !== undefined) {
     const problem = `the items have both ${column} and ${other}, which could select different leaves`;
     throw new ZkraftError('invalid_input', problem, {
@@ -106,8 +135,7 @@ function bindOwnColumn(table: RowTable, [column, other]: readonly string[]) {
     });
   }
   if (column === undefined && table.first !== undefined) {
-    const remedy =
-      'give zkraft submit the --column or --hash-columns that imported the tree, or add such a column; if a CSV file has no header, begin it with the header leaf,external_hash or leaf_index,external_hash';
+    const remedy = `${pass} ${option('column')} or ${option('hash-columns')} as for the import of the tree, or add such a column; if a CSV file has no header, begin it with the header leaf,external_hash or leaf_index,external_hash`;
     throw new ZkraftError('file_invalid', 'the items have no column leaf, leaf_index or row', {
       field: 'items',
       remedy,
@@ -137,22 +165,30 @@ function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional 
 }
 
 /** Reads the items of one batch. Rejects with `invalid_input` for a bad row, and with `file_invalid` for too many. */
-export async function readBatchItems(file: RowFile, itemsMax: number): Promise<Item[]> {
+export async function readBatchItems(
+  file: RowFile,
+  itemsMax: number,
+  options: ItemOptions & Pick<RowOptions, 'headerLine'> = {},
+): Promise<Item[]> {
   const { name, field } = file;
-  const table = await readRows(file, { hasColumns: true });
-  const convert = bindItems(table);
+  const table = await readRows(file, { ...itemHeaderOf(options), headerLine: options.headerLine });
+  const itemOf = bindItems(table, options);
+  function convert(row: Row): Item {
+    try {
+      return itemOf(row);
+    } catch (thrown) {
+      const { code, problem, remedy } = ZkraftError.from(thrown);
+      throw code === 'file_invalid'
+        ? thrown
+        : new ZkraftError(code, `${table.locate(row)}: ${problem}`, { field, remedy });
+    }
+  }
   const items: Item[] = [];
-  for await (const rows of table.batches()) {
-    if (items.length + rows.length > itemsMax) {
+  for await (const { values } of convertRows(table, convert)) {
+    items.push(...values);
+    if (items.length > itemsMax) {
       const remedy = 'split the file, or prove it with zkraft submit --items';
       throw new ZkraftError('file_invalid', `${name} has more than ${itemsMax} rows`, { field, remedy });
-    }
-    for (const row of rows) {
-      try {
-        items.push(convert(row));
-      } catch (thrown) {
-        throw rowError(thrown, table, row, field);
-      }
     }
   }
   return items;

@@ -3,6 +3,15 @@ import { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
 import type { HashRows } from '../core/poseidon.ts';
 
+/** The lines of a file that were not read as rows, apart from empty lines and comments. */
+export interface Skipped {
+  /** A sentence, without a full stop, that names them. */
+  readonly report: string;
+  readonly headerLine: number;
+  /** Whether there is only a header, which has the names of the selected columns. */
+  readonly isCertain: boolean;
+}
+
 export interface Shape {
   readonly kind?: 'fixed' | 'lean' | 'sparse' | undefined;
   /** Depth of a fixed or sparse tree. */
@@ -28,6 +37,8 @@ export interface OpenLeaves {
   readonly exported: Shape & { readonly root?: bigint | undefined };
   /** A warning about the source that its user should see. */
   readonly warning?: string | undefined;
+  /** The lines that were read as a header or a title. */
+  readonly skipped?: Skipped | undefined;
   /** The number of values whose hash is each leaf, if the leaves are hashed rows. */
   readonly rowLength?: number | undefined;
   /** The fastest hash function that is available where the source is read. */

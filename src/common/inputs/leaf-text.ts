@@ -1,16 +1,18 @@
 /**
- * Turns the rows of a file into leaves or entries, for the library, the command line and the console: recognizes the
- * exports of tree libraries, selects or hashes columns, and puts leaves in order. Errors quote no value.
+ * Turns the rows of a file into leaves or entries, for the library, the command line and the console, by selecting or
+ * hashing columns. Errors quote no value.
  */
 
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
-import { TREE_LEAVES_MAX } from '../core/merkle.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
+import { explainCell } from './cell-values.ts';
 import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
+import { indexIn, LeafSorter, OrderGuard } from './leaf-order.ts';
 import {
   columnLabel,
+  convertRows,
   isRecord,
   type OnRead,
   type Row,
@@ -22,17 +24,12 @@ import {
 import type { OpenEntries } from './sorted-entries.ts';
 import { readLeafTable } from './tree-exports.ts';
 
-const PAGE_LEAVES = 1024;
 /** Maximum number of hashed leaves that are kept after a pass over the file, so that the next pass needs no hashing. */
 const KEPT_LEAVES_MAX = 2 ** 20;
-/** Number of leading columns that are examined for an index. */
-const WATCHED_COLUMNS_MAX = 64;
-/** Names that denote the index of a leaf, unlike `log_index` or `transactionIndex`. */
-const INDEX_NAME = /(^|\.)_?((leaf|member|tree|note|commitment|deposit)[_ -]?)?(index|idx|position|pos)$/i;
 
-/** A column is selected by its name, or by its number starting at 1. */
+/** A column is selected by its name, in any case, or by its number starting at 1. */
 export interface LeafOptions {
-  /** Default: detected from the extension and the first line. `csv` includes tab- and semicolon-separated values. */
+  /** Default: detected from the extension and the first lines. `csv` includes tab- and semicolon-separated values. */
   readonly format?: RowFormat | undefined;
   /** The column that holds the leaves. Optional if there is one column. */
   readonly column?: string | number | undefined;
@@ -57,6 +54,8 @@ export interface LeafOptions {
    */
   readonly onWarning?: OnWarning | undefined;
   /** @internal */
+  readonly headerLine?: number | undefined;
+  /** @internal */
   readonly wording?: Wording;
 }
 
@@ -70,20 +69,23 @@ export async function openLeaves(
   const { column, hashColumns, indexColumn, onRead, wording = FLAG_WORDING } = options;
   const { option } = wording;
   checkOptions(options, wording);
+  const chosen = hashColumns ?? (column === undefined ? undefined : [column]);
   const { table, exported, warning } = await readLeafTable(file, {
     format: options.format,
-    hasColumns: (column ?? hashColumns ?? indexColumn) !== undefined,
+    headerLine: options.headerLine,
+    selectors: indexColumn === undefined ? chosen : [...(chosen ?? []), indexColumn],
   });
-  if ((column ?? hashColumns) === undefined && (table.columns.length > 1 || warning)) {
-    const message = table.summary;
-    const remedy = `select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
-    throw new ZkraftError('file_invalid', message, { field: 'column', remedy });
+  const oneLine = !hashColumns && (await isOneLineList(table)) ? `${table.summary}, but has only one row` : undefined;
+  if (chosen === undefined && (table.columns.length > 1 || warning)) {
+    const select = `select the leaves with ${option('column')}, or hash several columns with ${option('hash-columns')}`;
+    const remedy = oneLine ? `${ONE_PER_LINE}; if it describes one member, ${select}` : select;
+    throw new ZkraftError('file_invalid', oneLine ?? table.summary, { field: 'column', remedy });
   }
   if (String(column).includes(',') && !table.columns.includes(String(column))) {
     const message = `${option('column')} takes one column; to hash several, use ${option('hash-columns')} ${column}; ${table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
-  const selectors = (hashColumns ?? [column ?? 1]).map(String);
+  const selectors = (chosen ?? [1]).map(String);
   const checked = withAddressCheck(table, options.onWarning);
   const cells = selectors.map((selector) =>
     elementReader(checked, selector, hashColumns ? 'hash-columns' : 'column', wording),
@@ -93,10 +95,12 @@ export async function openLeaves(
   async function* read(): AsyncGenerator<bigint[], void> {
     const sorter = indexOf && new LeafSorter(table, indexOf, options.firstIndex, start, wording);
     const guard = sorter || options.fileOrder ? undefined : new OrderGuard(table, selectors, start, wording);
-    for await (const rows of checked.batches(onRead)) {
-      const values: bigint[] = [];
-      for (const row of rows) for (const cell of cells) values.push(cell(row));
-      const leaves = hashColumns ? await hashRows(values, cells.length) : values;
+    const values: bigint[] = [];
+    function addValues(row: Row): void {
+      for (const cell of cells) values.push(cell(row));
+    }
+    for await (const { rows } of convertRows(checked, addValues, onRead)) {
+      const leaves = hashColumns ? await hashRows(values.splice(0), cells.length) : values.splice(0);
       guard?.add(rows);
       if (sorter) yield* sorter.add(rows, leaves);
       else if (leaves.length > 0) yield leaves;
@@ -126,12 +130,25 @@ export async function openLeaves(
   return {
     name: file.name,
     exported: options.leavesOnly ? {} : exported,
-    warning: table.first === undefined ? `${file.name} has no leaves` : warning,
+    warning:
+      table.first === undefined
+        ? `${file.name} has no leaves`
+        : (warning ?? (oneLine && `${oneLine}; ${ONE_PER_LINE}`)),
+    skipped: table.skipped,
     rowLength: hashColumns?.length,
     hashRows,
     batches: hashColumns ? readOnce : read,
     locate,
   };
+}
+
+const ONE_PER_LINE = 'if it is a list, put each value on its own line';
+
+/** Whether a file has no header and a single row of several values, which may be a whole list. */
+async function isOneLineList({ format, skipped, columns, batches }: RowTable): Promise<boolean> {
+  if (format !== 'csv' || skipped || columns.length < 2) return false;
+  for await (const rows of batches()) if (rows.some(({ number }) => number > 0)) return false;
+  return true;
 }
 
 function checkOptions(
@@ -151,7 +168,7 @@ function checkOptions(
   if (field !== undefined) throw new ZkraftError('usage', `${option(field)} ${problem}`, { field });
 }
 
-export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning'> {
+export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'headerLine'> {
   /**
    * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, for a JSON map
    * from addresses to numbers, and for two columns without a header, as in the export of a tree. In the last three cases,
@@ -166,18 +183,16 @@ export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'o
 
 /** Reads the start of a file of entries. Throws `file_invalid` or an error of `RowFile.chunks`. */
 export async function openEntries(file: RowFile, options: EntryOptions = {}): Promise<OpenEntries> {
-  const { format, keyColumn, valueColumn, wording = FLAG_WORDING } = options;
+  const { format, headerLine, keyColumn, valueColumn, wording = FLAG_WORDING } = options;
   const { option, pass } = wording;
   const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
-  const table = withAddressCheck(await readRows(file, { format, hasColumns }), options.onWarning);
+  const selectors = hasColumns ? [keyColumn, valueColumn].filter((column) => column !== undefined) : undefined;
+  const found = await readRows(file, { format, headerLine, selectors, usualNames: ['key'] });
+  const table = withAddressCheck(found, options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
   if (keys === undefined) throw invalid(selectColumns);
-  // A stray character makes a key look like a header, and the key would then be missing from the tree.
-  if (/0x[0-9a-f]{8}|\d{10}/i.test(table.columns[Number(keys) - 1] ?? '')) {
-    throw invalid('the name of the key column, in the first row, looks like a malformed key; correct or remove it');
-  }
   const reader = (selector: string | number, part: 'key' | 'value') =>
     elementReader(table, String(selector), `${part}-column`, wording, part);
   const keyOf = reader(keys, 'key');
@@ -186,7 +201,8 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
     throw invalid(`${table.locate(row)} has more columns, so ${selectColumns}`);
   }
   const valueIn = values === undefined ? one : reader(values, 'value');
-  const ignored = values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== keys);
+  const ignored =
+    values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== table.find(String(keys)));
   const mayCountRows = !hasColumns && values === '2' && /^[01],/.test(String(table.first?.value));
   return {
     warning: [
@@ -194,11 +210,11 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
       ignored && `every value will be 1; to use the column ${ignored}, ${pass} ${option('value-column')} ${ignored}`,
       mayCountRows && `column 1 is read as the keys; if it numbers the rows, ${pass} ${option('key-column')} 2`,
     ].find((text) => typeof text === 'string'),
+    skipped: table.skipped,
     locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
     async *batches() {
-      for await (const rows of table.batches(options.onRead)) {
-        yield rows.map((row) => ({ key: keyOf(row), value: valueIn(row), place: row.line ?? row.number }));
-      }
+      const entryOf = (row: Row) => ({ key: keyOf(row), value: valueIn(row), place: row.line ?? row.number });
+      for await (const { values } of convertRows(table, entryOf, options.onRead)) yield values;
     },
   };
 }
@@ -225,185 +241,18 @@ function elementReader(
   part?: 'key' | 'value',
 ): (row: Row) => bigint {
   const cell = table.column(selector, option(flag));
+  const subject = table.columns.length > 1 ? `column ${columnLabel(table, selector)}` : 'the value';
   return (row) => {
     const value = cell(row);
     try {
-      return parseElement(value, '');
-    } catch (error) {
-      const field = part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`;
-      const hasSeveralColumns = table.columns.length > 1;
-      const column = hasSeveralColumns ? `column ${selector} of ` : '';
-      const summary = hasSeveralColumns ? `; ${table.summary}` : '';
-      const remedy = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
-      const problem = diagnose(value) ?? `${(error as Error).message}${textAdvice(value)}`;
-      const message = `${column}${field} (${table.locate(row)})${problem}${summary}${remedy}`;
-      throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', message, { field });
+      return parseElement(value, subject);
+    } catch (thrown) {
+      const { problem, remedy } = explainCell(thrown, value, subject);
+      const orOne = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
+      throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', `${table.locate(row)}: ${problem}`, {
+        field: part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`,
+        remedy: `${remedy}${orOne}`,
+      });
     }
   };
-}
-
-const textAdvice = (value: unknown): string =>
-  typeof value === 'string' && /\p{L}/u.test(value) && !/^\s*0x/i.test(value)
-    ? '; text must first be hashed to a number (docs/guides/trees.md#use-text-in-a-leaf)'
-    : '';
-
-function diagnose(value: unknown): string | undefined {
-  if (value === undefined || value === null || value === '') return ' is empty';
-  if (typeof value !== 'string') return undefined;
-  if (/^(\[.*\]|\{.*\})$/s.test(value)) {
-    return ' is JSON inside a string; if it is the export of a tree, save that text as a file of its own';
-  }
-  if (/^\d+([.,]\d+)?e[+-]?\d{1,3}$/i.test(value)) {
-    return ' is in scientific notation, so a spreadsheet or another program has probably rounded it; export the column again as text';
-  }
-  if (/^\d+([.,]\d+)+$/.test(value)) {
-    return ' has a decimal point or a thousands separator; write it as an integer, such as an amount in the smallest unit of the token';
-  }
-  return /^[0-9a-f]{40,64}$/i.test(value) && /[a-f]/i.test(value) ? ' looks hexadecimal but lacks 0x' : undefined;
-}
-
-/** Returns the value of a cell as an index, or NaN if it is not a non-negative integer. pandas can write `7.0`. */
-const indexIn = (cell: unknown): number =>
-  typeof cell === 'string' && /^(\d{1,12}(\.0)?|0x0*[0-9a-f]{1,10})$/i.test(cell) ? Number(cell) : Number.NaN;
-
-/** Orders leaves by their index column. A leaf is held in memory only until all earlier leaves have arrived. */
-class LeafSorter {
-  readonly #wording: Wording;
-  readonly #table: RowTable;
-  readonly #indexOf: (row: Row) => unknown;
-  readonly #firstIndex: number | undefined;
-  /** The index that the file's first leaf must have. */
-  readonly #base: number;
-  readonly #pages = new Map<number, { readonly words: BigUint64Array; readonly isSet: Uint8Array }>();
-  #added = 0;
-  #yielded = 0;
-  #lowest = Number.POSITIVE_INFINITY;
-
-  constructor(
-    table: RowTable,
-    indexOf: (row: Row) => unknown,
-    firstIndex: number | undefined,
-    start: number,
-    wording: Wording,
-  ) {
-    this.#wording = wording;
-    this.#table = table;
-    this.#indexOf = indexOf;
-    this.#firstIndex = firstIndex;
-    this.#base = start + (firstIndex ?? 0);
-  }
-
-  /** Takes the leaves of some rows, and yields the leaves that are now in order. */
-  *add(rows: readonly Row[], leaves: readonly bigint[]): Generator<bigint[], void> {
-    for (const [i, row] of rows.entries()) this.#put(row, leaves[i] as bigint);
-    for (;;) {
-      const number = Math.floor(this.#yielded / PAGE_LEAVES);
-      const page = this.#pages.get(number);
-      const ready: bigint[] = [];
-      for (let at = this.#yielded % PAGE_LEAVES; page?.isSet[at]; at++) {
-        ready.push(page.words.subarray(4 * at, 4 * at + 4).reduceRight((high, word) => (high << 64n) | word));
-      }
-      if (ready.length === 0) return;
-      this.#yielded += ready.length;
-      if (this.#yielded % PAGE_LEAVES === 0) this.#pages.delete(number);
-      yield ready;
-    }
-  }
-
-  #put(row: Row, leaf: bigint): void {
-    const { option } = this.#wording;
-    const position = indexIn(this.#indexOf(row)) - this.#base;
-    const fail = (problem: string) => this.#invalid(`the index in ${this.#table.locate(row)} ${problem}`);
-    if (!(position < TREE_LEAVES_MAX))
-      throw fail(`is not an integer from 0 to ${TREE_LEAVES_MAX}; ${this.#table.summary}`);
-    if (position < 0) throw fail(`is below ${this.#base}, the sum of ${option('first-index')} and ${option('start')}`);
-    const number = Math.floor(position / PAGE_LEAVES);
-    const at = position % PAGE_LEAVES;
-    let page = this.#pages.get(number);
-    if (position < this.#yielded || page?.isSet[at]) throw fail('is a duplicate; keep one row per index');
-    if (page === undefined) {
-      page = { words: new BigUint64Array(4 * PAGE_LEAVES), isSet: new Uint8Array(PAGE_LEAVES) };
-      this.#pages.set(number, page);
-    }
-    page.words.set([leaf, leaf >> 64n, leaf >> 128n, leaf >> 192n], 4 * at);
-    page.isSet[at] = 1;
-    this.#added += 1;
-    this.#lowest = Math.min(this.#lowest, position);
-  }
-
-  /** Throws if the indices have a gap. */
-  finish(): void {
-    if (this.#yielded === this.#added) return;
-    const { option, pass } = this.#wording;
-    let remedy = 'export the missing rows too';
-    if (this.#lowest === 1 && this.#firstIndex === undefined)
-      remedy = `if the indices count from 1, ${pass} ${option('first-index')} 1`;
-    else if (this.#lowest > 0) remedy += `, or import the file with ${option('start')} if it continues a stored tree`;
-    throw this.#invalid(
-      `${option('index-column')} has a gap: no row has the index ${this.#base + this.#yielded}; ${remedy}`,
-    );
-  }
-
-  #invalid(message: string): ZkraftError {
-    return new ZkraftError('file_invalid', message, { field: 'index-column' });
-  }
-}
-
-/**
- * Detects a column that looks like an index and contradicts the order of the file. A column that is named like an index
- * must count the rows. Any other column is suspected only if it holds the row numbers in another order, as far as their
- * range and sum show.
- */
-class OrderGuard {
-  readonly #wording: Wording;
-  readonly #table: RowTable;
-  readonly #firsts: readonly number[];
-  #columns;
-  #rows = 0;
-
-  constructor(table: RowTable, selected: readonly string[], start: number, wording: Wording) {
-    this.#wording = wording;
-    this.#table = table;
-    this.#firsts = [0, 1, start, start + 1];
-    this.#columns = table.columns.slice(0, table.columns.length > 1 ? WATCHED_COLUMNS_MAX : 0).flatMap((name, i) => {
-      const isNamed = INDEX_NAME.test(name);
-      const isSelected = selected.includes(name) || selected.includes(String(i + 1));
-      if (isSelected && !isNamed) return [];
-      const cell = table.column(name, wording.option('index-column'));
-      return [{ name, isNamed, cell, offset: Number.NaN, counts: true, min: TREE_LEAVES_MAX, max: 0, sum: 0 }];
-    });
-  }
-
-  add(rows: readonly Row[]): void {
-    this.#rows += rows.length;
-    for (const column of this.#columns) {
-      for (const row of rows) {
-        const index = indexIn(column.cell(row));
-        column.sum += index;
-        if (Number.isNaN(index)) continue;
-        if (Number.isNaN(column.offset)) column.offset = index - row.number;
-        column.counts &&= index === column.offset + row.number && this.#firsts.includes(column.offset);
-        column.min = Math.min(column.min, index);
-        column.max = Math.max(column.max, index);
-      }
-    }
-    this.#columns = this.#columns.filter(({ isNamed, sum }) => isNamed || !Number.isNaN(sum));
-  }
-
-  finish(): void {
-    const named = this.#columns.filter(({ isNamed, offset }) => isNamed && !Number.isNaN(offset));
-    const rows = this.#rows;
-    const permuted = this.#columns.filter(
-      ({ min, max, sum }) => this.#firsts.includes(min) && max - min + 1 === rows && 2 * sum === rows * (min + max),
-    );
-    const suspect = (named.length > 0 ? named : permuted).find(({ counts }) => !counts);
-    if (suspect === undefined) return;
-    const { option, pass } = this.#wording;
-    const label = columnLabel(this.#table, suspect.name);
-    const quoted = label.includes(' ') ? `"${label}"` : label;
-    const firstIndex = suspect.min === 1 ? ` ${option('first-index')} 1` : '';
-    const flags = `${option('index-column')} ${quoted}${firstIndex}`;
-    const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; ${pass} ${flags} to order the leaves by it, or ${option('file-order')} to keep the order of the file; ${this.#table.summary}`;
-    throw new ZkraftError('file_invalid', message, { field: 'index-column' });
-  }
 }

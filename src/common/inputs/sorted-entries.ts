@@ -4,7 +4,7 @@
  */
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
-import { isReader } from './leaf-checks.ts';
+import { isReader, type Skipped } from './leaf-checks.ts';
 
 /** A key and its value, each a bigint or a decimal or 0x string. The value defaults to 1. */
 export interface Entry {
@@ -20,6 +20,8 @@ export interface EntryReader {
 export interface OpenEntries {
   /** A warning about the source that its user should see. */
   readonly warning?: string | undefined;
+  /** The lines that were read as a header or a title. */
+  readonly skipped?: Skipped | undefined;
   /** Yields the validated entries. A `place` is a number below 2^32, such as a line number. */
   batches(): AsyncIterable<{ key: bigint; value: bigint; place: number }[]>;
   /** Returns the name of a place for error messages. */

@@ -19,7 +19,6 @@ export type LeafTable = Pick<OpenLeaves, 'exported' | 'warning'> & { readonly ta
 
 /** Returns the rows of a file. The rows of a tree library's export are its leaves. */
 export async function readLeafTable(file: RowFile, options: RowOptions = {}): Promise<LeafTable> {
-  const { hasColumns } = options;
   let exported: LeafTable['exported'] = {};
   let warning: string | undefined;
   function unwrapLevels(levels: readonly unknown[][], zeros?: unknown): Unwrapped {
@@ -45,7 +44,7 @@ export async function readLeafTable(file: RowFile, options: RowOptions = {}): Pr
   }
   let table = await readRows(file, { ...options, unwrap });
   // An array of arrays is a list of tuples if a column is selected, and may otherwise be the levels of a tree.
-  if (!hasColumns && !warning && !table.shape && table.format === 'json' && Array.isArray(table.first?.value)) {
+  if (!options.selectors && !warning && !table.shape && table.format === 'json' && Array.isArray(table.first?.value)) {
     const levels: unknown[] = [];
     for await (const rows of table.batches()) {
       levels.push(...rows.map(({ value }) => value));

@@ -78,6 +78,18 @@ export async function createLeafHash(): Promise<(values: readonly (bigint | numb
 export interface LeafFileOptions extends LeafOptions {
   /** Name of the file in error messages. Default: its path. */
   readonly name?: string | undefined;
+  /**
+   * Called with a sentence that names the lines which were read as a header or a title. `isCertain` says that there is only
+   * a header, which has the names of the selected columns. Default: `process.emitWarning`, unless `isCertain`.
+   */
+  readonly onSkipped?: ((report: string, isCertain: boolean) => void) | undefined;
+}
+
+function reportSkipped<T extends OpenLeaves | OpenEntries>(opened: T, { onSkipped }: LeafFileOptions): T {
+  const { skipped } = opened;
+  if (skipped && onSkipped) onSkipped(skipped.report, skipped.isCertain);
+  else if (skipped?.isCertain === false) process.emitWarning(skipped.report);
+  return opened;
 }
 
 /**
@@ -99,11 +111,12 @@ export class LeafFile implements LeafReader {
 
   async open(start = 0): Promise<OpenLeaves> {
     const file = await openRowFile(this.#path, 'leaves', this.#options.name);
-    return await openLeaves(file, { onWarning: process.emitWarning, ...this.#options }, start, hashRows);
+    const leaves = await openLeaves(file, { onWarning: process.emitWarning, ...this.#options }, start, hashRows);
+    return reportSkipped(leaves, this.#options);
   }
 }
 
-export type EntryFileOptions = EntryOptions & Pick<LeafFileOptions, 'name'>;
+export type EntryFileOptions = EntryOptions & Pick<LeafFileOptions, 'name' | 'onSkipped'>;
 
 /**
  * A file of entries in any format of `LeafFile` except a library's export, for `SparseMerkleTree` and for `importEntries` of
@@ -113,10 +126,9 @@ export class EntryFile implements EntryReader {
   readonly open: () => Promise<OpenEntries>;
 
   constructor(path: string, options: EntryFileOptions = {}) {
-    this.open = async () =>
-      await openEntries(await openRowFile(path, 'entries', options.name), {
-        onWarning: process.emitWarning,
-        ...options,
-      });
+    this.open = async () => {
+      const file = await openRowFile(path, 'entries', options.name);
+      return reportSkipped(await openEntries(file, { onWarning: process.emitWarning, ...options }), options);
+    };
   }
 }

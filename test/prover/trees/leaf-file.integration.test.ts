@@ -116,17 +116,16 @@ describe('the columns of a LeafFile', () => {
     for (const [content, options, message] of [
       ['address,amount\n987,987', {}, /CSV with the columns address, amount; select the leaves with --column/],
       ['address,amount\n987,987', { column: 'address,amount' }, /use --hash-columns address,amount; f looks like/],
-      ['a,b\n1,9.87E+18', { hashColumns: ['a', 'b'] }, /column b of leaves\[0\] \(f, line 2\) is in scientific/],
+      ['a,b\n1,9.87E+18', { hashColumns: ['a', 'b'] }, /f, line 2: column b is in scientific/],
       ['email,amount\nann987@example.org,1', { hashColumns: ['email', 'amount'] }, /trees\.md#use-text-in-a-leaf/],
-      ['[{"tree":"[[987]]"}]', {}, /element 0\) is JSON inside a string/],
-      ['[1, 987e+21]', {}, /element 1\) is in scientific/],
+      ['[{"tree":"[[987]]"}]', {}, /element 0: the value is JSON inside a string/],
+      ['[1, 987e+21]', {}, /element 1: the value is in scientific/],
       ['a;b\n1;987,5', { column: 'b' }, /has a decimal point/],
-      ['{"a":1}\n{"b":987}', { column: 'a' }, /line 2\) is empty/],
+      ['{"a":1}\n{"b":987}', { column: 'a' }, /line 2: the value is empty/],
       [`${'987a'.repeat(10)}\n`, {}, /lacks 0x/],
-      ['ann,NULL\nbob,987', { column: 2 }, /leaves\[0\] \(f, line 1\) is not a field element/],
-      ['#N/A\n987', { format: 'csv' }, /leaves\[0\] \(f, line 1\) is not a field element/],
-      ['""\n987', { format: 'csv' }, /line 1\) is empty/],
-      [',ann\n987,bob', { column: 1 }, /line 1\) is empty/],
+      ['ann,NULL\nbob,987', { column: 2 }, /f, line 1: column 2 marks a missing value/],
+      ['#N/A\n987', { format: 'csv' }, /f, line 1: the value is the error of a spreadsheet formula/],
+      [',ann\n987,bob', { column: 1 }, /line 1: column 1 is empty/],
       ['{"leaves":["987"],"meta":[{"count":1}]}', {}, /several arrays \(leaves, meta\)/],
       ['index,a\n1.0,987\n0.0,987', { column: 'a' }, /pass --index-column index to/],
       ['a,i\n987,0\n987,2', indexed, /no row has the index 1; export the missing/],
@@ -229,7 +228,7 @@ describe('the exports of tree libraries', () => {
   }
 
   it('are not mistaken for tuples, and must be binary', async () => {
-    await assert.rejects(read('[["1","2"],["3"]]', { column: 1 }), /different number of columns/);
+    await assert.rejects(read('[["1","2"],["3"]]', { column: 1 }), /element 1 has 1 column/);
     await assert.rejects(read('[["1","2"],["3","4"]]'), /2 unnamed columns/);
     await assert.rejects(read(json(new IMT(poseidon3, 2, 0n, 3, [1n]))), /not binary/);
   });

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Argv, InferredOptionTypes } from 'yargs';
-import type { EntryReader, LeafReader } from '../../../common/index.ts';
+import type { EntryReader, LeafReader, Skipped } from '../../../common/index.ts';
 import {
   checkTreeKind,
   type OnRead,
@@ -112,6 +112,10 @@ export const memberColumnsOf = (argv: LeafArgs) => ({
   hashColumns: argv['hash-columns']?.split(',').map((name) => name.trim()),
 });
 
+/** Names the lines that were read as a header or a title. If one of them might be a row, `--json` does not hide that. */
+export const reportSkipped = (terminal: Terminal, { report, isCertain }: Omit<Skipped, 'headerLine'>): void =>
+  isCertain ? terminal.note(report) : terminal.warn(report);
+
 /** Returns the file that the flags select. Opening it prints any warning about the file. */
 export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead): LeafReader {
   async function open(start?: number) {
@@ -126,6 +130,7 @@ export function leafFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead):
       leavesOnly: argv['leaves-only'],
       onRead,
       onWarning: (message) => terminal.warn(message),
+      onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     }).open(start);
     if (leaves.warning !== undefined) terminal.warn(leaves.warning);
     return leaves;
@@ -145,6 +150,7 @@ export function entryFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead)
       onRead,
       onWarning: (message) => terminal.warn(message),
     });
+    if (entries.skipped) reportSkipped(terminal, entries.skipped);
     if (entries.warning !== undefined) terminal.warn(entries.warning);
     return entries;
   }

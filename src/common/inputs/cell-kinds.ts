@@ -1,0 +1,38 @@
+/** Tells from the text of a cell or a line what its author may have meant: a value, a missing value or a comment. */
+
+/** The errors of spreadsheet formulas: `#N/A`, `#REF!`, `#NAME?` and their translations. */
+const FORMULA_ERROR =
+  /^#([Nn]\/[Aa]\b.*|[¡¿]?\p{Lu}\S*[!?]|\p{Lu}+\/\p{Lu}+|NV|YOK|HIÁNYZIK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA|ERROR|Error)$/u;
+
+export const isFormulaError = (cell: string): boolean => FORMULA_ERROR.test(cell);
+
+/** Whether a cell is how spreadsheets, databases and programs write a missing value. */
+export const isMissing = (cell: string): boolean =>
+  /^(|-|n\/?a|null|nan|none|undefined|\\n)$/i.test(cell) || isFormulaError(cell);
+
+export const isEnsName = (cell: string): boolean => /^\S+\.eth$/i.test(cell);
+
+/**
+ * Whether a cell identifies a member instead of naming a column: it is a number or an address, also a malformed one, an ENS
+ * name or an email address.
+ */
+export const isValueLike = (cell: string): boolean =>
+  /^(0x|\\+x|[0-9a-f]{8,}$|[-+$]?\d[\d.,_ e+-]*$)/i.test(cell) ||
+  (/\p{Nd}/u.test(cell) && !/\p{L}/u.test(cell)) ||
+  (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-f]{32}|.@./i.test(cell)) ||
+  isEnsName(cell);
+
+/** Whether a line has only separators, empty quotes and white space. */
+export const isEmptyLine = (line: string): boolean => /^[\s,;]*$/.test(line.replaceAll('""', ''));
+
+/**
+ * Whether a trimmed line is a comment. In a table, a row can begin with `#` too, so a comment that holds the `delimiter`
+ * needs a space after its `#`, and no value after the delimiter.
+ */
+export function isComment(line: string, delimiter?: string): boolean {
+  if (!line.startsWith('#')) return false;
+  if (isFormulaError((/^[^,;\t]*/.exec(line) as string[])[0] as string)) return false;
+  const [, ...others] = delimiter === undefined ? [] : line.split(delimiter);
+  const isValue = (cell: string): boolean => isValueLike(cell.replaceAll('"', '').trim());
+  return others.length === 0 || (line.startsWith('# ') && !others.some(isValue));
+}
