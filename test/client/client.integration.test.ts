@@ -536,7 +536,8 @@ describe('SDK client', () => {
       loaded.add(file.href);
       const text = await readFile(file, 'utf8');
       for (const [, specifier = ''] of text.matchAll(/^(?:import|export) .*?from '([^']+)'/gms)) {
-        if (specifier === 'eventsource-parser') continue;
+        // The build inlines @exodus/bytes.
+        if (specifier === 'eventsource-parser' || specifier.startsWith('@exodus/bytes/')) continue;
         assert.match(specifier, /^\.\.?\//, `${file.pathname} imports ${specifier}`);
         pending.push(new URL(specifier, file));
       }

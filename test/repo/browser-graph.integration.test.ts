@@ -50,11 +50,12 @@ function assertSelfContained({ files, outside, unavailableGlobals }: ImportGraph
   );
 }
 
+const isNotInlined = ({ specifier }: Import): boolean => !/^(@noble\/hashes|@exodus\/bytes)\//.test(specifier);
+
 describe('browser verifier import graph', () => {
   const all = (): boolean => true;
 
-  it('the sources of the browser verifier import no Node module, and no package except the one that the build inlines', () => {
-    const isNotInlined = ({ specifier }: Import): boolean => !specifier.startsWith('@noble/hashes/');
+  it('the sources of the browser verifier import no Node module, and no package except those that the build inlines', () => {
     assertSelfContained(walk('src/prover/verifier/index.ts', isNotInlined), /pairing\/miller-loop\.ts$/);
   });
 
@@ -92,13 +93,13 @@ it('the files of the browser prover import nothing and use no Node global', () =
   assert.deepEqual(walk('dist/src/prover/browser/index.d.ts', () => true).outside, []);
 });
 
-it('the arithmetic, the file formats and all that they import use no Node API and no package', () => {
+it('the arithmetic, the file formats and all that they import use no Node API, and no package except the one that the build inlines', () => {
   const portable =
     /^src\/(common\/(core\/|inputs\/core)|prover\/(bn254|kernels|formats|msm|pairing|polynomials|setup\/math|witness\/calculator|backends\/wasm\/groth16\/core)\b)/;
   const entries = sourceFiles()
     .map(({ path }) => path)
     .filter((path) => portable.test(path));
-  const { files, outside } = walk(entries, () => true);
+  const { files, outside } = walk(entries, ({ specifier }) => !specifier.startsWith('@exodus/bytes/'));
   assert.ok(files.includes('src/prover/backends/wasm/quotient.ts'));
   assert.deepEqual(outside, []);
   const nodeGlobals = /(?<![.\w])(Buffer\b|NodeJS\.|process\.\w|setImmediate\b|require\()/;

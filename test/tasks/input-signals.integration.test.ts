@@ -187,6 +187,11 @@ describe('readDeclarations', () => {
     assert.ok(readBytes < head.length + 2 ** 17);
   });
 
+  it('readDeclarations reads UTF-16, any line end and blank lines', async () => {
+    const file = fileOf(Buffer.from('\uFEFF1,1,0,main.a\r2,2,0,main.b[0] \r\n\r\n3,3,0,main.b[1]\n\n', 'utf16le'));
+    assert.deepEqual(await readDeclarations(file, () => {}), ['a', 'b[2]']);
+  });
+
   it('readDeclarations returns a bounded list, and rejects other files without quoting them', async () => {
     assert.equal((await declarationsOf(lines(9_000, (i) => `s${i}`))).length, DECLARATIONS_MAX);
     for (const text of ['{"secret": "987"}', '9'.repeat(200_000), '1,1,0,main.a\n987,2,0,main.b\n']) {

@@ -3,6 +3,7 @@ const LINE = /[^\r\n]*(?:\r\n?|\n)|[^\r\n]+/g;
 /**
  * Yields the lines of a stream of text, in batches. Each line keeps its end, which is LF, CR LF or CR. Only the last line can
  * lack one. As soon as a line has more than `charsMax` characters before its end, throws `tooLong` of its number, from 1.
+ * All earlier lines are yielded first.
  */
 export async function* splitLines(
   texts: AsyncIterable<string>,
@@ -19,6 +20,7 @@ export async function* splitLines(
     if (!hasEnd && rest.length <= charsMax) continue;
     const lines: string[] = rest.match(LINE) ?? [];
     const long = lines.findIndex(isTooLong);
+    if (long > 0) yield lines.slice(0, long);
     if (long >= 0) throw tooLong(count + long + 1);
     // A final CR may be the first half of CR LF.
     rest = rest.endsWith('\n') ? '' : (lines.pop() as string);

@@ -8,4 +8,5 @@ export * from './packed-files.ts';
 export * from './row-file.ts';
 export * from './rows.ts';
 export * from './text.ts';
+export * from './text-file.ts';
 export * from './tree-exports.ts';

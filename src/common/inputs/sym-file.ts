@@ -5,6 +5,8 @@
  * first: its outputs, public inputs, private inputs and then its other signals. Eliminated signals have wire -1.
  */
 import { ZkraftError } from '../core/errors.ts';
+import { splitLines } from '../core/lines.ts';
+import { decodeChunks } from './text.ts';
 
 /** Maximum number of declarations in a registration. It exceeds the number of signals that a manifest can name. */
 export const DECLARATIONS_MAX = 8192;
@@ -15,9 +17,10 @@ interface SymFile {
 }
 
 const CHUNK_BYTES = 64 * 1024;
+const LINE_CHARS_MAX = 64 * 1024;
 /** The gateway accepts declarations of at most this length. */
 const DECLARATION_CHARS_MAX = 128;
-const LINE = /^(\d+),(-?\d+),(\d+),main\.([\w$.[\]]+)\r?$/;
+const LINE = /^(\d+),(-?\d+),(\d+),main\.([\w$.[\]]+)$/;
 
 /**
  * Returns the signals of the main component in order, each with its dimensions: `out`, `grid[2][3]`. Stops at the first
@@ -29,18 +32,24 @@ const LINE = /^(\d+),(-?\d+),(\d+),main\.([\w$.[\]]+)\r?$/;
 export async function readDeclarations(file: SymFile, onChunk: () => void, checksOrder = false): Promise<string[]> {
   const declarations: string[] = [];
   let lineNumber = 0;
+  let signals = 0;
   let wires = 0;
   let main = '';
   let previous = '';
-  for await (const lines of readLines(file, onChunk)) {
-    for (const line of lines) {
-      const [, signal, wire, component = '', element = ''] = LINE.exec(line) ?? [];
+  function malformed(line: number): ZkraftError {
+    const message = `line ${line} of the sym file is not "${signals + 1},wire,component,main.name"`;
+    return new ZkraftError('file_invalid', message, {
+      field: 'sym',
+      remedy: 'use the .sym file that circom --sym writes',
+    });
+  }
+  for await (const lines of splitLines(decodeChunks(chunksOf(file, onChunk)), LINE_CHARS_MAX, malformed)) {
+    for (const line of lines.map((text) => text.trim())) {
       lineNumber += 1;
-      if (Number(signal) !== lineNumber) {
-        const message = `line ${lineNumber} of the sym file is not "${lineNumber},wire,component,main.name"`;
-        const remedy = 'use the .sym file that circom --sym writes';
-        throw new ZkraftError('file_invalid', message, { field: 'sym', remedy });
-      }
+      if (line === '') continue;
+      const [, signal, wire, component = '', element = ''] = LINE.exec(line) ?? [];
+      if (Number(signal) !== signals + 1) throw malformed(lineNumber);
+      signals += 1;
       main ||= component;
       if (component !== main) return declarations;
       const hasWire = wire !== '-1';
@@ -65,17 +74,9 @@ export function declarationOf(element: string): [name: string, declaration: stri
   return [name, name + element.slice(name.length).replace(/\d+/g, (index) => String(Number(index) + 1))];
 }
 
-/** Yields the lines of each chunk. Yields a line that is longer than a chunk in pieces, which do not parse. */
-async function* readLines(file: SymFile, onChunk: () => void): AsyncGenerator<string[]> {
-  const decoder = new TextDecoder();
-  let rest = '';
+async function* chunksOf(file: SymFile, onChunk: () => void): AsyncGenerator<Uint8Array> {
   for (let start = 0; start < file.bytes; start += CHUNK_BYTES) {
     onChunk();
-    const lines = (rest + decoder.decode(await file.read(start, Math.min(file.bytes, start + CHUNK_BYTES)))).split(
-      '\n',
-    );
-    rest = lines.length > 1 ? (lines.pop() ?? '') : '';
-    yield lines;
+    yield await file.read(start, Math.min(file.bytes, start + CHUNK_BYTES));
   }
-  if (rest !== '') yield [rest];
 }

@@ -10,12 +10,21 @@ const decoderFor = (start: Uint8Array): Decoder => new TextDecoder(getBOMEncodin
 
 export const decodeText = (bytes: Uint8Array): string => decoderFor(bytes).decode(bytes);
 
-/** Like `decodeText`, for a stream. Its first chunk must not end inside the byte order mark. */
+/** Like `decodeText`, for a stream. */
 export async function* decodeChunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string, void> {
   let decoder: Decoder | undefined;
-  for await (const chunk of chunks) {
-    decoder ??= decoderFor(chunk);
+  let held: Uint8Array = new Uint8Array();
+  for await (let chunk of chunks) {
+    if (decoder === undefined) {
+      if (held.length > 0) chunk = Uint8Array.from([...held, ...chunk]);
+      // A pipe can deliver half of a byte order mark of UTF-16, whose bytes are FE and FF.
+      if (chunk.length < 2 && chunk.every((byte) => byte >= 0xfe)) {
+        held = Uint8Array.from(chunk);
+        continue;
+      }
+      decoder = decoderFor(chunk);
+    }
     yield decoder.decode(chunk, { stream: true });
   }
-  yield decoder?.decode() ?? '';
+  yield decoder?.decode() ?? decodeText(held);
 }
