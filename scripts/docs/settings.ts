@@ -18,6 +18,7 @@ export function settingsPage(): string {
     'or append `_file` to its key in YAML. In YAML, the path in a key that ends in `_file` is relative to the settings file.',
     'In a file that holds a database URL, `sslrootcert` is relative to that file. The file of a secret cannot be a pipe.',
     'A path cannot begin with `~` or hold a control character. YAML may use up to 100 aliases of its settings and sections, also with the merge key `<<`.',
+    'A settings file, a secret and a PEM file have at most 1 MiB each, in [UTF-8 or UTF-16](files.md).',
     '',
     ...sections.flatMap((section) => [
       `## ${section}`,

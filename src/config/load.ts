@@ -5,10 +5,18 @@
  * values. The message names the keys, the source of the value and the allowed values. It quotes no invalid value from a
  * file, in which a mistake can put a secret under any key.
  */
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { unescape as decode } from 'node:querystring';
-import { isWildcard, messageOf, parseDurationMs, SOCKET_STAT, systemCodeOf, ZkraftError } from '../common/index.ts';
+import {
+  isWildcard,
+  messageOf,
+  parseDurationMs,
+  readTextFile,
+  SOCKET_STAT,
+  systemCodeOf,
+  ZkraftError,
+} from '../common/index.ts';
 import { checkCombinations } from './combinations.ts';
 import { envOf, findUnknownVariable, isServiceLink } from './environment.ts';
 import { findPathViolation, findViolation } from './schema.ts';
@@ -22,8 +30,6 @@ import {
   type SettingValue,
 } from './table.ts';
 import { parseYaml, yaml } from './yaml.ts';
-
-const FILE_BYTES_MAX = 1024 * 1024;
 
 export interface ConfigSources {
   /** Parsed flags, keyed by name without the leading dashes. Undefined values are ignored. */
@@ -181,11 +187,10 @@ function splitList(part: string): unknown[] {
 
 /** Reads a configuration file or the file of a secret. */
 function readSettingsFile(path: string): string {
-  const stats = statSync(path, SOCKET_STAT);
   // A command can load its settings several times. A pipe would then be empty, which selects the defaults.
-  if (stats.isFIFO()) throw new Error('it is a pipe, which can be read only once; write its contents to a file');
-  if (stats.size > FILE_BYTES_MAX) throw new Error(`larger than ${FILE_BYTES_MAX} bytes`);
-  return readFileSync(path, 'utf8');
+  if (statSync(path, SOCKET_STAT).isFIFO())
+    throw new Error('it is a pipe, which can be read only once; write its contents to a file');
+  return readTextFile(path);
 }
 
 function readText(path: string): string {

@@ -17,6 +17,12 @@ export type JsonSchema = Readonly<
   | { type: 'object'; properties: Record<string, JsonSchema>; required: readonly string[]; additionalProperties: false }
 >;
 
+/** Decoding replaces the bytes of another encoding with U+FFFD, which would make a password or a path a different one. */
+const findDamage = (text: string): string | undefined =>
+  text.includes('\uFFFD')
+    ? 'holds a character that is not valid UTF-8; retype it, or save its file as UTF-8'
+    : undefined;
+
 /**
  * Returns the first requirement that `value` violates, such as `must be a string`, or undefined if `value` is valid.
  */
@@ -35,6 +41,8 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
       const { maxLength = Infinity, pattern = '' } = schema;
       if (schema.enum?.includes(value as string) === false) return `must be one of ${schema.enum.join(', ')}`;
       if (typeof value !== 'string') return 'must be a string';
+      const damage = findDamage(value);
+      if (damage !== undefined) return damage;
       if ([...value].length > maxLength) return `must have at most ${maxLength} characters`;
       if (!new RegExp(pattern, 'u').test(value)) return `must match the pattern ${pattern}`;
       if (schema.format === 'address' && /\s/.test(value)) return 'holds white space; remove it';
@@ -64,12 +72,12 @@ export function findViolation(schema: JsonSchema, value: unknown): string | unde
   }
 }
 
-/** Returns the reason to refuse `path` if it begins with `~`, which only a shell expands, or has a control character. */
+/** Returns the reason to refuse `path` if it begins with `~`, which only a shell expands, or has a control character or a damaged one. */
 export function findPathViolation(path: string): string | undefined {
   if (path.startsWith('~')) return 'begins with ~, which only a shell expands; write the full path';
   if (/\p{Cc}/u.test(path))
     return 'holds a control character; remove it, or in YAML put a path with backslashes in single quotes';
-  return undefined;
+  return findDamage(path);
 }
 
 function findInPart(name: string, schema: JsonSchema, value: unknown): string | undefined {

@@ -7,9 +7,17 @@
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync, lstatSync } from 'node:fs';
-import { chmod, readFile, rm } from 'node:fs/promises';
+import { chmod, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { diskFailure, hideFromGit, makePrivateDirectory, replaceFile, ZkraftError } from '../common/index.ts';
+import {
+  diskFailure,
+  hideFromGit,
+  makePrivateDirectory,
+  messageOf,
+  readTextFile,
+  replaceFile,
+  ZkraftError,
+} from '../common/index.ts';
 import {
   type CertificatePair,
   checkNodeName,
@@ -104,12 +112,12 @@ export async function ensureCertificate(
   days = CA_DAYS,
 ): Promise<boolean> {
   const isGood = async (): Promise<boolean> => {
-    const certificate = new X509Certificate(await readFile(files.certFile));
-    const issuer = new X509Certificate(await readFile(ca.certFile));
+    const certificate = new X509Certificate(readTextFile(files.certFile));
+    const issuer = new X509Certificate(readTextFile(ca.certFile));
     const fromMs = Date.parse(certificate.validFrom);
     const toMs = Date.parse(certificate.validTo);
     return (
-      certificate.checkPrivateKey(createPrivateKey(await readFile(files.keyFile))) &&
+      certificate.checkPrivateKey(createPrivateKey(readTextFile(files.keyFile))) &&
       certificate.verify(issuer.publicKey) &&
       listsExactly(certificate, hosts) &&
       hasRole(certificate.toLegacyObject().subject, role) &&
@@ -145,15 +153,18 @@ export async function writeCertificate(
 
 export async function readCa({ certFile, keyFile }: CertificateFiles): Promise<CertificatePair> {
   const dir = dirname(certFile);
-  const read = (file: string): Promise<string> =>
-    readFile(file, 'utf8').catch((error: Error) => {
-      throw new ZkraftError('config_invalid', `cannot read the CA in ${dir} (${error.message})`, {
+  const read = (file: string): string => {
+    try {
+      return readTextFile(file);
+    } catch (error) {
+      throw new ZkraftError('config_invalid', `cannot read the CA in ${dir} (${messageOf(error)})`, {
         field: 'dir',
         cause: error,
         remedy: `restore the file, or create a CA with zkraft admin certs init --dir ${dir}`,
       });
-    });
-  return { cert: await read(certFile), key: await read(keyFile) };
+    }
+  };
+  return { cert: read(certFile), key: read(keyFile) };
 }
 
 export const filesOf = (dir: string, name: string): CertificateFiles => ({

@@ -5,7 +5,7 @@
  * The operator's folder is the source of everything in the hosts' folders, except for the hosts' own TLS keys.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { chmod } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join, relative } from 'node:path';
@@ -19,10 +19,12 @@ import {
   makePrivateDirectory,
   messageOf,
   PACKAGE_ROOT,
+  readTextFile,
   replaceFile,
   sha256Hex,
   syncDirectory,
   tryReadFile,
+  tryReadTextFile,
   ZkraftError,
 } from '../common/index.ts';
 import { constrainCa, haveSameKey, hostsOutside, isConstrainedTo, isDnsName, type Role } from '../common/x509/index.ts';
@@ -88,11 +90,11 @@ const UNITS = ['start', 'zkraft-coordinator.service', 'zkraft-gateway.service', 
 export async function initHosts(options: InitOptions): Promise<InitResult> {
   const operatorDir = join(options.out, OPERATOR);
   const own = (name: string): string => join(operatorDir, name);
-  const previous = (parseYaml(tryReadFile(own('cluster.yaml')) ?? '', own('cluster.yaml')) ?? undefined) as
+  const previous = (parseYaml(tryReadTextFile(own('cluster.yaml')) ?? '', own('cluster.yaml')) ?? undefined) as
     | Choices
     | undefined;
   const choices = choose(options.choices, previous);
-  const keptUrl = options.databaseUrl === undefined ? tryReadFile(own('database-url'))?.trim() : undefined;
+  const keptUrl = options.databaseUrl === undefined ? tryReadTextFile(own('database-url'))?.trim() : undefined;
   const givenUrl = options.databaseUrl ?? keptUrl ?? options.defaultDatabaseUrl;
   if (!givenUrl || isEmbedded({ connectionString: givenUrl })) {
     throw usage(
@@ -167,8 +169,8 @@ export async function initHosts(options: InitOptions): Promise<InitResult> {
 async function writeClientCa(output: Output, ca: CertificateFiles, choices: Choices, now: Date): Promise<string[]> {
   const file = caFiles(dirname(ca.certFile)).certFile;
   const names = [...choices.hosts, ...choices.gateway_names];
-  const previous = tryReadFile(file);
-  const isSameCa = previous !== undefined && haveSameKey(previous, readFileSync(ca.certFile, 'utf8'));
+  const previous = tryReadTextFile(file);
+  const isSameCa = previous !== undefined && haveSameKey(previous, readTextFile(ca.certFile));
   if (isSameCa && (await isConstrainedTo(previous, names))) return [];
   await output.put(file, await constrainCa(await readCa(ca), names, now));
   await chmod(file, 0o644);
@@ -352,7 +354,7 @@ class Output {
   }
 
   copy(from: string, file: string): Promise<void> {
-    return this.put(file, readFileSync(from, 'utf8'));
+    return this.put(file, readTextFile(from));
   }
 
   /** Copies what `newCa` will replace in `folders`. The originals stay until then, so an interrupted run can be repeated. */

@@ -1,6 +1,6 @@
 /** Prepares the data directory of `zkraft dev` and `zkraft cluster up`. */
 
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   confirmHolder,
@@ -8,6 +8,7 @@ import {
   hideFromGit,
   type Logger,
   makePrivateDirectory,
+  readTextFile,
   ZkraftError,
 } from '../common/index.ts';
 import { createKeyFile, parseMasterKeys } from '../launch/encryption.ts';
@@ -99,7 +100,7 @@ export async function startDatabase(services: ServiceStack, options: DatabaseOpt
 export async function openStoreWithKeyFile(dir: string, options: StoreOptions): Promise<Store> {
   const file = encryptionKeyFile(dir);
   const exists = existsSync(file);
-  const text = exists ? readFileSync(file, 'utf8') : generateMasterKey();
+  const text = exists ? readTextFile(file) : generateMasterKey();
   const encryptionKeys = parseMasterKeys(text, `file ${file}`);
   const store = await openStore({ ...options, encryptionKeys });
   try {

@@ -1,7 +1,7 @@
 /** Chooses and starts the database of a local network: embedded, a private server, or one that the user provides. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Logger, lockDir, messageOf, tryReadFile, ZkraftError } from '../common/index.ts';
+import { type Logger, lockDir, messageOf, tryReadTextFile, ZkraftError } from '../common/index.ts';
 import { parseMasterKeys } from '../launch/encryption.ts';
 import { inspectDirectory } from '../raft/index.ts';
 import { masterKeyId, parseDatabaseOptions, readSchemaVersion, sql, withConnection } from '../store/index.ts';
@@ -92,7 +92,7 @@ SELECT (SELECT cluster_id FROM cluster),
 /** A database belongs to the cluster that has claimed it. Before a claim, only its keys show that it is in use. */
 async function belongsToAnotherNetwork(dir: string, connectionString: string): Promise<boolean> {
   const keyFile = encryptionKeyFile(dir);
-  const ownKeys = parseMasterKeys(tryReadFile(keyFile) ?? '', `file ${keyFile}`).map(masterKeyId);
+  const ownKeys = parseMasterKeys(tryReadTextFile(keyFile) ?? '', `file ${keyFile}`).map(masterKeyId);
   const owner = await withConnection({ connectionString }, 'opening the database of --database-url', async (run) =>
     (await readSchemaVersion(run)) > 0 ? (await run(ownerQuery(ownKeys)))[0] : undefined,
   );

@@ -5,7 +5,14 @@
  */
 import { existsSync, lstatSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { isLoopback, lockHolderSync, systemCodeOf, tryReadFile, ZkraftError } from '../common/index.ts';
+import {
+  isLoopback,
+  lockHolderSync,
+  systemCodeOf,
+  tryReadFile,
+  tryReadTextFile,
+  ZkraftError,
+} from '../common/index.ts';
 import { type Config, loadConfig, type SettingKey, type SettingValue } from '../config/index.ts';
 import { LOCK_FILE, storedKind } from './postgres/layout.ts';
 
@@ -48,7 +55,7 @@ export const privatePaths = (dir: string): string[] => [
 ];
 
 /** Returns the API key that the user of the network in `dir` needs, if any. */
-export const readOwnKey = (dir: string): string | undefined => tryReadFile(apiKeyFile(dir))?.trim() || undefined;
+export const readOwnKey = (dir: string): string | undefined => tryReadTextFile(apiKeyFile(dir))?.trim() || undefined;
 
 /** Returns the settings of `zkraft dev`: `config`, with the defaults of a local network. */
 export function withLocalDefaults(config: Config): Config {

@@ -3,12 +3,9 @@
  * `config_invalid` error that identifies the setting. No error quotes a path, into which YAML can have folded a secret.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { readFileSync, statSync } from 'node:fs';
 import type { TlsIdentity } from '../common/http/index.ts';
-import { SOCKET_STAT, systemCodeOf, ZkraftError } from '../common/index.ts';
+import { messageOf, readTextFile, systemCodeOf, ZkraftError } from '../common/index.ts';
 import type { Config, SettingKey } from '../config/index.ts';
-
-const FILE_BYTES_MAX = 1024 * 1024;
 
 /**
  * Reads a PEM certificate chain and its private key. `certKey` and `keyKey` name the settings that hold the two paths.
@@ -70,11 +67,11 @@ export function commonNameOf(cert: string): string | undefined {
 
 function readPem(setting: SettingKey, file: string, subject = 'the file'): string {
   try {
-    if (statSync(file, SOCKET_STAT).size <= FILE_BYTES_MAX) return readFileSync(file, 'utf8');
+    return readTextFile(file);
   } catch (cause) {
-    throw invalid(setting, `${subject} cannot be read (${systemCodeOf(cause)}); check its path and its permissions`);
+    const reason = systemCodeOf(cause) ?? messageOf(cause);
+    throw invalid(setting, `${subject} cannot be read (${reason}); check its path and its permissions`);
   }
-  throw invalid(setting, `${subject} is larger than the limit of ${FILE_BYTES_MAX} bytes`);
 }
 
 function parseCertificate(setting: SettingKey, pem: string): X509Certificate {

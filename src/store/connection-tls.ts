@@ -1,14 +1,6 @@
-/**
- * Decides how each connection to PostgreSQL is protected, for `pg` and for PostgreSQL's own programs.
- *
- * TLS modes mean the same as in libpq: `require` encrypts without verification, `verify-ca` verifies the certificate
- * chain, and `verify-full` also verifies the host name. `prefer` and `allow` are rejected, because whoever can alter the
- * connection could turn TLS off. Unlike in libpq, the default is `verify-full` beyond loopback.
- */
-import { readFileSync } from 'node:fs';
 import { type ConnectionOptions, createSecureContext, rootCertificates } from 'node:tls';
 import type { Client } from 'pg';
-import { isLoopback, systemCodeOf, tryReadFile } from '../common/index.ts';
+import { isLoopback, messageOf, readTextFile, systemCodeOf, tryReadFile } from '../common/index.ts';
 import { findPathViolation } from '../config/index.ts';
 import { ConnectionFailure } from './pg-errors.ts';
 
@@ -81,9 +73,10 @@ export function resolveTls(
     const violation = findPathViolation(path);
     if (violation !== undefined) throw invalid(`has a path in ${name} that ${violation}`);
     try {
-      return readFileSync(path, 'utf8');
+      return readTextFile(path);
     } catch (error) {
-      throw invalid(`has a file in ${name} that cannot be read (${systemCodeOf(error)}); check its path and its mode`);
+      const reason = systemCodeOf(error) ?? messageOf(error);
+      throw invalid(`has a file in ${name} that cannot be read (${reason}); check its path and its mode`);
     }
   };
   const ca = rootCert === SYSTEM ? systemCas(env) : read(sslrootcert ? 'sslrootcert' : 'PGSSLROOTCERT', rootCert);

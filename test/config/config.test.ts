@@ -11,7 +11,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const directory = temporaryDirectory('config');
 let files = 0;
-function yaml(text: string): string {
+function yaml(text: string | Uint8Array): string {
   files += 1;
   const path = join(directory, `${files}.yaml`);
   writeFileSync(path, text);
@@ -19,6 +19,37 @@ function yaml(text: string): string {
 }
 const assertRejected = (sources: Parameters<typeof loadConfig>[0], code: ErrorCode, pattern: RegExp) =>
   assert.throws(() => loadConfig(sources), isCodedError(code, pattern));
+
+describe('files as people save them', () => {
+  const utf16 = (text: string): Buffer => Buffer.from(`\uFEFF${text}`, 'utf16le');
+  const passwordIn = (content: string | Uint8Array) => ({ env: { DATABASE_PASSWORD_FILE: yaml(content) } });
+
+  it('a settings file can have a byte order mark, any line end, and any bytes in a comment', () => {
+    const text = '# caf\xe9\nworker:\n  concurrency: 3\n';
+    const forms = [`\uFEFF${text}`, utf16(text), utf16(text).swap16(), Buffer.from(text, 'latin1')];
+    for (const form of [...forms, text.replaceAll('\n', '\r'), text.replaceAll('\n', '\r\n')])
+      assert.equal(loadConfig({ file: yaml(form) }).get('worker.concurrency'), 3);
+  });
+
+  it('the file of a secret loses only its byte order mark and one line end', () => {
+    const password = ' caf\xe9\r \n';
+    for (const form of [`${password}\n`, `\uFEFF${password}\r\n`, utf16(`${password}\r\n`)])
+      assert.equal(loadConfig(passwordIn(form)).get('database.password'), password);
+  });
+
+  it('a value in another encoding is refused, and is not quoted', () => {
+    const latin1 = (text: string) => Buffer.from(text, 'latin1');
+    const pattern = /^(?!.*hunter).*not valid UTF-8/;
+    assertRejected(passwordIn(latin1('hunter\xe9')), 'config_invalid', pattern);
+    for (const line of ['database: { password: @ }', 'database: { password_file: @ }', 'data: { dir: @ }'])
+      assertRejected({ file: yaml(latin1(line.replace('@', 'hunter\xe9'))) }, 'config_invalid', pattern);
+  });
+
+  it('a file without an end is refused at the limit', () => {
+    assertRejected({ file: '/dev/zero' }, 'file_not_found', /limit of 1 MiB/);
+    assertRejected({ env: { DATABASE_PASSWORD_FILE: '/dev/zero' } }, 'config_invalid', /limit of 1 MiB/);
+  });
+});
 
 describe('loadConfig', () => {
   it('flags override environment variables, which override the configuration file, which overrides the defaults', () => {
