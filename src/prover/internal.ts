@@ -42,7 +42,9 @@ export {
   parseWtns,
   parseZkey,
   proofToBytes,
+  readR1csHeader,
   readRange,
+  readWtnsWires,
   type Witness,
   witnessValue,
 } from './formats/index.ts';
@@ -110,6 +112,7 @@ export * from './types.ts';
 export { readCircuitLog } from './validation/circuit-log.ts';
 export * from './validation/index.ts';
 export { describeCallers, TEMPLATE_NAME, type TemplateLine } from './witness/call-chain.ts';
+export { readCalculator } from './witness/index.ts';
 export { flattenSignals, signalNameHash } from './witness/input.ts';
 export { calculatorMemoryBytes, estimateWitnessBytes } from './witness/limits.ts';
 export { requireDeadlines } from './witness/node-host.ts';

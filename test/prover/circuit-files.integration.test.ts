@@ -1,7 +1,7 @@
 /** Tests `circuitFromFiles` and `proveWitness` with files that snarkjs generated. */
 
 import assert from 'node:assert/strict';
-import { appendFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -69,6 +69,17 @@ describe('circuitFromFiles', () => {
         await assert.rejects(circuitFromFiles({ zkey, wasm, [field]: source }), { code, field });
       }
     }
+  });
+
+  it('a wrong calculator or witness is refused for its signature, although it is too large to read', async () => {
+    const path = write(Buffer.from('ptau'));
+    truncateSync(path, 2 ** 31);
+    const details = { reason: 'signature' };
+    await assert.rejects(circuitFromFiles({ zkey, wasm: path }), { code: 'circuit_wasm_invalid', details });
+    await assert.rejects(prover.proveWitness(await circuitFromFiles({ zkey }), path), {
+      code: 'wtns_invalid',
+      details,
+    });
   });
 
   it('the prover rejects a key file that changed after circuitFromFiles opened it', async () => {

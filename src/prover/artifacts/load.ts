@@ -20,6 +20,7 @@ import {
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { openFile } from '../node/index.ts';
 import type { CircuitArtifacts } from '../types.ts';
+import { readCalculator } from '../witness/index.ts';
 import { type CheckedFiles, checkCircuitFiles, parseVkeyJson } from './check.ts';
 import { checkCircuitId, parseManifest } from './manifest.ts';
 import { verifyBlob } from './streams.ts';
@@ -149,8 +150,8 @@ export interface CircuitFromFilesOptions extends KeyPolicy {
 
 /**
  * Opens any circom circuit and validates the header of its key. Rejects with `file_not_found`, `file_invalid`,
- * `zkey_invalid`, `zkey_curve_unsupported` or `key_refused`. The witness calculator and the rest of the key are
- * validated when a prover first uses the circuit. Pass a compressed or chunked file through `unpackFile` first.
+ * `zkey_invalid`, `zkey_curve_unsupported`, `key_refused` or `circuit_wasm_invalid`. The rest of the key and of the witness
+ * calculator is validated when a prover first uses the circuit. Pass a compressed or chunked file through `unpackFile` first.
  *
  * @example
  * const circuit = await circuitFromFiles({ zkey: 'circuit.zkey', wasm: 'circuit.wasm' });
@@ -161,7 +162,7 @@ export async function circuitFromFiles(options: CircuitFromFilesOptions): Promis
   const { circuitId = 'custom', allowInsecureKey = false } = options;
   checkCircuitId(circuitId);
   const zkey = openFile(options.zkey, 'zkey');
-  const wasm = options.wasm === undefined ? undefined : readRange(openFile(options.wasm, 'wasm'));
+  const wasm = options.wasm === undefined ? undefined : readCalculator(openFile(options.wasm, 'wasm'));
   const verificationKey = checkKeyHeader(openZkey(zkey), { allowInsecureKey });
   // Hashing a key takes longer than loading it, so identify a key on disk by its path and file metadata.
   const keyId = isOnDisk(zkey) ? sha256Hex(`${zkey.version} ${zkey.path}`) : await slicedSha256Hex(zkey);

@@ -5,6 +5,7 @@ import {
   isOnDisk,
   parseWtns,
   readRange,
+  readWtnsWires,
   type VerificationKey,
   type Witness,
   witnessValue,
@@ -122,14 +123,16 @@ export const signalMismatch = (position: number, names?: readonly string[]): Zkr
 
 /** Parses a copy of a .wtns file. If the file is rejected, wipes the copy. */
 export function readWitness(wtns: BinaryFile, { key: { header } }: Pick<SharedCircuit, 'key'>): Witness {
+  const wires = readWtnsWires(wtns);
+  if (wires !== header.wires) {
+    const message = `the witness has ${wires} wires, but the zkey has ${header.wires}`;
+    const remedy = 'use a witness and a zkey of the same circuit';
+    const details = { reason: 'wires', expected: header.wires, given: wires } as const;
+    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', details, remedy });
+  }
   const bytes = isOnDisk(wtns) ? readRange(wtns) : wtns.slice();
   try {
-    const witness = parseWtns(bytes);
-    if (witness.wires === header.wires) return witness;
-    const message = `the witness has ${witness.wires} wires, but the zkey has ${header.wires}`;
-    const remedy = 'use a witness and a zkey of the same circuit';
-    const details = { reason: 'wires', expected: header.wires, given: witness.wires } as const;
-    throw new ZkraftError('wtns_invalid', message, { field: 'wtns', details, remedy });
+    return parseWtns(bytes);
   } catch (error) {
     bytes.fill(0);
     throw error;

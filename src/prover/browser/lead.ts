@@ -26,7 +26,7 @@ import { type DiskFile, openZkey, type VerificationKey, type Witness, type ZkeyF
 import { checkKeyHeader } from '../formats/proving-key.ts';
 import { admitVerificationKey, checkVerificationKey } from '../formats/verification-key.ts';
 import { WORDS_BYTES } from '../kernels/core.ts';
-import { PortableCalculator, requireSameCircuit } from '../witness/calculator.ts';
+import { PortableCalculator, readCalculator, requireSameCircuit } from '../witness/calculator.ts';
 import { blobFile, discard, readBlob } from './blob-files.ts';
 import type { Share } from './protocol.ts';
 import type { WorkerKernels } from './shard.ts';
@@ -76,7 +76,7 @@ export function leadCalls({ kernels, regions, verifier }: WorkerKernels) {
     /** Compiles the witness calculator that later proofs with this key use. */
     calculator({ id, wasm }: OfKey & { readonly wasm: Blob }): void {
       const host = { sha256Hex: (bytes: Uint8Array) => bytesToHex(sha256(bytes)) };
-      const calculator = new PortableCalculator(readBlob(blobFile(wasm, 'wasm')), host);
+      const calculator = new PortableCalculator(readCalculator(blobFile(wasm, 'wasm')), host);
       requireSameCircuit(calculator, keyOf(id).plan);
       keyOf(id).calculator = calculator;
     },

@@ -3,11 +3,12 @@
  * files, exit codes and result lines of snarkjs 0.7.6, except that every failure exits with 1. The original command handles
  * everything else, including help and usage errors.
  */
-import { existsSync, readFileSync } from 'node:fs';
+
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { describeJsonError, ZkraftError } from '../../common/core/index.ts';
+import { splitLines, ZkraftError } from '../../common/core/index.ts';
+import { decodeChunks, readJsonFile } from '../../common/inputs/index.ts';
 import { checkOutput, type Output, startsLike, writeOutputs } from '../../common/node/index.ts';
 import { findSnarkjs } from '../backends/snarkjs/locate.ts';
 import { looksLikeContents } from '../formats/binary-file.ts';
@@ -38,14 +39,18 @@ const printer = (level: string, colour: number) => (message: string) => {
 };
 const logger = { debug: printer('DEBUG', 36), info: printer('INFO', 32), error: printer('ERROR', 31) };
 
-function readJson(path: string) {
+/** snarkjs reads a JSON file whole, and so accepts somewhat less than this. */
+const JSON_BYTES_MAX = 512 * 1024 * 1024;
+const ENTROPY_CHARS_MAX = 64 * 1024 * 1024;
+
+function readJson<T>(path: string): T {
   if (looksLikeContents(path)) throw new Error('an argument is JSON; write it to a file, and pass the path');
-  const text = readFileSync(path, 'utf8');
   try {
-    return JSON.parse(text);
+    return readJsonFile(path, JSON_BYTES_MAX) as T;
   } catch (error) {
-    // The parser's message quotes the text, which can be private.
-    throw new SyntaxError(`${path} is not valid JSON: ${describeJsonError(error)}`);
+    if (error instanceof SyntaxError) throw new SyntaxError(`${path} is not valid JSON: ${error.message}`);
+    if (error instanceof RangeError) throw new RangeError(`${path} cannot be read: ${error.message}`);
+    throw error;
   }
 }
 
@@ -75,9 +80,12 @@ async function writeProof(
 async function askForEntropy(): Promise<string> {
   const prompt = (): boolean => process.stdout.write('Enter a random text. (Entropy): ');
   prompt();
-  for await (const line of createInterface({ input: process.stdin })) {
-    if (line !== '') return line;
-    prompt();
+  const tooLong = (): Error => new RangeError(`the entropy has more than ${ENTROPY_CHARS_MAX} characters`);
+  for await (const lines of splitLines(decodeChunks(process.stdin), ENTROPY_CHARS_MAX, tooLong)) {
+    for (const line of lines) {
+      if (!/^[\r\n]/.test(line)) return line;
+      prompt();
+    }
   }
   return '';
 }
@@ -158,7 +166,8 @@ const OPERATIONS: readonly Operation[] = [
     names: ['zkey export soliditycalldata', 'zkesc', 'generatecall'],
     defaults: [PUBLIC, PROOF],
     async run(...files) {
-      const [signals, proof] = files.map(readJson);
+      // biome-ignore lint/suspicious/noExplicitAny: the protocol determines the types, and each function checks them.
+      const [signals, proof] = files.map(readJson<any>);
       if (proof?.protocol === 'groth16') print(await groth16.exportSolidityCallData(proof, signals));
       else if (proof?.protocol === 'plonk') print(await plonk.exportSolidityCallData(proof, signals));
       else if (proof?.protocol === 'fflonk') print(await fflonk.exportSolidityCallData(signals, proof));

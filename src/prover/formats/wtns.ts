@@ -4,7 +4,17 @@
  * A witness is private, so error messages contain wire indices but never values.
  */
 import { R, readInteger, viewOf, writeInteger } from '../../common/core/index.ts';
-import { type ContainerFormat, readContainer, SectionReader, writeContainer } from './container.ts';
+import type { BinaryFile } from './binary-file.ts';
+import {
+  type ContainerFormat,
+  locateSections,
+  prefixReader,
+  readContainer,
+  rejectUnknownSections,
+  requireSection,
+  SectionReader,
+  writeContainer,
+} from './container.ts';
 import { isBelow, R_WORDS, SCALAR_BYTES } from './field-bytes.ts';
 
 export const WTNS_FORMAT: ContainerFormat = {
@@ -20,24 +30,32 @@ export interface Witness {
   readonly values: Uint8Array;
 }
 
-/**
- * Parses a .wtns file, checking the section lengths, the field modulus and the range of each value. Wire 0 must equal
- * 1. The returned `values` is a view of `bytes`. Throws `wtns_invalid`.
- */
-export function parseWtns(bytes: Uint8Array): Witness {
-  const sections = readContainer(bytes, WTNS_FORMAT);
-  const header = new SectionReader(sections, 1, WTNS_FORMAT);
+/** Returns the number of wires of a .wtns file, of which it reads and checks only the headers. Throws `wtns_invalid`. */
+export function readWtnsWires(file: BinaryFile): number {
+  const sections = locateSections(file, WTNS_FORMAT);
+  rejectUnknownSections(sections, WTNS_FORMAT);
+  const header = prefixReader(file, sections, 1, WTNS_FORMAT);
   const otherField = (problem: string): never => header.fail(problem, 'wtns_invalid', { reason: 'curve' });
   const scalarBytes = header.u32();
   if (scalarBytes !== SCALAR_BYTES) otherField(`has field elements of ${scalarBytes} bytes; BN254 has 32`);
   if (readInteger(viewOf(header.take(SCALAR_BYTES)), 0) !== R) otherField('does not use the BN254 scalar field');
   const wires = header.u32();
   header.end();
-  const reader = new SectionReader(sections, 2, WTNS_FORMAT);
+  const { length } = requireSection(sections, 2, WTNS_FORMAT);
   if (wires < 1) header.fail('has no wires');
-  if (reader.bytes.length !== wires * SCALAR_BYTES) {
-    reader.fail(`has ${reader.bytes.length} bytes; expected 32 for each of ${wires} wires`);
-  }
+  if (length === wires * SCALAR_BYTES) return wires;
+  return prefixReader(file, sections, 2, WTNS_FORMAT).fail(
+    `has ${length} bytes; expected 32 for each of ${wires} wires`,
+  );
+}
+
+/**
+ * Parses a .wtns file, checking the section lengths, the field modulus and the range of each value. Wire 0 must equal
+ * 1. The returned `values` is a view of `bytes`. Throws `wtns_invalid`.
+ */
+export function parseWtns(bytes: Uint8Array): Witness {
+  const wires = readWtnsWires(bytes);
+  const reader = new SectionReader(readContainer(bytes, WTNS_FORMAT), 2, WTNS_FORMAT);
   const view = viewOf(reader.bytes);
   for (let wire = 0; wire < wires; wire++) {
     if (!isBelow(view, wire * SCALAR_BYTES, R_WORDS))

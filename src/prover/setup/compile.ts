@@ -10,12 +10,16 @@
  * replacing `writeSync` in the compiler's file system bindings. Every failure has exit code 1, and the diagnostics are
  * the only explanation.
  */
+
+import { randomUUID } from 'node:crypto';
 import * as fs from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import { invariant, ZkraftError } from '../../common/core/index.ts';
+import { invariant, messageOf, ZkraftError } from '../../common/core/index.ts';
+import { LARGE_TEXT_BYTES_MAX, readTextFile } from '../../common/inputs/index.ts';
+import { SOCKET_STAT } from '../../common/node/index.ts';
 import { runInChild } from '../threads/child.ts';
 import { type CompilerWarning, ownFiles, selectWarnings, WARNING } from './compiler-warnings.ts';
 
@@ -123,7 +127,7 @@ export async function runCompilation({ source, workDir, symPath, inspect }: Comp
     '-o',
     outDir,
   ];
-  const { output, opened } = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')));
+  const { output, opened } = await runCompiler(args, fs.readFileSync(require.resolve('circom2/circom.wasm')), workDir);
   const name = input.replace(/^.*[\\/]/, '').replace(/\.[^.]*$/, '');
   const wasmFile = join(outDir, `${name}_js`, `${name}.wasm`);
   if (!fs.existsSync(wasmFile))
@@ -158,7 +162,7 @@ function readTransferable(file: string): Uint8Array {
 }
 
 /** Runs the compiler and returns its output and the paths of the files that it opened. Throws `compile_failed`. */
-async function runCompiler(args: readonly string[], compiler: Uint8Array) {
+async function runCompiler(args: readonly string[], compiler: Uint8Array, workDir: string) {
   const { CircomRunner, bindings } = (await import('circom2')).default;
   const output: Buffer[] = [];
   const writeSync = (
@@ -173,10 +177,22 @@ async function runCompiler(args: readonly string[], compiler: Uint8Array) {
     return length;
   };
   const opened = new Set<string>();
+  const ownDir = fs.realpathSync(workDir);
+  let unreadable: string | undefined;
   const openSync = (path: string, flags: number): number => {
-    const fd = fs.openSync(path, flags);
-    if (fs.fstatSync(fd).isFile()) opened.add(fs.realpathSync(path));
-    return fd;
+    if (!fs.statSync(path, { ...SOCKET_STAT, throwIfNoEntry: false })?.isFile()) return fs.openSync(path, flags);
+    const real = fs.realpathSync(path);
+    opened.add(real);
+    if (real.startsWith(ownDir)) return fs.openSync(path, flags);
+    // circom reads only valid UTF-8 without a byte order mark, so it gets a decoded copy of each source.
+    const copy = join(ownDir, `source-${randomUUID()}`);
+    try {
+      fs.writeFileSync(copy, readTextFile(path, LARGE_TEXT_BYTES_MAX));
+    } catch (error) {
+      unreadable ??= `${path} cannot be read: ${messageOf(error)}`;
+      throw error;
+    }
+    return fs.openSync(copy, flags);
   };
   const printed = (): string => stripVTControlCharacters(Buffer.concat(output).toString('utf8'));
   const runner = new CircomRunner({
@@ -188,7 +204,7 @@ async function runCompiler(args: readonly string[], compiler: Uint8Array) {
   try {
     await runner.execute(compiler);
   } catch (error) {
-    const text = diagnostic(printed());
+    const text = unreadable ?? diagnostic(printed());
     invariant(error instanceof Error, 'a value thrown by the circom compiler must be an Error');
     throw new ZkraftError('compile_failed', text || `the circom compiler failed: ${error.message}`, { cause: error });
   }

@@ -4,8 +4,10 @@
  * Most of these warnings name a template but no file. Template names are unique in a compilation, so the file is found
  * by searching the sources for the template's declaration.
  */
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+
+import { existsSync, realpathSync } from 'node:fs';
 import { dirname, isAbsolute, relative, sep } from 'node:path';
+import { LARGE_TEXT_BYTES_MAX, readTextFile } from '../../common/inputs/index.ts';
 
 export interface CompilerWarning {
   /** Absolute path of the source file. */
@@ -44,9 +46,13 @@ export function ownFiles(files: Iterable<string>, mainFile: string, includePaths
 export function selectWarnings(output: string, files: readonly string[]): CompilerWarning[] {
   const templates = new Map<string, Omit<CompilerWarning, 'message'>>();
   for (const file of files) {
-    const text = readFileSync(file, 'utf8');
+    const text = readTextFile(file, LARGE_TEXT_BYTES_MAX);
+    let line = 1;
+    let counted = 0;
     for (const { 1: name, index } of text.matchAll(DECLARATION)) {
-      if (name !== undefined) templates.set(name, { file, line: text.slice(0, index).split('\n').length });
+      line += text.slice(counted, index).split('\n').length - 1;
+      counted = index;
+      if (name !== undefined) templates.set(name, { file, line });
     }
   }
   const warnings = new Map<string, CompilerWarning>();

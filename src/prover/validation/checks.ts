@@ -16,7 +16,6 @@ import {
   openZkey,
   readChunks,
   readR1csHeader,
-  readRange,
   type VerificationKey,
   type ZkeyFile,
 } from '../formats/index.ts';
@@ -31,7 +30,7 @@ import {
   requireSameSizes,
 } from '../setup/same-circuit.ts';
 import type { BoundSignal, CircuitInput, ProveResult, WitnessLimits } from '../types.ts';
-import { requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
+import { readCalculator, requireSameCircuit, WitnessCalculator } from '../witness/index.ts';
 import { readSignals, signalNameHash } from '../witness/input.ts';
 import { calculatorMemoryBytes, withCodeBytes } from '../witness/limits.ts';
 import { collectGarbage } from '../witness/node-host.ts';
@@ -101,7 +100,7 @@ function checkHeaders(request: ValidationRequest) {
   const r1cs = paths.r1cs === undefined ? undefined : readR1csHeader(openFile(paths.r1cs, 'r1cs'));
   if (r1cs) requireSameHeader(key, r1cs);
 
-  const wasm = paths.wasm === undefined ? undefined : readRange(openFile(paths.wasm, 'wasm'));
+  const wasm = paths.wasm === undefined ? undefined : readCalculator(openFile(paths.wasm, 'wasm'));
   const size = wasm && { memoryBytes: calculatorMemoryBytes(wasm), fileBytes: wasm.length };
   const needs = circuitNeeds(key, size);
   const steps = { hasSample: (sampleInput ?? request.sampleWitness) !== undefined, hasPtau: paths.ptau !== undefined };

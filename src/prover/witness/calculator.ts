@@ -13,7 +13,15 @@
  * forever, so the caller must either pass limits or run the calculator in a thread with a timeout.
  */
 import { allocationError, type ErrorOptions, messageOf, R, viewOf, ZkraftError } from '../../common/core/index.ts';
-import { isBelow, R_WORDS, SCALAR_BYTES, type Witness, witnessValue } from '../formats/index.ts';
+import {
+  type BinaryFile,
+  isBelow,
+  R_WORDS,
+  readRange,
+  SCALAR_BYTES,
+  type Witness,
+  witnessValue,
+} from '../formats/index.ts';
 import type { CircuitInput, InputSignal } from '../types.ts';
 import { describeCallers, extendChain, type InstanceLine, type TemplateLine } from './call-chain.ts';
 import { fnv1a64, inputError, readSignals } from './input.ts';
@@ -120,6 +128,19 @@ const invalidCalculator = (reason: string, options?: ErrorOptions): ZkraftError 
     { field: 'wasm', remedy: 'use a complete, unchanged copy of the .wasm file that circom --wasm writes', ...options },
   );
 
+/** Checks a calculator's signature and size. V8's error would quote the first bytes, which could be a private input. */
+function checkModuleFile(file: BinaryFile): void {
+  if (String.fromCharCode(...readRange(file, { offset: 0, length: Math.min(file.length, 4) })) !== '\0asm')
+    throw invalidCalculator('it is not a WebAssembly module', { details: { reason: 'signature' } });
+  if (file.length > WASM_BYTES_MAX) throw invalidCalculator(`it has ${file.length} bytes, more than ${WASM_BYTES_MAX}`);
+}
+
+/** Returns the contents of a calculator's file. Throws `circuit_wasm_invalid` before it reads a file of another kind. */
+export function readCalculator(file: BinaryFile): Uint8Array {
+  checkModuleFile(file);
+  return readRange(file);
+}
+
 /** The exception that `exceptionHandler` throws to unwind the WebAssembly stack. */
 class CalculatorException extends Error {
   readonly exceptionCode: number;
@@ -151,13 +172,7 @@ export class PortableCalculator {
   constructor(wasm: Uint8Array, { sha256Hex, limits, collectGarbage }: CalculatorHost) {
     this.#limits = limits;
     this.#collectGarbage = collectGarbage;
-    if (wasm.length > WASM_BYTES_MAX)
-      throw invalidCalculator(`it has ${wasm.length} bytes, more than ${WASM_BYTES_MAX}`);
-    // Check the signature before compiling, because V8's error would quote the first bytes of the file, which could be
-    // a private input passed by mistake.
-    if (String.fromCharCode(...wasm.subarray(0, 4)) !== '\0asm') {
-      throw invalidCalculator('it is not a WebAssembly module', { details: { reason: 'signature' } });
-    }
+    checkModuleFile(wasm);
     try {
       const rewritten = sha256Hex && rewriteCalculator(wasm, sha256Hex);
       this.isRewritten = rewritten !== undefined;

@@ -4,7 +4,7 @@ import type { WitnessLimits } from '../types.ts';
 import { PortableCalculator } from './calculator.ts';
 import { collectGarbage, withDeadline } from './node-host.ts';
 
-export { type RunOptions, requireSameCircuit } from './calculator.ts';
+export { type RunOptions, readCalculator, requireSameCircuit } from './calculator.ts';
 
 export class WitnessCalculator extends PortableCalculator {
   /** With `limits`, the constructor and every method can also throw `witness_timeout` or `witness_memory_exceeded`. */

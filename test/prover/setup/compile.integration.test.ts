@@ -57,6 +57,20 @@ component main = Mine();`,
     assert.match(symbols, /^1,1,\d+,main\.less$/m);
   });
 
+  it('compileCircuit reads sources with a byte order mark, in UTF-16, or with Windows-1252 in a comment', async () => {
+    const template = (name: string) =>
+      `// caf\xe9\r\ntemplate ${name}() { signal input a; signal output b <== a * a; }\r\n`;
+    await writeFile(join(dir, 'wide.circom'), `\uFEFF${template('Wide')}`, 'utf16le');
+    await writeFile(join(dir, 'ansi.circom'), template('Ansi'), 'latin1');
+    const file = join(dir, 'marked.circom');
+    await writeFile(
+      file,
+      '\uFEFFpragma circom 2.1.6; include "wide.circom"; include "ansi.circom"; component main = Wide();',
+    );
+    const { wasm } = await compileCircuit({ file });
+    assert.equal(new WitnessCalculator(wasm).run({ a: '6' }).values[32], 36);
+  });
+
   it("compileCircuit rejects invalid source code with an error that includes the compiler's diagnostics", async () => {
     const main = 'component main = A();';
     const cases: readonly (readonly [string, RegExp])[] = [
