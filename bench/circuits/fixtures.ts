@@ -6,15 +6,18 @@
  */
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { R, sha256, unpackFile } from '../../src/common/index.ts';
+import { LARGE_TEXT_BYTES_MAX, R, readJsonFile, readTextFile, sha256, unpackFile } from '../../src/common/index.ts';
 import { parseZkey, writeZkey } from '../../src/prover/formats/index.ts';
 import {
   builtInSource,
   type CircomSource,
+  type CircuitInput,
   compileCircuit,
   MerkleTree,
+  openFile,
+  readCalculator,
   SparseMerkleTree,
   singlePartySetup,
 } from '../../src/prover/internal.ts';
@@ -283,21 +286,30 @@ export async function deriveFiles(paths: CircuitPaths, { signal, onStage }: Fixt
   await snarkjs('zkey', 'export', 'verificationkey', paths.zkey, paths.verificationKey);
   await snarkjs('wtns', 'calculate', paths.wasm, paths.input, paths.wtns).catch(async () => {
     signal.throwIfAborted();
-    // The messages of snarkjs and of the JSON parser can quote private input. Those of zkraft's calculator do not.
-    const input = await readFile(paths.input, 'utf8')
-      .then(JSON.parse)
-      .catch(() => undefined);
-    if (input === undefined) throw usage('input', 'must be a file with a JSON object that maps signal names to values');
-    new WitnessCalculator(await readFile(paths.wasm)).run(input);
+    // The messages of snarkjs can quote private input. Those of zkraft's calculator do not.
+    new WitnessCalculator(readCalculator(openFile(paths.wasm, 'wasm'))).run(readJsonFile(paths.input) as CircuitInput);
     throw failure(`snarkjs cannot compute a witness from ${paths.wasm} and ${paths.input}, although zkraft can`);
   });
 }
 
+/** Copies a user's input as UTF-8 without a byte order mark, which every prover reads. */
+export async function copyInput(from: string, to: string): Promise<void> {
+  let text: string;
+  try {
+    text = readTextFile(from, LARGE_TEXT_BYTES_MAX);
+    JSON.parse(text);
+  } catch {
+    // The parser's message can quote private input.
+    throw usage('input', 'must be a file with a JSON object that maps signal names to values, of at most 64 MiB');
+  }
+  await writeFile(to, text, { mode: 0o600 });
+}
+
 /** Returns the paths of a circuit's plain files. The copies of packed files last until the process exits. */
-export async function unpackCircuit(own: OwnCircuit, { signal, onStage }: FixtureContext): Promise<OwnCircuit> {
+export async function unpackCircuit(own: OwnCircuit, { signal, onStage }: FixtureContext) {
   const plain = async (kind: 'zkey' | 'wasm'): Promise<string> =>
     (await unpackFile(own[kind], kind, { signal, onProgress: () => onStage(`unpacking the ${kind} file`) })).path;
-  return { input: own.input, wasm: await plain('wasm'), zkey: await plain('zkey') };
+  return { wasm: await plain('wasm'), zkey: await plain('zkey') };
 }
 
 /** Returns the files of a built-in circuit, and generates them in `cacheDir` on first use. */

@@ -8,7 +8,7 @@ import { readIntoPageCache } from '../harness/external-process.ts';
 import { type Options, type OwnCircuit, ownCircuitOf } from '../options.ts';
 import { countConstraints } from './constraints.ts';
 import { pathsIn } from './files.ts';
-import { builtInCircuit, type CircuitName, deriveFiles, unpackCircuit } from './fixtures.ts';
+import { builtInCircuit, type CircuitName, copyInput, deriveFiles, unpackCircuit } from './fixtures.ts';
 
 export interface SelectedCircuit {
   readonly name: string;
@@ -39,6 +39,7 @@ export async function prepareCircuit({ name, source, cacheDir, part }: SelectedC
   const { signal, workDir, onProgress } = part;
   const isBuiltIn = typeof source === 'string';
   const preparation = { signal, onStage: (stage: string) => onProgress(0, stage) };
+  if (!isBuiltIn) await copyInput(source.input, pathsIn(workDir).input);
   const paths = isBuiltIn
     ? await builtInCircuit(source, cacheDir, preparation)
     : { ...pathsIn(workDir), ...(await unpackCircuit(source, preparation)) };

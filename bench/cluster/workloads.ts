@@ -1,9 +1,8 @@
 /** The tasks that `bench cluster` submits: leaves of a stored tree, or the inputs of the user's circuit. */
 import { randomInt, randomUUID } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { CircuitInput, Client, SubmittedTask } from '../../src/client/index.ts';
-import { plural } from '../../src/common/index.ts';
+import { plural, readJsonFile } from '../../src/common/index.ts';
 import { element } from '../circuits/fixtures.ts';
 import { type BenchContext, CleanUpError } from '../harness/benchmark.ts';
 import { usage } from '../harness/flags.ts';
@@ -116,12 +115,11 @@ export function registeredSubject(client: Client, circuit: string, inputs: reado
 
 /** Reads the file of `--input`. Throws `usage` if an input follows itself, because its proof would be unrealistically fast. */
 export async function readInputs(path = ''): Promise<CircuitInput[]> {
-  // Discard the parser's message, because that message can quote private input.
-  const parsed: unknown = await readFile(path, 'utf8')
-    .then(JSON.parse)
+  const parsed = await Promise.resolve(path)
+    .then(readJsonFile)
     .catch(() => undefined);
   const inputs: CircuitInput[] = Array.isArray(parsed) ? parsed : [];
   if (inputs.length === 0 || inputs.some((input, i) => isDeepStrictEqual(input, inputs[(i + 1) % inputs.length])))
-    throw usage('input', 'must be a file with a JSON array of two or more inputs, all different');
+    throw usage('input', 'must be a file with a JSON array of two or more inputs, all different, of at most 64 MiB');
   return inputs;
 }

@@ -4,9 +4,9 @@
  * The manifest also contains its own digest, so that a corrupt manifest is not reported as a corrupt data file.
  */
 
-import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
+import { type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { digestChunks, fileChunks, sha256Hex, ZkraftError } from '../common/index.ts';
+import { digestChunks, fileChunks, formatBytes, sha256Hex, ZkraftError } from '../common/index.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 export const DUMP_FILE = 'database.dump';
@@ -142,6 +142,9 @@ export async function listFiles(dir: string, subdirectory = ''): Promise<string[
   return paths.sort();
 }
 
+/** Enough for a million files. */
+const MANIFEST_BYTES_MAX = 256 * 1024 * 1024;
+
 /**
  * Reads the manifest without checking the files it lists. Rejects with `backup_invalid` if the manifest is missing or
  * invalid.
@@ -149,8 +152,15 @@ export async function listFiles(dir: string, subdirectory = ''): Promise<string[
 export async function readManifest(dir: string): Promise<Manifest> {
   let bytes: Uint8Array;
   try {
-    bytes = await readFile(join(dir, MANIFEST_FILE));
+    const path = join(dir, MANIFEST_FILE);
+    if ((await stat(path)).size > MANIFEST_BYTES_MAX) {
+      const message = `${path} is larger than the limit of ${formatBytes(MANIFEST_BYTES_MAX)}`;
+      const remedy = 'specify a directory created by zkraft admin backup';
+      throw new ZkraftError('backup_invalid', message, { field: 'from', remedy });
+    }
+    bytes = await readFile(path);
   } catch (cause) {
+    if (cause instanceof ZkraftError) throw cause;
     const names = await readdir(dir).catch(() => undefined);
     const reason =
       names === undefined
@@ -176,10 +186,12 @@ export async function verifyFiles(
         cause,
         remedy: 'use another backup',
       });
-    let found: { readonly bytes: number; readonly sha256: string };
+    let found: { readonly sha256: string };
     try {
       const file = await open(join(dir, path), 'r');
       try {
+        const { size } = await file.stat();
+        if (size !== bytes) throw failure(`has ${size} bytes, but the manifest specifies ${bytes}`);
         found = await digest(file, options);
       } finally {
         await file.close();
@@ -188,7 +200,6 @@ export async function verifyFiles(
       if (error instanceof ZkraftError) throw error;
       throw failure(`cannot be read: ${(error as Error).message}`, error);
     }
-    if (found.bytes !== bytes) throw failure(`has ${found.bytes} bytes, but the manifest specifies ${bytes}`);
     if (found.sha256 !== sha256) throw failure('does not match the SHA-256 digest in the manifest');
   }
 }

@@ -1,9 +1,11 @@
 /** `zkraft login`: saves the URLs of a network's gateways and an API key for later commands. */
+
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { Identity } from '../../client/index.ts';
-import { certificateFault, tryReadFile, ZkraftError } from '../../common/index.ts';
+import { certificateFault, tryReadTextFile, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
+import { readStdinLine } from '../framework/inputs.ts';
 import {
   ALLOW_PLAINTEXT_OPTION,
   allowsPlaintext,
@@ -46,7 +48,7 @@ export const login = defineCommand(
       await forgetLogin();
       return terminal.result({ success: true }, ['Deleted the saved login.']);
     }
-    const ca = argv['ca-file'] === undefined ? undefined : (tryReadFile(argv['ca-file']) ?? '');
+    const ca = argv['ca-file'] === undefined ? undefined : (tryReadTextFile(argv['ca-file']) ?? '');
     if (ca !== undefined && !(url.startsWith('https:') && ca.includes('-BEGIN CERTIFICATE-'))) {
       const message = '--ca-file needs an https:// URL and a readable PEM certificate, such as operator/ca.crt';
       throw usageError(message, 'ca-file');
@@ -107,15 +109,19 @@ async function checkGateway(
   );
 }
 
-/** Reads one line from standard input. On a terminal, prompts for the line and does not echo it. */
-async function readApiKey(signal: AbortSignal): Promise<string> {
-  const isTerminal = process.stdin.isTTY === true;
-  if (isTerminal) process.stderr.write('API key: ');
+/** Prompts for the key on a terminal, and does not echo it. */
+async function promptForApiKey(signal: AbortSignal): Promise<string> {
+  process.stderr.write('API key: ');
   const discard = new Writable({ write: (_chunk, _encoding, done) => done() });
-  const lines = createInterface({ input: process.stdin, output: discard, terminal: isTerminal, signal });
+  const lines = createInterface({ input: process.stdin, output: discard, terminal: true, signal });
   const { value = '' } = await lines[Symbol.asyncIterator]().next();
   lines.close();
-  if (isTerminal) process.stderr.write('\n');
+  process.stderr.write('\n');
+  return value;
+}
+
+async function readApiKey(signal: AbortSignal): Promise<string> {
+  const value = await (process.stdin.isTTY ? promptForApiKey(signal) : readStdinLine('API key', signal));
   if (value.trim() !== '') return value.trim();
   const message = 'this gateway requires an API key';
   const remedy = 'set ZKRAFT_API_KEY, or write the key to standard input';

@@ -5,20 +5,17 @@ import type { Argv } from 'yargs';
 import { checkOutputs, setupLabel, setupStatusOf, ZkraftError } from '../../common/index.ts';
 import type { ArtifactStore } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../framework/command.ts';
-import { makeOutDirectory, parseDepths, parseThreads, readBytes } from '../framework/inputs.ts';
+import { makeOutDirectory, parseDepths, parseThreads } from '../framework/inputs.ts';
 import { JSON_OPTION, settingsFlags, stringOption, usageError } from '../framework/options.ts';
 import type { CommandContext } from '../framework/run.ts';
 import { CIRCOM_OPTIONS, CircomBuild, DEVELOPMENT_KEYS } from '../shared/keys/circom-build.ts';
 import { foldFile } from '../shared/keys/folding.ts';
-import { THREADS_OPTION } from '../shared/keys/key-files.ts';
+import { readR1csFile, THREADS_OPTION } from '../shared/keys/key-files.ts';
 import type { NetworkKeys } from '../shared/keys/key-publishing.ts';
 import { connectUnlessDirect } from '../shared/network/gateway-calls.ts';
 import { networkFlags } from '../shared/network/network.ts';
 import { artifactsDir, localArtifacts } from '../shared/proofs/local-prover.ts';
 import { withStore } from './admin/database.ts';
-
-/** The largest file that Node.js reads at once. */
-const R1CS_BYTES_MAX = 2 ** 31 - 1;
 
 const setupFlags = (yargs: Argv<object>) =>
   networkFlags(settingsFlags(yargs, ['data', 'database']))
@@ -198,9 +195,7 @@ async function setUpSource(
   await checkOutputs(out, { 'verification_key.json': undefined, 'circuit.zkey': undefined });
 
   await makeOutDirectory(out);
-  await build.generateKeys(
-    r1cs === undefined ? (await build.compile(file, circom)).r1cs : await readBytes(file, 'r1cs', R1CS_BYTES_MAX),
-  );
+  await build.generateKeys(r1cs === undefined ? (await build.compile(file, circom)).r1cs : await readR1csFile(file));
   terminal.result(
     { success: true, trusted_setup: 'single-party', files },
     Object.values(files).map((path) => `Wrote ${path}`),

@@ -1,4 +1,5 @@
 /** `zkraft submit`: submits Merkle tasks or circuit inputs to a gateway and downloads their proofs. */
+
 import type { Argv } from 'yargs';
 import type {
   CircuitInput,
@@ -10,8 +11,9 @@ import type {
 import type { JobOptions, JobSummary } from '../../client/node.ts';
 import { AbortScope, checkOutputs, parseDurationMs, parseElement, shellWord, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../framework/command.ts';
-import { parseDepth, parseIndices, readBytes, readJson, readKey } from '../framework/inputs.ts';
+import { parseDepth, parseIndices, readJson, readKey } from '../framework/inputs.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
+import { readWitnessFile } from '../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
 import { ProofCollector } from '../shared/proofs/proof-collector.ts';
@@ -319,7 +321,7 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
     const given =
       argv.wtns === undefined
         ? { input: await read<CircuitInput>('input') }
-        : { witness: await readBytes(argv.wtns, 'wtns') };
+        : { witness: await readWitnessFile(argv.wtns, 'wtns') };
     const request = { ...common, ...given, expected_public_signals: expected };
     return await collector.collectTasks([await client.submitProof(request, { signal })], [{ expected }]);
   }

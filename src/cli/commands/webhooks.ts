@@ -1,11 +1,10 @@
 /** `zkraft webhooks`: manages webhooks and reads their delivery logs. */
-import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Argv } from 'yargs';
 import type { Delivery, Webhook } from '../../client/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import { parentCommand } from '../framework/command.ts';
-import { readBytes } from '../framework/inputs.ts';
+import { type InputContext, readStdin, readText } from '../framework/inputs.ts';
 import { argument, PAGE_OPTIONS, stringOption, usageError } from '../framework/options.ts';
 import { facts, type Terminal, table } from '../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../shared/network/gateway-calls.ts';
@@ -26,15 +25,17 @@ const SETTINGS_OPTIONS = {
 } as const;
 
 /** Parses the values of `--header`, which have the syntax of curl's. Errors quote no header. */
-async function headersOf(flags: readonly string[] | undefined): Promise<Record<string, string> | undefined> {
+async function headersOf(
+  flags: readonly string[] | undefined,
+  context: InputContext,
+): Promise<Record<string, string> | undefined> {
   if (flags === undefined) return undefined;
   const headers = new Map<string, string>();
   for (const flag of flags) {
     let content = flag;
-    if (flag === '@-') content = await text(process.stdin);
-    else if (flag.startsWith('@'))
-      content = new TextDecoder().decode(await readBytes(flag.slice(1), 'header', 2 ** 16));
-    for (const line of content.trim().split(/\s*\n/)) {
+    if (flag === '@-') content = await readStdin('headers', context, true);
+    else if (flag.startsWith('@')) content = await readText(flag.slice(1), 'header');
+    for (const line of content.trim().split(/[\r\n]\s*/)) {
       const [, name, value = ''] = /^([^:]+):(.*)$/.exec(line) ?? [];
       if (name === undefined || headers.has(name)) {
         throw usageError("each --header must be 'NAME: VALUE' with a different name", 'header');
@@ -63,7 +64,7 @@ const add = gatewayCommand(
     // The variable and a saved login are choices about the gateway, so only the flag applies to the endpoint.
     const settings = {
       url: endpoint,
-      headers: await headersOf(header),
+      headers: await headersOf(header, { terminal, signal }),
       event_types: eventTypesOf(types),
       description,
       allow_plaintext,
@@ -112,7 +113,7 @@ const update = gatewayCommand(
       .option('enabled', { type: 'boolean', describe: 'Enable the webhook; --no-enabled disables it' })
       .example('$0 webhooks update ID --no-enabled', 'Stop deliveries'),
   async ({ webhook, endpoint, types, description, enabled, ...argv }, { client, terminal, signal }) => {
-    const headers = argv['clear-headers'] ? {} : await headersOf(argv.header);
+    const headers = argv['clear-headers'] ? {} : await headersOf(argv.header, { terminal, signal });
     const allow_plaintext = argv['allow-plaintext'];
     const changes = { url: endpoint, headers, event_types: eventTypesOf(types), description, enabled, allow_plaintext };
     if (Object.values(changes).every((value) => value === undefined)) {

@@ -1,12 +1,13 @@
 /** Reads input files, parses numeric arguments and writes `--out` files. */
 
 import { createReadStream, fstatSync } from 'node:fs';
-import { constants, open, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { constants, open, readdir, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { addAbortSignal } from 'node:stream';
 import {
   checkOutput,
   checkRowLength,
-  describeJsonError,
+  decodeChunks,
   type ErrorCode,
   hashLeaf,
   hasWrongChecksum,
@@ -15,9 +16,13 @@ import {
   type Output,
   POSEIDON_INPUTS_MAX,
   parseElement,
+  readJsonFile,
+  readTextFile,
   SOCKET_STAT,
   SPARSE_DEPTH_MAX,
   sha256Hex,
+  splitLines,
+  systemCodeOf,
   THREADS_MAX,
   writeOutputs,
   ZkraftError,
@@ -26,49 +31,74 @@ import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Terminal } from './terminal.ts';
 
-const TEXT_BYTES_MAX = 64 * 1024 * 1024;
-const KEY_BYTES_MAX = 2 * 1024 * 1024 * 1024;
 /** Enough for the keys of one change. */
 const STDIN_CHARS_MAX = 128 * 4096;
+/** The line of a proof has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */
+const LINE_CHARS_MAX = 2 * 1024 * 1024;
 
 /** Names a file by its flag. `paths` is the positional argument of the commands that read proofs. */
 const nameOf = (path: string, flag: string): string => (flag === 'paths' ? path : `--${flag} ${path}`);
 
-export async function readBytes(path: string, flag: string, bytesMax = KEY_BYTES_MAX): Promise<Uint8Array> {
+/** Converts the error of a function that reads a file. */
+function readFailure(cause: unknown, path: string, flag: string): ZkraftError {
+  if (cause instanceof ZkraftError) return cause;
+  const problem = cause instanceof SyntaxError ? 'is not JSON' : 'cannot be read';
+  const code = systemCodeOf(cause) === undefined ? 'file_invalid' : 'file_not_found';
+  return new ZkraftError(code, `${nameOf(path, flag)} ${problem}: ${messageOf(cause)}`, { field: flag, cause });
+}
+
+/** Calls `read` with the size of a regular file, and names the file in any error. */
+async function readRegularFile<T>(path: string, flag: string, read: (bytes: number) => T): Promise<T> {
   try {
     const stats = await stat(path);
-    if (!stats.isFile())
-      throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is not a regular file`, { field: flag });
-    const { size } = stats;
-    if (size > bytesMax) {
-      throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is ${size} bytes; the limit is ${bytesMax} bytes`, {
-        field: flag,
-      });
-    }
-    return new Uint8Array(await readFile(path));
+    if (stats.isFile()) return read(stats.size);
+    throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is not a regular file`, { field: flag });
   } catch (cause) {
-    if (cause instanceof ZkraftError) throw cause;
-    throw new ZkraftError('file_not_found', `${nameOf(path, flag)} cannot be read: ${(cause as Error).message}`, {
-      field: flag,
-      cause,
-    });
+    throw readFailure(cause, path, flag);
   }
 }
+
+/** Reads a small text file. */
+export const readText = (path: string, flag: string): Promise<string> =>
+  readRegularFile(path, flag, () => readTextFile(path));
 
 /** Reads a JSON file. Errors never quote the contents, which may be private. */
-export async function readJson(path: string, flag: string): Promise<unknown> {
-  const bytes = await readBytes(path, flag, TEXT_BYTES_MAX);
-  // Some releases of rapidsnark pad their output files with NUL bytes.
-  const content = bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) + 1);
+export const readJson = (path: string, flag: string): Promise<unknown> =>
+  readRegularFile(path, flag, () => readJsonFile(path));
+
+/** A line of a file, without surrounding white space. */
+interface Line {
+  readonly text: string;
+  /** The line's number, from 1. */
+  readonly number: number;
+  /** The part of the file that precedes the line, from 0 to 1. It reaches only 0.5 in UTF-16. */
+  readonly fraction: number;
+}
+
+/** Yields the lines of a file of proofs that are not blank, in bounded memory. */
+export async function* readProofLines(path: string, flag: string): AsyncGenerator<Line, void> {
+  const bytes = await readRegularFile(path, flag, (size) => size);
+  function tooLong(line: number): ZkraftError {
+    const message = `line ${line} of ${nameOf(path, flag)} is too long for a proof; the limit is ${LINE_CHARS_MAX} characters`;
+    return new ZkraftError('file_invalid', message, { field: flag });
+  }
+  let number = 0;
+  let offset = 0;
   try {
-    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(content));
-  } catch (thrown) {
-    const reason = thrown instanceof SyntaxError ? describeJsonError(thrown) : 'it is not UTF-8 text';
-    throw new ZkraftError('file_invalid', `${nameOf(path, flag)} is not JSON: ${reason}`, { field: flag });
+    for await (const lines of splitLines(decodeChunks(createReadStream(path)), LINE_CHARS_MAX, tooLong)) {
+      for (const line of lines) {
+        number += 1;
+        const text = line.trim();
+        if (text !== '') yield { text, number, fraction: offset / bytes };
+        offset += line.length;
+      }
+    }
+  } catch (cause) {
+    throw readFailure(cause, path, flag);
   }
 }
 
-type InputContext = Pick<CommandContext, 'terminal' | 'signal'>;
+export type InputContext = Pick<CommandContext, 'terminal' | 'signal'>;
 
 /** A leaf, and the number of values in its row if `--row` gave it. */
 export interface Member {
@@ -115,16 +145,26 @@ export async function parseKey(
   return parseElement(text, name, code);
 }
 
-/** Returns standard input, or one line of a terminal, without surrounding white space. */
-export async function readStdin(noun: string, { terminal, signal }: InputContext): Promise<string> {
+const stdinTooLong = (noun: string): ZkraftError =>
+  usageError(`standard input is too long for the ${noun}; the limit is ${STDIN_CHARS_MAX} characters`);
+
+/** Returns the first line of a pipe or a file on standard input, without waiting for more. */
+export async function readStdinLine(noun: string, signal: AbortSignal): Promise<string> {
+  const texts = decodeChunks(addAbortSignal(signal, process.stdin));
+  for await (const [line = ''] of splitLines(texts, STDIN_CHARS_MAX, () => stdinTooLong(noun))) return line;
+  return '';
+}
+
+/** Returns standard input, without surrounding white space. Reads only one line of a terminal, unless `isWhole` is set. */
+export async function readStdin(noun: string, { terminal, signal }: InputContext, isWhole = false): Promise<string> {
   const { stdin } = process;
   if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
   signal.addEventListener('abort', () => stdin.destroy(signal.reason));
   let text = '';
-  for await (const chunk of stdin) {
+  for await (const chunk of decodeChunks(stdin)) {
     text += chunk;
-    if (text.length > STDIN_CHARS_MAX) throw usageError(`standard input is too long for the ${noun}`);
-    if (stdin.isTTY) break;
+    if (text.length > STDIN_CHARS_MAX) throw stdinTooLong(noun);
+    if (stdin.isTTY && !isWhole) break;
   }
   return text.trim();
 }

@@ -1,10 +1,17 @@
 /** Circuit files on disk (Node.js only): reads them for uploads and writes them for exports, in bounded memory. */
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { open, readFile, rm, stat } from 'node:fs/promises';
+import { open, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pickSetupStatus, ZkraftError } from '../../common/core/index.ts';
-import { declarationOf, isPackedKind, unpackFile } from '../../common/inputs/index.ts';
+import {
+  declarationOf,
+  isPackedKind,
+  LARGE_TEXT_BYTES_MAX,
+  readJsonFile,
+  readTextFile,
+  unpackFile,
+} from '../../common/inputs/index.ts';
 import {
   addsNothing,
   checkOutputs,
@@ -227,7 +234,7 @@ function versionFileTests(client: CircuitClient, versions: readonly Circuit[], o
       const sources = [false, true].map((allowSinglePartyKeys) =>
         downloadAll((id, version) => client.solidityVerifier(id, version, { ...options, allowSinglePartyKeys })),
       );
-      return (await Promise.all(sources)).flat().includes(await readFile(path, 'utf8'));
+      return (await Promise.all(sources)).flat().includes(readTextFile(path, LARGE_TEXT_BYTES_MAX));
     },
   };
 }
@@ -280,18 +287,19 @@ const exportError = (code: 'file_not_found' | 'file_invalid', path: string, prob
   });
 
 /** Reads a JSON file of an export. Errors never quote the contents, which may be private. */
-async function readExportedJson(path: string) {
+function readExportedJson<T>(path: string): T {
   try {
-    return JSON.parse(await readFile(path, 'utf8'));
+    return readJsonFile(path) as T;
   } catch (error) {
     if (error instanceof SyntaxError) throw exportError('file_invalid', path, 'is not JSON');
+    if (error instanceof RangeError) throw exportError('file_invalid', path, `cannot be read: ${error.message}`);
     throw exportError('file_not_found', path, `cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
 }
 
 async function readDescription(directory: string): Promise<ExportDescription> {
   const path = join(directory, DESCRIPTION);
-  const description = await readExportedJson(path);
+  const description = readExportedJson<ExportDescription | null>(path);
   if (Array.isArray(description?.exported) && description.files?.zkey) return description;
   throw exportError('file_invalid', path, 'does not describe an export');
 }
@@ -336,7 +344,7 @@ export async function readExport(
     signal_declarations,
     public_inputs,
     timeout,
-    sample_input: files.wasm && existsSync(sample) ? await readExportedJson(sample) : undefined,
+    sample_input: files.wasm && existsSync(sample) ? readExportedJson<NewCircuit['sample_input']>(sample) : undefined,
     wasm: files.wasm && (await checkedPath('wasm')),
     r1cs: files.r1cs && (await checkedPath('r1cs')),
     zkey: await checkedPath('zkey'),

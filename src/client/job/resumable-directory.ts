@@ -12,9 +12,10 @@
 
 import { createHash } from 'node:crypto';
 import { appendFileSync, closeSync, createReadStream, fsyncSync, openSync } from 'node:fs';
-import { readdir, readFile, rename, rm, stat, truncate } from 'node:fs/promises';
+import { readdir, rename, rm, stat, truncate } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { calldataToJson, type Groth16Proof, toCalldata, ZkraftError } from '../../common/core/index.ts';
+import { calldataToJson, type Groth16Proof, splitLines, toCalldata, ZkraftError } from '../../common/core/index.ts';
+import { LARGE_TEXT_BYTES_MAX, readTextFile } from '../../common/inputs/index.ts';
 import {
   addsNothing,
   checkOutputs,
@@ -54,7 +55,7 @@ export const RESTART = 'run the command with --restart, which moves the old resu
 
 /** What it means that a pin has another value than in an earlier run. */
 const PIN_CHANGES: Readonly<Record<string, string>> = {
-  rows: 'the number of rows has changed, or a row that cannot be corrected in place. If you did not intend that, undo the change. Otherwise, if a stored tree was imported from the rows, first repeat that import with --sync',
+  rows: 'the number of rows has changed, or a row that cannot be corrected in place. If you did not intend that, undo the change. If you corrected only failed rows and the last run was killed, run the job once on the uncorrected file, and then correct them. Otherwise, if a stored tree was imported from the rows, first repeat that import with --sync',
   request: 'the template, the selected columns, the external hash, the circuit or the tree is not the same',
   metadata: 'the metadata has changed',
   circuit_version: 'it uses another circuit version',
@@ -197,7 +198,7 @@ export class JobDirectory {
       if (await exists(join(dir, MOVING_DIR))) await job.#moveAside();
       const path = join(dir, 'job.json');
       const hasPins = await exists(path);
-      const saved = hasPins ? parseObject<Pins>(await readFile(path, 'utf8')) : undefined;
+      const saved = hasPins ? parseObject<Pins>(readTextFile(path, LARGE_TEXT_BYTES_MAX)) : undefined;
       const isUsed = hasPins || (await exists(job.resultsPath));
       const isOwnKey = hasJson(async (value) => addsNothing(value, await key?.()));
       if (!isUsed && !restart) await checkOutputs(dir, { [KEY_FILE]: isOwnKey });
@@ -521,13 +522,20 @@ async function checkJobFiles(dir: string, restart: boolean): Promise<void> {
 
 const exists = (path: string): Promise<boolean> => stat(path).then(Boolean, () => false);
 
-/** Yields the complete lines of a file. The encoding is Latin-1, so that each character stands for one byte. */
+const damagedLine = (path: string, line: number): ZkraftError =>
+  new ZkraftError('file_invalid', `line ${line} of ${path} is damaged`, {
+    field: 'out',
+    remedy: 'delete that line and all later lines, then run the job again',
+  });
+
+/** Yields the complete lines of a file without their last character. The encoding is Latin-1, so that each character stands for one byte. */
 async function* readLines(path: string): AsyncGenerator<string, void> {
-  let rest = '';
-  for await (const chunk of createReadStream(path, 'latin1')) {
-    const lines = (rest + chunk).split('\n');
-    rest = (lines.pop() as string).slice(0, RESULT_LINE_CHARS_MAX);
-    yield* lines;
+  async function* texts(): AsyncGenerator<string, void> {
+    // A crash of the machine can leave any number of zero bytes in place of the last lines.
+    for await (const text of createReadStream(path, 'latin1')) yield text.replace(/\0+/g, '\0');
+  }
+  for await (const lines of splitLines(texts(), RESULT_LINE_CHARS_MAX, (line) => damagedLine(path, line))) {
+    for (const line of lines) if (line.endsWith('\n') || line.endsWith('\r')) yield line.slice(0, -1);
   }
 }
 
@@ -576,11 +584,7 @@ async function scanResults(
       const row = rows[count];
       count += 1;
       const result = parseObject<{ row?: number; status?: string; code?: string }>(line);
-      if (row === undefined || result?.row !== row) {
-        const message = `line ${count} of ${path} is damaged`;
-        const remedy = 'delete that line and all later lines, then run the job again';
-        throw new ZkraftError('file_invalid', message, { field: 'out', remedy });
-      }
+      if (row === undefined || result?.row !== row) throw damagedLine(path, count);
       bytes += line.length + 1;
       onResult(row, result.status === 'completed', result.code);
       if (result.status === 'completed') tally.proved += 1;

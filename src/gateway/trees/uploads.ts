@@ -5,6 +5,7 @@ import {
   ELEMENT_BYTES,
   packElements,
   parseElement,
+  splitLines,
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
@@ -73,27 +74,27 @@ export async function readLeafLines(request: FastifyRequest): Promise<Uint8Array
       remedy: 'send the leaves uncompressed',
     });
   }
+  async function* texts(): AsyncGenerator<string, void> {
+    for await (const chunk of bodyOf(request)) {
+      request.admission.reserve(CHUNK_OVERHEAD_BYTES);
+      yield chunk.toString();
+    }
+  }
+  function tooLong(line: number): ZkraftError {
+    const message = `line ${line} has more than ${LINE_LENGTH_MAX} characters`;
+    return new ZkraftError('invalid_leaf', message, { field: `line ${line}`, remedy: 'send one leaf on each line' });
+  }
   const slices: Uint8Array[] = [];
   let count = 0;
-  const add = async (lines: readonly string[]): Promise<void> => {
+  for await (const lines of splitLines(texts(), LINE_LENGTH_MAX, tooLong)) {
     if (count + lines.length > APPEND_LEAVES_MAX) {
       throw new ZkraftError('body_too_large', `an append may have at most ${APPEND_LEAVES_MAX} lines`, {
         remedy: 'split the leaves into several requests, as zkraft trees import does',
       });
     }
-    const texts = lines.map((line) => (line.length > LINE_LENGTH_MAX ? line : line.trim()));
-    slices.push(...(await packLeaves(request, texts, (i) => `line ${count + i + 1}`)));
+    const leaves = lines.map((line) => line.trim());
+    slices.push(...(await packLeaves(request, leaves, (i) => `line ${count + i + 1}`)));
     count += lines.length;
-  };
-  let partial = '';
-  for await (const chunk of bodyOf(request)) {
-    request.admission.reserve(CHUNK_OVERHEAD_BYTES);
-    const lines = `${partial}${chunk}`.split('\n');
-    partial = lines.pop() as string;
-    // Reject an overlong line without waiting for its end.
-    if (partial.length > LINE_LENGTH_MAX) lines.push(partial);
-    await add(lines);
   }
-  if (partial !== '') await add([partial]);
   return Buffer.concat(slices);
 }

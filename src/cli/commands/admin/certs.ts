@@ -1,7 +1,5 @@
-/** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
-import { readFile } from 'node:fs/promises';
 import type { Argv } from 'yargs';
-import { shellWord } from '../../../common/index.ts';
+import { readTextFile, shellWord } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
 import { type ArgsOf, defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, JSON_OPTION, stringOption, usageError } from '../../framework/options.ts';
@@ -75,7 +73,7 @@ const issue = defineCommand(
     });
     const caFile = nodeCaFile(argv.dir);
     const clientCaFile = caFiles(argv.dir).certFile;
-    const outside = await hostsOutside(await readFile(clientCaFile, 'utf8'), hosts);
+    const outside = await hostsOutside(readTextFile(clientCaFile), hosts);
     if (outside.length > 0)
       terminal.warn(
         `${clientCaFile} does not permit ${outside.join(', ')}, so clients that trust it will reject this certificate.`,

@@ -1,4 +1,5 @@
 /** `zkraft circuits`: registers circuits with a network, and manages their versions and keys. */
+
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm as remove, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -24,7 +25,7 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import { parentCommand } from '../../framework/command.ts';
-import { readBytes, readJson } from '../../framework/inputs.ts';
+import { readJson } from '../../framework/inputs.ts';
 import { argument, requiredOption, stringOption, usageError } from '../../framework/options.ts';
 import { facts, type Progress, type Terminal, table } from '../../framework/terminal.ts';
 import {
@@ -36,6 +37,7 @@ import {
   warnOfPtau,
 } from '../../shared/keys/circom-build.ts';
 import { registerFolded } from '../../shared/keys/folding.ts';
+import { readWitnessFile } from '../../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../../shared/network/gateway-calls.ts';
 import { checkRegistration, type LocalCircuit } from './registration-checks.ts';
 
@@ -102,7 +104,7 @@ const add = gatewayCommand(
       stage,
       public_inputs: publicInputNames(argv),
       sample_input: await readSample(sample),
-      sample_witness: witness === undefined ? undefined : await readBytes(witness, 'sample-wtns'),
+      sample_witness: witness === undefined ? undefined : await readWitnessFile(witness, 'sample-wtns'),
       timeout: limit,
     };
     if (argv.circom !== undefined) return await addSource(argv.circom, argv, circuit, context);

@@ -17,7 +17,7 @@ export async function describeKey(zkey: string, wasm: string | undefined, contex
   };
   const key = prover.openZkey(prover.openFile(paths.zkey, 'zkey'));
   const { wires, publics, domainSize } = key.header;
-  const code = paths.wasm === undefined ? undefined : prover.readRange(prover.openFile(paths.wasm, 'wasm'));
+  const code = paths.wasm === undefined ? undefined : prover.readCalculator(prover.openFile(paths.wasm, 'wasm'));
   const calculator = code
     ? { memoryBytes: prover.calculatorMemoryBytes(code), fileBytes: code.length }
     : { memoryBytes: Math.min(prover.estimateWitnessBytes(wires, 0), WEBASSEMBLY_BYTES), fileBytes: 0 };

@@ -5,7 +5,7 @@ import type { Argv } from 'yargs';
 import { describeJsonError, hasFields, plural, THREADS_MAX, writeOutputs, ZkraftError } from '../../../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../../framework/command.ts';
-import { checkOut, jsonText, parseDepth, readBytes, readJson } from '../../framework/inputs.ts';
+import { checkOut, jsonText, parseDepth, readJson, readProofLines } from '../../framework/inputs.ts';
 import {
   JSON_OPTION,
   requiredOption,
@@ -20,9 +20,6 @@ import { localArtifacts, proverConfig } from '../../shared/proofs/local-prover.t
 import { CHAIN_OUTPUT } from '../../shared/proofs/proof-collector.ts';
 import { LEAF_FLAGS, leafFlags, leafPathOf } from '../../shared/trees/leaf-files.ts';
 import { buildTree } from '../../shared/trees/local-trees.ts';
-
-/** Size limit of `--chain`, which is enough for more than a million leaves. */
-const CHAIN_BYTES_MAX = 256 * 1024 * 1024;
 
 /** The file of `trees verify`. */
 const STATE_OUTPUT = { isEarlier: hasFields('depth', 'root', 'size', 'sequence') };
@@ -135,18 +132,15 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
       : emptyTransitionState(parseDepth(argv.depth, 'depth'));
   const keys = await readKeys(argv);
   const { builtInCircuit } = await import('../../../prover/internal.ts');
-  const lines = Buffer.from(await readBytes(argv.chain, 'chain', CHAIN_BYTES_MAX))
-    .toString()
-    .trimEnd()
-    .split('\n');
+  let links = 0;
   const progress = terminal.progress('Verifying');
   async function* claims(): AsyncGenerator<LinkClaim> {
-    for (const [i, line] of lines.entries()) {
+    for await (const { text, number, fraction } of readProofLines(argv.chain, 'chain')) {
       // Yield to the event loop, so that the process can handle signals.
       await nextTurn();
       signal.throwIfAborted();
-      progress.count(i, lines.length, 'links');
-      const claim = parseLine(line, `line ${i + 1} of --chain ${argv.chain}`);
+      progress.update(fraction, plural(links, 'link'));
+      const claim = parseLine(text, `line ${number} of --chain ${argv.chain}`);
       // A missing key says nothing about the chain, so it must not be reported as an invalid link.
       const id = builtInCircuit(String(claim?.link?.circuit_id))?.circuitId;
       if (id !== undefined && keys[id] === undefined) {
@@ -154,17 +148,16 @@ async function runVerify(argv: VerifyArgs, { terminal, signal }: CommandContext)
         const remedy = `download it with zkraft circuits vkey ${id} > vk.json, and pass --vkey ${id}=vk.json`;
         throw usageError(message, 'vkey', remedy);
       }
+      links += 1;
       yield claim;
     }
+    if (links === 0) throw new ZkraftError('file_invalid', `--chain ${argv.chain} is empty`, { field: 'chain' });
   }
   const verifier = await createVerifier();
   const state = await verifyTransition(verifier, keys, initial, claims()).finally(() => verifier.close());
   progress.stop();
   if (argv.out !== undefined) await writeOutputs({ path: argv.out, ...STATE_OUTPUT, content: jsonText(state) });
-  terminal.result({ success: true, links: lines.length, state }, [
-    `Verified ${plural(lines.length, 'link')}.`,
-    describeState(state),
-  ]);
+  terminal.result({ success: true, links, state }, [`Verified ${plural(links, 'link')}.`, describeState(state)]);
 }
 
 function parseLine(line: string, location: string): LinkClaim {

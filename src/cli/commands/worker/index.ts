@@ -1,6 +1,11 @@
-/** `zkraft worker`: runs a worker, which proves the tasks that a coordinator assigns to it. */
-import { readFileSync } from 'node:fs';
-import { parseJoinToken, THREADS_MAX, ZkraftError } from '../../../common/index.ts';
+import {
+  messageOf,
+  parseJoinToken,
+  readTextFile,
+  systemCodeOf,
+  THREADS_MAX,
+  ZkraftError,
+} from '../../../common/index.ts';
 import { BACKEND_CHOICES } from '../../../prover/backends/registry.ts';
 import { parseThreads } from '../../framework/inputs.ts';
 import { ALLOW_PLAINTEXT_OPTION, stringOption, usageError } from '../../framework/options.ts';
@@ -58,9 +63,9 @@ export const worker = serviceCommand({
 
 function readToken(file: string): string {
   try {
-    return readFileSync(file, 'utf8').trim();
+    return readTextFile(file).trim();
   } catch (cause) {
-    const message = `--join-file cannot be read (${(cause as NodeJS.ErrnoException).code})`;
+    const message = `--join-file cannot be read (${systemCodeOf(cause) ?? messageOf(cause)})`;
     const remedy = 'check the path and its permissions';
     throw new ZkraftError('file_not_found', message, { field: 'join-file', remedy });
   }

@@ -1,5 +1,12 @@
 /** What the commands that read a proving key have in common: `prove`, `ceremony`, `circuits`, `info` and `setup --fold`. */
-import { type ErrorCode, type PackedKind, unpackFile, ZkraftError } from '../../../common/index.ts';
+import {
+  type ErrorCode,
+  type PackedKind,
+  unpackFile,
+  WITNESS_WIRES_MAX,
+  witnessTooLarge,
+  ZkraftError,
+} from '../../../common/index.ts';
 import type { CeremonyOptions } from '../../../prover/internal.ts';
 import { checkOut } from '../../framework/inputs.ts';
 import { numberOption, usageError } from '../../framework/options.ts';
@@ -34,6 +41,23 @@ export async function plainPath(path: string, kind: PackedKind, { terminal, sign
     progress.update(fraction, 'unpacking');
   };
   return (await unpackFile(path, kind, { signal, onProgress }).finally(() => progress?.stop())).path;
+}
+
+/** Reads a .wtns file for a network. Rejects after reading only its headers if no network would accept it. */
+export async function readWitnessFile(path: string, flag: string): Promise<Uint8Array> {
+  const { openFile, readRange, readWtnsWires } = await import('../../../prover/internal.ts');
+  const file = openFile(path, flag);
+  const wires = readWtnsWires(file);
+  if (wires > WITNESS_WIRES_MAX) throw witnessTooLarge(wires, `--${flag}`);
+  return readRange(file);
+}
+
+/** Reads an .r1cs file. Rejects after reading only its headers if it is of another kind. */
+export async function readR1csFile(path: string): Promise<Uint8Array> {
+  const { openFile, readR1csHeader, readRange } = await import('../../../prover/internal.ts');
+  const file = openFile(path, 'r1cs');
+  readR1csHeader(file);
+  return readRange(file);
 }
 
 /** Rejects, before any slow step, unless a new key can be written to `out`. A contribution cannot be repeated, so no file is replaced. */

@@ -15,7 +15,7 @@ import { statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { directoryAndParents, isRemote, tryReadFile, ZkraftError } from '../../../common/index.ts';
+import { directoryAndParents, isRemote, tryReadTextFile, ZkraftError } from '../../../common/index.ts';
 import { type Config, flagOf, SETTINGS, type SettingKey } from '../../../config/index.ts';
 import {
   coordinatorSettings,
@@ -261,7 +261,7 @@ function localSettings(argv: NetworkArgs, local: LocalNetwork, databaseUrl: stri
   const [coordinator] = coordinatorSettings(local);
   const settings = {
     'database.url': databaseUrl,
-    'encryption.key': tryReadFile(encryptionKeyFile(local.dir)) ?? '',
+    'encryption.key': tryReadTextFile(encryptionKeyFile(local.dir)) ?? '',
     ...Object.fromEntries(RAFT_KEYS.map((key) => [key, coordinator.get(key)])),
   };
   const flags = Object.entries(settings).map(([key, value]) => [flagOf(key as SettingKey), value]);

@@ -7,7 +7,7 @@ import {
   hideFromGit,
   makePrivateDirectory,
   replaceFile,
-  tryReadFile,
+  tryReadTextFile,
   ZkraftError,
 } from '../../../common/index.ts';
 import { pathVariable } from '../../framework/options.ts';
@@ -34,7 +34,7 @@ export function readLogin(): Login | undefined {
     // A service's user may have no home directory.
     return undefined;
   }
-  const text = tryReadFile(file);
+  const text = tryReadTextFile(file);
   if (text === undefined) return undefined;
   try {
     const login = JSON.parse(text) as Login;

@@ -2,12 +2,13 @@
  * Finds and reads the proofs that `zkraft submit` and `zkraft prove` write. The files can come from an attacker, so
  * nothing that they say about themselves may make a check weaker.
  */
-import { createReadStream, existsSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import {
   calldataToJson,
+  decodeText,
   fileHead,
   isLockEntry,
   plural,
@@ -17,7 +18,7 @@ import {
   ZkraftError,
 } from '../../../common/index.ts';
 import type { IntegerLike, ProofLike } from '../../../prover/internal.ts';
-import { readJson } from '../../framework/inputs.ts';
+import { readJson, readProofLines } from '../../framework/inputs.ts';
 
 /** A saved proof, which is not validated. */
 export interface SavedProof {
@@ -65,7 +66,6 @@ const POSITION = /^(0|[1-9]\d*)$/;
 /** The fields that list results: in a bundle, and in the output of `zkraft submit` for tasks and for a batch. */
 const RESULT_LISTS = ['proofs', 'tasks', 'results'];
 const BUNDLE_END = ']}';
-const LINE_CHARS_MAX = 2 * 1024 * 1024;
 const PATHS_SHOWN_MAX = 10;
 
 /** The proofs under some paths. The counts are complete once `read` has ended. */
@@ -280,9 +280,9 @@ export class SavedProofs {
     let count = 0;
     let lastRow = -1;
     let hasRows = false;
-    for await (const { text, fraction } of linesOf(path)) {
+    for await (const { text, number, fraction } of readProofLines(path, 'paths')) {
       count += 1;
-      const place = `line ${count} of ${path}`;
+      const place = `line ${number} of ${path}`;
       const json = parseLine(text, place);
       const given = countOf(Object(json).row, `the row in ${place}`);
       if (count === 1) hasRows = given !== undefined;
@@ -339,7 +339,7 @@ const isDirectory = async (path: string): Promise<boolean> =>
 async function startsWithProof(path: string): Promise<boolean> {
   const isFile = (await stat(path).catch(() => undefined))?.isFile();
   if (!isFile || UNFINISHED_FILE.test(basename(path))) return false;
-  return (await fileHead(path).catch(unreadable(path))).includes('"pi_a"');
+  return decodeText(Buffer.from(await fileHead(path).catch(unreadable(path)), 'latin1')).includes('"pi_a"');
 }
 
 /** Lists a directory. Shorter names come first, so that numbers ascend. */
@@ -406,14 +406,14 @@ async function* resultsInDocument(path: string): AsyncGenerator<SavedResult> {
     }
   }
   if (head === undefined) return;
-  let number = 0;
+  let count = 0;
   let hasEnded = false;
-  for await (const { text, fraction } of linesOf(path)) {
-    number += 1;
+  for await (const { text, number, fraction } of readProofLines(path, 'paths')) {
+    count += 1;
     const place = `line ${number} of ${path}`;
     if (hasEnded) throw malformed(`${place} follows the end of the bundle`);
     hasEnded = text === BUNDLE_END;
-    if (number > 1 && !hasEnded) yield { json: parseLine(text.replace(/,$/, ''), place), place, fraction, ...origin };
+    if (count > 1 && !hasEnded) yield { json: parseLine(text.replace(/,$/, ''), place), place, fraction, ...origin };
   }
   if (!hasEnded) throw malformed(`${path} is truncated`);
 }
@@ -424,7 +424,7 @@ async function* resultsInDocument(path: string): AsyncGenerator<SavedResult> {
  */
 async function bundleHead(path: string): Promise<Record<string, unknown> | undefined> {
   try {
-    for await (const { text } of linesOf(path)) {
+    for await (const { text } of readProofLines(path, 'paths')) {
       return text.endsWith('"proofs":[') ? JSON.parse(text + BUNDLE_END) : undefined;
     }
   } catch {
@@ -438,29 +438,5 @@ function parseLine(text: string, place: string): unknown {
     return JSON.parse(text);
   } catch {
     throw malformed(`${place} is not JSON`);
-  }
-}
-
-/** Yields each line, and the part of the file that precedes it. */
-async function* linesOf(path: string): AsyncGenerator<{ text: string; fraction: number }> {
-  let number = 0;
-  let offset = 0;
-  let rest = '';
-  try {
-    const stats = await stat(path);
-    if (!stats.isFile()) throw malformed(`${path} is not a regular file`);
-    for await (const chunk of createReadStream(path, 'utf8')) {
-      const lines = (rest + chunk).split('\n');
-      rest = lines.pop() as string;
-      for (const text of lines) {
-        yield { text, fraction: offset / stats.size };
-        number += 1;
-        offset += text.length + 1;
-      }
-      if (rest.length > LINE_CHARS_MAX) throw malformed(`line ${number + 1} of ${path} is too long for a proof`);
-    }
-    if (rest !== '') yield { text: rest, fraction: offset / stats.size };
-  } catch (cause) {
-    unreadable(path)(cause);
   }
 }
