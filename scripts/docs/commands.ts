@@ -31,7 +31,11 @@ A mistyped file name must not destroy a file. Every command therefore follows th
   \`cluster init\` and \`trees export --blocks\` update theirs. \`admin backup\` and \`bench page\` need a new or empty one.
 
 zkraft recognizes an earlier output by its contents. \`trees export\` therefore also replaces a list of your own that has exactly the format of an export.
-No command needs a file system with hard links.
+No command needs a file system with hard links. A second \`trees export\` to the same file waits up to a minute for the first.
+
+If standard output is a file on a full disk, the command fails with \`disk_full\`. Exports, keys and contracts reach a file or a pipe unchanged.
+In all other output, control characters and invisible characters appear as escapes such as \`\\u001b\`.
+A printed command quotes its arguments for a POSIX shell. For a name with such characters, it uses \`$'...'\`, which needs a shell such as bash or zsh.
 `;
 
 export async function commandsPage(): Promise<string> {

@@ -16,6 +16,7 @@ import {
   messageOf,
   readTextFile,
   replaceFile,
+  shellPath,
   ZkraftError,
 } from '../common/index.ts';
 import {
@@ -80,7 +81,8 @@ export async function writeCa(
   if (isContainers || existsSync(join(dir, 'cluster.yaml'))) {
     throw new ZkraftError('usage', `zkraft cluster init manages the CA in ${dir}`, {
       field: 'dir',
-      remedy: `replace it with zkraft cluster init --out ${out} --new-ca ${isContainers ? '--containers' : ''}`.trim(),
+      remedy:
+        `replace it with zkraft cluster init --out ${shellPath(out)} --new-ca ${isContainers ? '--containers' : ''}`.trim(),
     });
   }
   const certFile = join(dir, INTERNAL_CA);
@@ -160,7 +162,7 @@ export async function readCa({ certFile, keyFile }: CertificateFiles): Promise<C
       throw new ZkraftError('config_invalid', `cannot read the CA in ${dir} (${messageOf(error)})`, {
         field: 'dir',
         cause: error,
-        remedy: `restore the file, or create a CA with zkraft admin certs init --dir ${dir}`,
+        remedy: `restore the file, or create a CA with zkraft admin certs init --dir ${shellPath(dir)}`,
       });
     }
   };

@@ -71,7 +71,7 @@ describe('a ceremony', () => {
     assert.deepEqual([none.code, one.code, two.code], [0, 0, 0]);
     assert.match(none.stdout, /Beacon 0012, hashed 2\^10 times\nFolded points: none/);
     assert.match(none.stderr, /no secret contribution, so anyone can forge/);
-    assert.match(one.stdout, /^Contribution 2, named "Eve\uFFFD\[2J\uFFFD{3}Contribution":$/m);
+    assert.match(one.stdout, /^Contribution 2, named "Eve\\u001b\[2J\\u009b\\u202e\\nContribution":$/m);
     assert.match(one.stderr, /only one secret contribution/);
     assert.doesNotMatch(two.stderr, /secret contribution/);
     const { valid, folded, legacy_hash, ptau_file, contributions } = two.json();

@@ -1,7 +1,9 @@
 /**
  * Finds the zkraft commands that error messages, help texts, comments, pages and deployment files mention, and checks
  * their subcommands, flags and required arguments against the help that the parser generates. No command is run.
+ * Also checks that the sources quote the values that they put into a command.
  */
+
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,6 +39,7 @@ function commandsIn(text: string, commands: readonly string[]): Mention[] {
   const joined = text
     .replaceAll(/\\\n\s*/g, '')
     .replaceAll(/['`] \+\n\s*['`]/g, '')
+    .replaceAll(/\$\{shellFlag\('([\w-]+)'[^{}]*\}/g, '--$1 VALUE')
     .replaceAll(/\$\{[^{}]*\}|\$\([^()]*\)|"[^"\s]*"(?=\s)/g, 'VALUE');
   return [...joined.matchAll(MENTION)].flatMap(({ 0: mention, 1: rest = '', index }) => {
     const all = rest
@@ -152,4 +155,42 @@ test('every command that the sources and the pages mention exists, with its flag
   }
   assert.deepEqual(problems, []);
   assert.ok(syntaxes.size > 50, `only ${syntaxes.size} commands were found`);
+});
+
+/** A command in a template literal, up to the punctuation that ends it. */
+const TEMPLATE_COMMAND = /\bzkraft ([a-z]+)(?:\$\{[^{}]*\}|[\w=/<>&'-]|[.:](?=\S)| (?!zkraft ))*/g;
+/** The expressions that need no quotes. */
+const SAFE_VALUES = [
+  // IDs and names with a strict pattern, and numbers.
+  /(\bid|_id|Id|[vV]ersion|depth|sync_base)$|^(name|role|tree|argv\.tree|destination\.name|development\[0\])$/,
+  /^(nodeId|shortVersion|invitationName|version\.slice|missing\.slice)\(/,
+  // Fixed words, and parts of a command that are already quoted.
+  /[fF]lag$|^FLAGS|\? '[^']*' : ''$|needed|^(word|target|command|example|remedy|removal)$/,
+  // The title of a report.
+  /^html\(|^report\.bench$/,
+];
+
+function unquotedValues(source: string, commands: readonly string[]): string[] {
+  return [...source.matchAll(TEMPLATE_COMMAND)].flatMap(([mention, command = '']) => {
+    const words = mention.split(/ (?![^{]*\})/);
+    const end = words.findIndex((word) => PROSE.test(word));
+    const text = commands.includes(command) ? words.slice(0, end < 0 ? undefined : end).join(' ') : '';
+    const values = [...text.matchAll(/\$\{(.*?)\}/g)].map(([, value = '']) => value);
+    return values.filter(
+      (value) => !/^shell(Word|Path|Flag)\(/.test(value) && !SAFE_VALUES.some((safe) => safe.test(value)),
+    );
+  });
+}
+
+test('every value in a printed command is quoted with shellWord, shellPath or shellFlag, or is known to be safe', async () => {
+  const commands = await subcommandsOf([]);
+  const sample = 'zkraft verify #{out} --circuit #{id} --vkey #{shellPath(key)} in #{dir}'.replaceAll('#', '$');
+  assert.deepEqual(unquotedValues(sample, commands), ['out']);
+  const problems = ['src', 'bench']
+    .flatMap((dir) => readdirSync(join(PACKAGE_ROOT, dir), { recursive: true }).map((file) => `${dir}/${file}`))
+    .filter((file) => /\.tsx?$/.test(file))
+    .flatMap((file) =>
+      unquotedValues(readFileSync(join(PACKAGE_ROOT, file), 'utf8'), commands).map((value) => `${file}: ${value}`),
+    );
+  assert.deepEqual(problems, []);
 });

@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, existsSync, openSync } from 'node:fs';
+import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -33,14 +35,14 @@ test('the process exits with the code that the command returns, even if the comm
   assert.equal(await spawnCommand(`${LEAK_HANDLE} return 3;`).exitCode, 3);
 });
 
-test('output that cannot be written gives exit code 1, unless the command has its own code for a failure', {
+test('a full disk under standard output is named and gives exit code 4, unless the command has its own code for a failure', {
   skip: !existsSync('/dev/full'),
 }, () => {
   const command = (code: number) => `async () => { await new Promise(setImmediate); return ${code}; }`;
   for (const [parsed, expected] of [
-    [command(0), 1],
+    [command(0), 4],
     [command(3), 3],
-    ['0', 1],
+    ['0', 4],
   ]) {
     const script = `import { runAsProcess } from '${RUN_MODULE}';
       setImmediate(() => { process.stdout.write('result'); void runAsProcess(${parsed}); });`;
@@ -50,8 +52,19 @@ test('output that cannot be written gives exit code 1, unless the command has it
     });
     closeSync(full);
     assert.equal(status, expected);
-    assert.match(String(stderr), /^zkraft: .*ENOSPC.*\n$/);
+    assert.match(String(stderr), /^zkraft: not enough disk space for standard output .*\[disk_full\]\n$/);
   }
+});
+
+test('a disk that fills up during the last write fails the command', { skip: process.platform === 'win32' }, (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'zkraft-run-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const script = `import { runAsProcess } from '${RUN_MODULE}';
+    await runAsProcess(async () => { process.stdout.write('x'.repeat(${OUTPUT_BYTES})); return 0; });`;
+  const shell = 'ulimit -f 1; exec "$0" --input-type=module --eval "$1" > out';
+  const { status, stderr } = spawnSync('sh', ['-c', shell, process.execPath, script], { cwd: dir, encoding: 'utf8' });
+  assert.equal(status, 4);
+  assert.match(stderr, /\[disk_full\]\n$/);
 });
 
 test('a command does not exit until a slow reader has received all its output', async () => {

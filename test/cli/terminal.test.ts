@@ -1,9 +1,9 @@
-/** Tests the text of progress bars, and that other output does not share a line with a bar. */
+/** Tests the text of progress bars, that other output does not share a line with a bar, and that text stays text. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 import { report } from '../../src/cli/framework/run.ts';
-import { ProgressMeter, Terminal } from '../../src/cli/framework/terminal.ts';
+import { ProgressMeter, Terminal, table } from '../../src/cli/framework/terminal.ts';
 import { ZkraftError } from '../../src/common/index.ts';
 
 test('a count shows the rate and the time remaining, without the work of an earlier run', () => {
@@ -53,8 +53,67 @@ test('a note erases the bar first, and an error removes a bar that the command d
 test('no bar is drawn once an event has gone into a pipe, whose reader may print it on the same terminal', () => {
   const script = `import { Terminal } from '${new URL('../../src/cli/framework/terminal.js', import.meta.url)}';
     const terminal = new Terminal(false, { stdout: process.stdout, stderr: { isTTY: true } });
-    terminal.event({}, [terminal.hasBars]);
-    terminal.event({}, [terminal.hasBars]);`;
+    terminal.event({}, [String(terminal.hasBars)]);
+    terminal.event({}, [String(terminal.hasBars)]);`;
   const { stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' });
   assert.equal(stdout, 'true\nfalse\n', stderr);
+});
+
+const NAME = 'a\x1b[2K\r\x9b\x7f\u202e\nProved \u00e9';
+const SHOWN = 'a\\u001b[2K\\r\\u009b\\u007f\\u202e\\nProved \u00e9';
+
+/** Returns what `print` writes to both streams. */
+function printed(print: (terminal: Terminal) => unknown, { json = false, isTTY = false } = {}): string {
+  let output = '';
+  const stream = { isTTY, columns: 200, write: (text: string) => (output += text) } as unknown as never;
+  const terminal = new Terminal(json, { stdout: stream, stderr: stream });
+  print(terminal);
+  terminal.stopProgress();
+  return output;
+}
+
+test('a name can neither control the terminal nor start a line, in any kind of output', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const kinds: Record<string, (terminal: Terminal) => unknown> = {
+    result: (terminal) => terminal.result({}, [NAME]),
+    table: (terminal) => terminal.result({}, table(undefined, [[NAME]])),
+    event: (terminal) => terminal.event({}, [NAME]),
+    note: (terminal) => terminal.note(NAME),
+    warning: (terminal) => terminal.warn(['first', NAME]),
+    error: (terminal) => report(terminal, new ZkraftError('usage', NAME)),
+    stack: (terminal) => report(terminal, new ZkraftError('internal', 'bug', { cause: new Error(NAME) })),
+    status: (terminal) => terminal.statusLine()?.show([NAME]),
+    bar: (terminal) => {
+      terminal.progress(NAME).update(0, NAME);
+      t.mock.timers.tick(100);
+    },
+  };
+  for (const [kind, print] of Object.entries(kinds)) {
+    const output = printed(print, { isTTY: true });
+    assert.ok(output.includes(SHOWN) && !output.includes('\nProved'), `${kind}: ${JSON.stringify(output)}`);
+  }
+});
+
+test('an error keeps its own line breaks, also when another error quotes it, but not those of a name', () => {
+  const rows = new ZkraftError('usage', [`${NAME}, line 1`, `${NAME}, line 2`], { remedy: 'correct them' });
+  const quoting = new ZkraftError('usage', `${rows.message}. Nothing was stored`, { quotes: rows });
+  assert.equal(
+    printed((terminal) => report(terminal, quoting)),
+    `zkraft: ${SHOWN}, line 1\n${SHOWN}, line 2; correct them. Nothing was stored [usage]\n`,
+  );
+});
+
+test('JSON has no control character but its line breaks, and keeps its values', () => {
+  const value = { [NAME]: [NAME, '\u{e0041}\\'] };
+  for (const kind of ['result', 'event'] as const) {
+    const output = printed((terminal) => terminal[kind](value, []), { json: true });
+    assert.match(output, /^[ -~\n\u00e9]+$/);
+    assert.deepEqual(JSON.parse(output), value);
+  }
+});
+
+test('a document is unchanged in a file or a pipe, and harmless on a terminal', () => {
+  const print = (terminal: Terminal) => terminal.document({}, 'a\tb\r\n\x1b[8m');
+  assert.equal(printed(print), 'a\tb\r\n\x1b[8m\n');
+  assert.equal(printed(print, { isTTY: true }), 'a\\tb\\r\n\\u001b[8m\n');
 });

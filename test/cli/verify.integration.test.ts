@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { dirname, join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { formatCalldata, toCalldata } from '../../src/common/index.ts';
 import { callCli } from '../support/cli.ts';
@@ -190,8 +191,8 @@ describe('several paths', () => {
       ['verify out missing', 2, /missing cannot be read/],
       ['verify out keys', 2, /keys holds no proof/],
       ['verify out keys/*', 2, /holds no proof.*--vkey/s],
-      ['verify restarted --root 7', 0, /Not read: restarted.copy\?.tmp, restarted.previous-1\n/],
-      ['verify restarted/*', 2, /copy\?.tmp is not a JSON object with a proof/],
+      ['verify restarted --root 7', 0, /Not read: restarted.copy\\n.tmp, restarted.previous-1\n/],
+      ['verify restarted/*', 2, /copy\\n.tmp is not a JSON object with a proof/],
     ]);
   });
 
@@ -300,6 +301,20 @@ describe('several paths', () => {
       const finished = await runInDir('calldata calls');
       assert.deepEqual([finished.stdout, finished.code], [expected.join(''), code]);
     }
+  });
+
+  it('calldata prints the next line only when the reader has taken the last one', async () => {
+    write('slow', { 'proofs.ndjson': Array(20).fill(resultOf(merkle, 7, 1)) });
+    let waitingBytes = 0;
+    const slow: PassThrough = new PassThrough({
+      transform: (chunk: Buffer, _encoding, done) =>
+        setImmediate(() => {
+          waitingBytes += slow.writableLength - chunk.length;
+          done(null, chunk);
+        }),
+    });
+    const { stdout } = await callCli(['calldata', 'slow'], {}, dir, '', slow);
+    assert.deepEqual([stdout.trim().split('\n').length, waitingBytes], [20, 0]);
   });
 });
 

@@ -62,10 +62,11 @@ export function callCli(
   env: NodeJS.ProcessEnv = {},
   cwd = PACKAGE_ROOT,
   stdin = '',
+  stdout = new PassThrough(),
 ): Promise<Finished> {
   const call = lastCall.then(async () => {
     const { main } = await import('../../src/cli/program.ts');
-    const [stdout, stderr] = [new PassThrough(), new PassThrough()];
+    const stderr = new PassThrough();
     const output = Promise.all([text(stdout), text(stderr)]);
     using _directory = enterDirectory(cwd);
     using _variables = replaceProperties(process.env, withDefaults(env));

@@ -3,7 +3,7 @@ import { type Calldata, type CalldataJson, calldataToJson, formatCalldata, toCal
 import { defineCommand } from '../framework/command.ts';
 import { stringOption, usageError } from '../framework/options.ts';
 import { connect, gatewayFlags } from '../shared/network/gateway-calls.ts';
-import { PATHS_ARGUMENT, printable, SavedProofs } from '../shared/proofs/saved-proofs.ts';
+import { PATHS_ARGUMENT, SavedProofs } from '../shared/proofs/saved-proofs.ts';
 
 export const calldata = defineCommand(
   'calldata [paths..]',
@@ -34,10 +34,13 @@ export const calldata = defineCommand(
       argv.proof === undefined
         ? await SavedProofs.find(argv.paths ?? [], signal)
         : SavedProofs.ofFiles(argv.proof, argv.public as string, signal);
-    for await (const { proof, publicSignals, place } of saved.read()) print(toCalldata(proof, publicSignals), place);
+    for await (const { proof, publicSignals, place } of saved.read()) {
+      print(toCalldata(proof, publicSignals), place);
+      if (!(await terminal.delivered())) return 0;
+    }
     for (const line of saved.skippedLines) terminal.note(line);
     if (saved.lack === undefined) return 0;
-    terminal.warn(printable(saved.lack));
+    terminal.warn(saved.lack);
     return 1;
   },
 );

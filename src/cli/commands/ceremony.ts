@@ -9,6 +9,7 @@ import {
   ITERATIONS_EXP_MIN,
   PPOT_POWERS,
   plural,
+  shellPath,
   toHex,
   UNRECOGNIZED_PTAU,
   ZkraftError,
@@ -72,7 +73,7 @@ const init = defineCommand(
     );
     warnOfPtau(context.terminal, { ptau_file: identity.ptauFile }, await ptauRemedy(domainSize, identity));
     context.terminal.note(
-      `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${out} --out FILE --name NAME`,
+      `Anyone can forge proofs for this key until it has a contribution. Run zkraft ceremony contribute ${shellPath(out)} --out FILE --name NAME`,
     );
   },
 );
@@ -147,10 +148,7 @@ const verify = defineCommand(
     ).catch((error: ZkraftError) => (error.code === 'key_refused' ? error : Promise.reject(error)));
     if (outcome instanceof ZkraftError) {
       const { message: reason, code } = outcome;
-      terminal.result({ success: true, valid: false, reason }, [
-        `${printable(reason)} [${code}]`,
-        'The key does NOT verify.',
-      ]);
+      terminal.result({ success: true, valid: false, reason }, [`${reason} [${code}]`, 'The key does NOT verify.']);
       return 3;
     }
     const { result, identity, domainSize } = outcome;
@@ -182,7 +180,7 @@ const verify = defineCommand(
           ? 'no secret contribution, so anyone can forge proofs'
           : 'only one secret contribution, whose author could forge proofs';
       terminal.warn(
-        `the key has ${risk}; have independent people run zkraft ceremony contribute ${zkey} --out FILE --name NAME`,
+        `the key has ${risk}; have independent people run zkraft ceremony contribute ${shellPath(zkey)} --out FILE --name NAME`,
       );
     }
   },
@@ -243,7 +241,7 @@ async function withOrigin<T>(
   }
 }
 
-async function ptauRemedy(domainSize: number, { ptauDigest }: PtauIdentity): Promise<string> {
+async function ptauRemedy(domainSize: number, { ptauDigest }: PtauIdentity): Promise<string[]> {
   const { publicPtauFor } = await loadProver();
   const { name, url, blake2b, alternative } = publicPtauFor(domainSize);
   return [
@@ -253,7 +251,7 @@ async function ptauRemedy(domainSize: number, { ptauDigest }: PtauIdentity): Pro
     `  ${name} (${url})`,
     `    BLAKE2b-512 ${blake2b}`,
     ...(alternative ? [`  ${alternative.name} (${alternative.url})`, `    SHA-256 ${alternative.sha256}`] : []),
-  ].join('\n');
+  ];
 }
 
 /** Runs a step that adds a contribution to a key, and prints that contribution. */
@@ -288,19 +286,15 @@ const originLines = ({ circuitHash }: Transcript, identity?: PtauIdentity): stri
   ...hashLines(circuitHash),
 ];
 
-/** Replaces the characters with which a stranger's text could control the terminal, or imitate other lines. */
-const printable = (text: string): string => text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, '\uFFFD');
-
 const contributionLines = ({ name, hash, beacon }: Contribution, index: number): string[] => [
-  `Contribution ${index + 1}${name ? `, named ${JSON.stringify(printable(name))}` : ''}:`,
+  `Contribution ${index + 1}${name ? `, named ${JSON.stringify(name)}` : ''}:`,
   ...hashLines(hash),
   ...(beacon ? [`  Beacon ${toHex(beacon.hash)}, hashed 2^${beacon.iterationsExp} times`] : []),
 ];
 
 const contributionJson = ({ name, hash, beacon }: Contribution, index: number) => ({
   number: index + 1,
-  // JSON escapes only some control characters.
-  name: name && printable(name),
+  name,
   hash: toHex(hash),
   beacon: beacon && { hash: toHex(beacon.hash), iterations_exp: beacon.iterationsExp },
 });

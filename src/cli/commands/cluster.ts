@@ -3,7 +3,7 @@
 import { availableParallelism } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { plural } from '../../common/index.ts';
+import { plural, shellPath, shellWord } from '../../common/index.ts';
 import { DEFAULT_SETTINGS, envOf, settingVariables } from '../../config/index.ts';
 import type { InitResult } from '../../deploy/init.ts';
 import type { ProcessStatus, RunningCluster } from '../../dev/cluster/index.ts';
@@ -118,11 +118,11 @@ const init = defineCommand(
 );
 
 const startOf = ({ host, dir }: InitResult['hosts'][number]): string =>
-  `  scp -rp ${dir} ${host.includes(':') ? `[${host}]` : host}: && ssh ${host} sudo ./${basename(dir)}/start`;
+  `  scp -rp ${shellPath(dir)} ${shellWord(host.includes(':') ? `[${host}]:` : `${host}:`)} && ssh ${host} sudo ./${basename(dir)}/start`;
 
 function loginOf(hosts: InitResult['hosts'], operatorDir: string): string {
   const urls = hosts.map(({ gatewayUrl }) => gatewayUrl).join();
-  return `  zkraft login ${urls} --ca-file ${join(operatorDir, 'ca.crt')} < ${join(operatorDir, 'api-key')}`;
+  return `  zkraft login ${shellWord(urls)} --ca-file ${shellPath(join(operatorDir, 'ca.crt'))} < ${shellPath(join(operatorDir, 'api-key'))}`;
 }
 
 const newCaSteps = ({ hosts, operatorDir }: InitResult): string[] => [
@@ -159,7 +159,10 @@ function nextSteps({ hosts, operatorDir, changed }: InitResult): string[] {
         ])
       : section(
           'Then add it to the cluster:',
-          added.map(({ raftAddress }) => `  zkraft admin raft add-peer ${raftAddress} --config ${settings}`),
+          added.map(
+            ({ raftAddress }) =>
+              `  zkraft admin raft add-peer ${shellWord(raftAddress)} --config ${shellPath(settings)}`,
+          ),
         )),
     ...section(`These folders have changed. ${purpose}, restart one host at a time:`, updated.map(startOf)),
   ];
@@ -312,13 +315,13 @@ const rowOf = ({ name, kind, pid, url, health, activity, problems, logFile }: Pr
 function banner(cluster: RunningCluster, depths: readonly number[]): string[] {
   const { processes, dir, databaseUrl, databaseDir } = cluster;
   const depth = depths.includes(DEFAULT_SETTINGS['zkp.merkle_tree_depth']) ? '' : ` --depth ${Math.max(...depths)}`;
-  const flag = dir === resolve(CLUSTER_DIR) ? '' : ` --dir ${dir}`;
+  const flag = dir === resolve(CLUSTER_DIR) ? '' : ` --dir ${shellPath(dir)}`;
   return [
     '',
     'The cluster is ready.',
     '',
     ...processes.map(({ name, url }) => `  ${name.padEnd(15)} ${url}${name === 'gateway' ? '' : '/health'}`),
-    `  ${'database'.padEnd(15)} psql '${databaseUrl}'`,
+    `  ${'database'.padEnd(15)} psql ${shellWord(databaseUrl)}`,
     `  ${'settings, logs'.padEnd(15)} ${dir}`,
     ...outsideDataNote(dir, databaseDir),
     '',

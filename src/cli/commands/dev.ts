@@ -1,7 +1,7 @@
 /** `zkraft dev`: runs all services in one foreground process, with their own database. */
 
 import { resolve } from 'node:path';
-import { shellWord } from '../../common/index.ts';
+import { shellPath, shellWord } from '../../common/index.ts';
 import { type Config, SETTINGS } from '../../config/index.ts';
 import { withLocalDefaults } from '../../dev/local-network.ts';
 import type { DevNetwork } from '../../dev/network.ts';
@@ -126,7 +126,7 @@ function depthsOf(flag: string | undefined): number[] | undefined {
 function keyInstructions({ database, dataDir }: DevNetwork): string[] {
   const isExternal = database.kind === 'external';
   // The URL may contain a password. Without --dir, the command would use an application's DATABASE_URL.
-  const target = isExternal ? '--database-url URL' : `--dir ${shellWord(dataDir)}`;
+  const target = isExternal ? '--database-url URL' : `--dir ${shellPath(dataDir)}`;
   const urlNote = isExternal ? ", with your database's URL" : '';
   return [
     `Requests and the console need an API key. Create one in another terminal${urlNote}:`,
@@ -144,11 +144,11 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
   const defaultDepth = config.get('zkp.merkle_tree_depth');
   const depth = depths === undefined || depths.includes(defaultDepth) ? undefined : Math.max(...depths);
   const isDefaultDir = network.dataDir === resolve(SETTINGS['data.dir'].default);
-  const dirFlag = isDefaultDir ? '' : ` --dir ${shellWord(network.dataDir)}`;
+  const dirFlag = isDefaultDir ? '' : ` --dir ${shellPath(network.dataDir)}`;
   const example = [
     'Prove that the secret leaf at index 1 is in a tree:',
     '',
-    `  ${curl} ${network.gatewayUrl}/api/v1/tasks/merkle -H 'content-type: application/json' \\`,
+    `  ${curl} ${shellWord(`${network.gatewayUrl}/api/v1/tasks/merkle`)} -H 'content-type: application/json' \\`,
     `    -d '${JSON.stringify({ leaves: ['11', '22', '33'], leaf_index: 1, depth })}'`,
     '',
     `  ${curl} '${network.gatewayUrl}/api/v1/tasks/TASK_ID?wait=20s'`,
@@ -163,7 +163,7 @@ function banner(network: DevNetwork, depths: readonly number[] | undefined, conf
     ...(network.workerUrl ? [`  worker        ${network.workerUrl}/health`] : []),
     `  data          ${network.dataDir}`,
     `  database      ${DATABASE_NAMES[network.database.kind]}`,
-    ...(network.databaseUrl ? [`                psql '${network.databaseUrl}'`] : []),
+    ...(network.databaseUrl ? [`                psql ${shellWord(network.databaseUrl)}`] : []),
     ...outsideDataNote(network.dataDir, network.database.serverDir),
     '',
     ...(needsKey ? keyInstructions(network) : ownKeyNote(network.dataDir, network)),

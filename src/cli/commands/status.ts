@@ -1,14 +1,7 @@
 /** `zkraft status`: diagnoses a network and shows what the caller's API key may see of it, or shows a worker on this host. */
 import { clearScreenDown, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  AbortScope,
-  describeExit,
-  LOCAL_RESTART,
-  OUT_OF_SERVICE,
-  parseDurationMs,
-  ZkraftError,
-} from '../../common/index.ts';
+import { describeExit, LOCAL_RESTART, OUT_OF_SERVICE, parseDurationMs, ZkraftError } from '../../common/index.ts';
 import { defineCommand } from '../framework/command.ts';
 import { stringOption, usageError } from '../framework/options.ts';
 import type { Terminal } from '../framework/terminal.ts';
@@ -79,11 +72,8 @@ export const status = defineCommand(
       return exitCode();
     }
     showFrame(terminal, { success: true, ...last.value }, last.lines);
-    // A closed pipe, as with `| head`, also ends the command.
-    const closed = new AbortScope(context.signal);
-    process.stdout.once('error', () => closed.abort());
-    const { signal } = closed;
-    while (!signal.aborted) {
+    const { signal } = context;
+    while (!signal.aborted && (await terminal.delivered())) {
       try {
         await sleep(intervalMs, undefined, { signal });
         last = await read(signal);

@@ -9,7 +9,7 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { AbortScope, checkOutputs, parseDurationMs, parseElement, shellWord, ZkraftError } from '../../common/index.ts';
+import { AbortScope, checkOutputs, parseDurationMs, parseElement, shellPath, ZkraftError } from '../../common/index.ts';
 import type { ArgsOf } from '../framework/command.ts';
 import { parseDepth, parseIndices, readJson, readKey } from '../framework/inputs.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
@@ -210,7 +210,7 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
   const file = await leafFileOf(argv, context.terminal).open();
   for await (const batch of file.batches()) {
     if (leaves.length + batch.length > INLINE_LEAVES_MAX) {
-      const word = shellWord(argv.leaves as string);
+      const word = shellPath(argv.leaves as string);
       throw new ZkraftError('invalid_leaves', `--leaves ${argv.leaves} has more than ${INLINE_LEAVES_MAX} leaves`, {
         field: 'leaves',
         remedy: `store them with zkraft trees import TREE --leaves ${word} and use --tree, or compute a path with zkraft trees path --leaves ${word} --index N --out FILE and use --path`,

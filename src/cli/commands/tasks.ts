@@ -132,16 +132,12 @@ const watch = gatewayCommand(
         terminal.note(`Reconnecting: ${error.message}`);
       },
     });
-    // A closed pipe, as with `| head`, ends the command at the next event.
-    process.stdout.once('error', () => {
-      remaining = 0;
-    });
     for await (const event of stream) {
       const { timestamp, id, type, data } = event;
       const cells = [timestamp, id, type.padEnd(15), data.task_id, data.circuit_id, data.code, metadataText(data)];
       terminal.event(event, [cells.filter(Boolean).join('  ')]);
       remaining -= 1;
-      if (remaining <= 0) return;
+      if (remaining <= 0 || !(await terminal.delivered())) return;
     }
   },
 );

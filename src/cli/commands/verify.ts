@@ -5,7 +5,7 @@ import { defineCommand } from '../framework/command.ts';
 import { ALLOW_INSECURE_KEY_OPTION, INSECURE_KEY_WARNING, stringOption, usageError } from '../framework/options.ts';
 import { connect, gatewayFlags } from '../shared/network/gateway-calls.ts';
 import { circuitKeys, keyInFile, savedKeys, verifyEach } from '../shared/proofs/chosen-keys.ts';
-import { PATHS_ARGUMENT, printable, SavedProofs } from '../shared/proofs/saved-proofs.ts';
+import { PATHS_ARGUMENT, SavedProofs } from '../shared/proofs/saved-proofs.ts';
 import type { CheckedSignals, NamedSignals } from '../shared/proofs/signal-checks.ts';
 
 const ROOTS_SHOWN_MAX = 100;
@@ -64,9 +64,9 @@ export const verify = defineCommand(
     const usedVersions = new Set<Circuit>();
     const report = (valid: boolean, lines: readonly string[], fields: object): void => {
       const used = keys.describe(usedVersions);
-      for (const note of used.notes) terminal.note(printable(note));
+      for (const note of used.notes) terminal.note(note);
       const keyFields = (paths.length > 0 || vkey === undefined) && used.fields;
-      terminal.result({ success: true, valid, ...keyFields, ...fields }, lines.map(printable));
+      terminal.result({ success: true, valid, ...keyFields, ...fields }, lines);
     };
     const progress = terminal.progress('Verifying');
     const verifier = await createVerifier();

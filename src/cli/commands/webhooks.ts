@@ -217,7 +217,7 @@ function printWebhook(terminal: Terminal, webhook: Webhook & { readonly secret?:
   });
   if (secret === undefined) terminal.result(webhook, lines);
   else {
-    terminal.note([...lines, 'Save this secret now: it is not shown again.'].join('\n'));
+    terminal.note([...lines, 'Save this secret now: it is not shown again.']);
     terminal.result(webhook, [secret]);
   }
   if (webhook.warning !== undefined) terminal.warn(webhook.warning);

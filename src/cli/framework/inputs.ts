@@ -9,6 +9,7 @@ import {
   checkRowLength,
   decodeChunks,
   type ErrorCode,
+  exclusively,
   hashLeaf,
   hasWrongChecksum,
   makeDirectory,
@@ -16,6 +17,7 @@ import {
   type Output,
   POSEIDON_INPUTS_MAX,
   parseElement,
+  type Replaceable,
   readJsonFile,
   readTextFile,
   SOCKET_STAT,
@@ -264,21 +266,26 @@ export async function makeOutDirectory(dir: string, mode?: number, flag = 'out')
  * `identity`, which must determine the lines, continues that file and passes the number of its lines to `linesFrom`.
  */
 export async function writeLines(
-  output: Output,
+  output: Output & { readonly isEarlier: Replaceable },
   identity: string,
   linesFrom: (start: number) => AsyncIterable<string>,
+  signal: AbortSignal,
 ): Promise<void> {
   const { path: file, method } = await checkOutput(output);
   if (method !== 'rename') return await writeOutputs({ ...output, content: linesFrom(0) });
-  await writeOutputs({ ...output, content: completePartial });
-  for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
-    if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
-      await rm(path).catch(() => {});
+  // Another process would rename or remove the partial file of this one.
+  await exclusively(file, 'out', write, signal);
+
+  async function write(): Promise<void> {
+    await writeOutputs({ ...output, content: completePartial });
+    for (const path of (await readdir(dirname(file))).map((name) => join(dirname(file), name))) {
+      if (path.startsWith(file) && /^\.[0-9a-f]{16}\.partial$/.test(path.slice(file.length)))
+        await rm(path).catch(() => {});
+    }
   }
 
   async function completePartial(): Promise<string> {
     const partial = `${file}.${sha256Hex(identity).slice(0, 16)}.partial`;
-    // Writes have explicit positions, so that two processes which share the file write the same bytes.
     await using handle = await open(partial, constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
     // In a shared directory, another user could have created the file, to read the lines or to supply false ones.
     const { uid, nlink } = await handle.stat();
@@ -300,7 +307,7 @@ export async function writeLines(
     for await (const text of linesFrom(lines)) {
       const bytes = Buffer.from(text);
       if ((await handle.write(bytes, 0, bytes.length, start)).bytesWritten < bytes.length)
-        throw new Error('the disk is full');
+        throw Object.assign(new Error('the disk is full'), { code: 'ENOSPC' });
       start += bytes.length;
     }
     await handle.truncate(start);

@@ -16,7 +16,7 @@ import type { ServiceCommand } from '../../launch/check-settings.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Returns the error for a wrong combination or value of flags. `field` names the flag at fault. */
-export const usageError = (message: string, field?: string, remedy?: string): ZkraftError =>
+export const usageError = (message: string | readonly string[], field?: string, remedy?: string): ZkraftError =>
   new ZkraftError('usage', message, { field, remedy });
 
 export const JSON_OPTION = { type: 'boolean', default: false, describe: 'Print the result as JSON' } as const;
@@ -133,7 +133,7 @@ export function settingsOf(argv: object, env: NodeJS.ProcessEnv = process.env): 
 export async function printConfig(command: ServiceCommand, config: Config, terminal: Terminal): Promise<number> {
   const { checkSettings } = await import('../../launch/check-settings.ts');
   checkSettings(command, config);
-  terminal.result(config.toJSON(), [config.toYaml().trimEnd()]);
+  terminal.document(config.toJSON(), config.toYaml());
   return 0;
 }
 

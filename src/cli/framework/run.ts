@@ -4,9 +4,9 @@
  */
 import { closeSync, fstatSync, openSync } from 'node:fs';
 import { isatty } from 'node:tty';
-import { SOCKET_STAT, ZkraftError } from '../../common/index.ts';
+import { completeWrites, diskFailure, SOCKET_STAT, ZkraftError } from '../../common/index.ts';
 import { boundStandardStreams, reopenLogFiles } from '../../common/logging/outputs.ts';
-import type { Terminal } from './terminal.ts';
+import { Terminal } from './terminal.ts';
 
 export interface CommandContext {
   readonly terminal: Terminal;
@@ -78,17 +78,23 @@ const DUPLICATE_SIGNAL_MS = 1_000;
 const EXIT_GRACE_MS = 5_000;
 
 /**
- * Ignores EPIPE on the output streams (as with `| head`). Other write errors, such as a full disk, set exit code 1, unless
- * the command has its own code for a failure.
+ * Ignores EPIPE on the output streams (as with `| head`). Reports any other write error, such as a full disk, and sets its
+ * exit code, unless the command has its own code for a failure.
  */
 function handleOutputErrors(): void {
   let hasFailed = false;
   for (const stream of [process.stdout, process.stderr]) {
-    stream.on('error', ({ code }: NodeJS.ErrnoException) => {
-      if (code === 'EPIPE' || hasFailed) return;
+    completeWrites(stream);
+    stream.on('error', (cause: NodeJS.ErrnoException) => {
+      if (cause.code === 'EPIPE' || hasFailed) return;
       hasFailed = true;
-      process.exitCode ||= 1;
-      if (stream === process.stdout) process.stderr.write(`zkraft: standard output cannot be written (${code})\n`);
+      const error = diskFailure(
+        cause,
+        stream === process.stdout ? 'standard output' : 'standard error',
+        'file_invalid',
+      );
+      process.exitCode ||= error.row.exit;
+      report(new Terminal(false), error);
     });
   }
 }
@@ -170,10 +176,13 @@ export function report(terminal: Terminal, error: ZkraftError, { withStack = tru
   terminal.stopProgress();
   // Use one line, because the command may be one that prints JSON lines.
   if (terminal.json) terminal.event({ success: false, error: error.toJSON() }, []);
-  else terminal.note(`zkraft: ${error.message} [${error.code}]`);
+  else {
+    const lines = error.lines.with(0, `zkraft: ${error.lines[0]}`);
+    terminal.note(lines.with(-1, `${lines.at(-1)} [${error.code}]`));
+  }
   // An internal error indicates a bug, so print the stack trace of its cause.
   if (withStack && error.code === 'internal' && error.cause instanceof Error)
-    process.stderr.write(`${error.cause.stack}\n`);
+    terminal.tell(String(error.cause.stack).split(/\n(?= {4}at )/));
   return error.row.exit;
 }
 

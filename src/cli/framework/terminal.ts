@@ -4,10 +4,13 @@
  * Results go to standard output, which contains only JSON under `--json`. Notes and progress go to standard error.
  * Progress bars appear only on a terminal. Elsewhere, a count is printed as an occasional line.
  * A new secret is the whole result, so that a script can capture it.
+ *
+ * All text passes through `printable` here, so callers put names and responses into it as they are. Each string is one
+ * line, and a line break inside it is shown as `\n`.
  */
 import { fstatSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { fill, SOCKET_STAT, wrapText } from '../../common/index.ts';
+import { fill, printable, printableLines, SOCKET_STAT, shellFlag, wrapText } from '../../common/index.ts';
 
 export interface Progress {
   /** Sets the completed `fraction` (0 to 1) and a short `stage` label. The bar adds the time remaining. */
@@ -21,10 +24,13 @@ export interface Progress {
   stop(): void;
 }
 
+/** One line, or several. */
+type Lines = string | readonly string[];
+
 type Streams = Pick<NodeJS.Process, 'stdout' | 'stderr'>;
 
 /** Moves the cursor to the start of the line and erases the line. */
-export const ERASE_LINE = '\r\u001b[K';
+const ERASE_LINE = '\r\u001b[K';
 const BAR_COLUMNS = 16;
 /** A speed that was measured over a shorter time is too erratic to show. */
 const MEASURE_MS_MIN = 1_000;
@@ -32,12 +38,15 @@ const MEASURE_MS_MIN = 1_000;
 const LINE_INTERVAL_MS_MIN = 5_000;
 const LINE_INTERVAL_MS_MAX = 30_000;
 
+/** The progress bars and status lines on the screen, which all instances of `Terminal` share. */
+const shown = new Set<Pick<Progress, 'stop'>>();
+
 export class Terminal {
   readonly json: boolean;
   readonly #streams: Streams;
   #resultStream: keyof Streams = 'stdout';
   #hasPipedEvents = false;
-  readonly #bars = new Set<Pick<Progress, 'stop'>>();
+  #isDelivered = Promise.resolve(true);
 
   constructor(json: boolean, streams: Streams = process) {
     this.json = json;
@@ -47,7 +56,27 @@ export class Terminal {
   /** Prints the command's result: `value` as JSON if `--json` is set, and `lines` otherwise. */
   result(value: unknown, lines: readonly string[]): void {
     this.stopProgress();
-    this.#write(this.#resultStream, this.json ? JSON.stringify(value, null, 2) : lines.join('\n'));
+    this.#write(this.#resultStream, this.json ? JSON.stringify(value, null, 2).split('\n') : lines);
+  }
+
+  /** Prints a result that users save as a file, such as a contract: `value` if `--json` is set, and `text` otherwise. */
+  document(value: unknown, text: string): void {
+    if (this.json) this.result(value, []);
+    else this.data(`${text.trimEnd()}\n`);
+  }
+
+  /** Writes a part of a file to standard output. The bytes are unchanged, unless they go to a terminal. */
+  data(content: string | Uint8Array): void {
+    this.#send('stdout', this.#streams.stdout.isTTY ? printableLines(Buffer.from(content).toString()) : content);
+  }
+
+  /**
+   * Waits until the reader has taken all standard output. A command that prints in a loop calls this in each turn, so
+   * that its memory does not grow behind a slow reader. It stops if the result is false: the reader has closed the pipe,
+   * or the write has failed, which `runAsProcess` reports.
+   */
+  delivered(): Promise<boolean> {
+    return this.#isDelivered;
   }
 
   /** Sends the result to standard error, because standard output carries an output file. */
@@ -58,7 +87,7 @@ export class Terminal {
   /** Prints one page of a list as the result, and says how to get the next page. */
   page<Page extends { readonly next_cursor?: string | undefined }>(page: Page, lines: readonly string[]): void {
     this.result(page, lines);
-    if (page.next_cursor !== undefined) this.note(`Next page: --cursor ${page.next_cursor}`);
+    if (page.next_cursor !== undefined) this.note(`Next page: ${shellFlag('cursor', page.next_cursor)}`);
   }
 
   /** Prints an event of a long-running command: `value` as a JSON line if `--json` is set, and `lines` otherwise. */
@@ -66,17 +95,22 @@ export class Terminal {
     // The reader of a pipe, such as `tee`, can print the event at any later time, and does not erase a bar first.
     this.#hasPipedEvents ||= this.hasBars && isPipe(this.#streams.stdout);
     if (this.#hasPipedEvents) this.stopProgress();
-    this.#write('stdout', this.json ? JSON.stringify(value) : lines.join('\n'));
+    this.#write('stdout', this.json ? JSON.stringify(value) : lines);
   }
 
   /** Prints a message to standard error, unless `--json` is set. */
-  note(line: string): void {
-    if (!this.json) this.#write('stderr', line);
+  note(lines: Lines): void {
+    if (!this.json) this.tell(lines);
+  }
+
+  /** Prints a message to standard error, even if `--json` is set. */
+  tell(lines: Lines): void {
+    this.#write('stderr', lines);
   }
 
   /** Prints a warning to standard error, even if `--json` is set. */
-  warn(message: string): void {
-    this.#write('stderr', `Warning: ${message}`);
+  warn(lines: Lines): void {
+    this.tell([lines].flat().map((line, i) => (i === 0 ? `Warning: ${line}` : line)));
   }
 
   /** Whether progress is drawn as a bar, and not printed as lines. */
@@ -95,7 +129,7 @@ export class Terminal {
     // Unlike a SingleBar, a MultiBar draws on the cursor's current line, so it continues below other output.
     const bars = new MultiBar(
       {
-        format: `${title} [{bar}] {percentage}% {text}`.trimStart(),
+        format: `${title && '{title} '}[{bar}] {percentage}% {text}`,
         barsize: BAR_COLUMNS,
         stream,
         clearOnComplete: true,
@@ -105,21 +139,21 @@ export class Terminal {
       },
       Presets.rect,
     );
-    const bar = bars.create(100, 0, { text: '' });
+    const bar = bars.create(100, 0, { title: printable(title), text: '' });
     const meter = new ProgressMeter();
     const show = (fraction: number, text: string): void =>
-      bar.update(Math.min(100, Math.floor(fraction * 100) || 0), { text });
+      bar.update(Math.min(100, Math.floor(fraction * 100) || 0), { text: printable(text) });
     const progress: Progress = {
       update: (fraction, stage) => show(fraction, meter.describeStage(fraction, stage, performance.now())),
       count: (done, total, unit, perSecond) =>
         show(done / total, meter.describeCount(done, total, unit, performance.now(), perSecond)),
       stop: () => {
-        if (!this.#bars.has(progress)) return;
-        this.#bars.delete(progress);
+        if (!shown.has(progress)) return;
+        shown.delete(progress);
         bars.stop();
       },
     };
-    this.#bars.add(progress);
+    shown.add(progress);
     return progress;
   }
 
@@ -174,29 +208,35 @@ export class Terminal {
       show: (parts: readonly string[]): void => {
         const columns = (stream.columns || 80) - 1;
         const [text = ''] = fill(
-          parts.map((part, i) => (i === 0 ? part : `| ${part}`)),
+          parts.map((part, i) => printable(i === 0 ? part : `| ${part}`)),
           columns,
         );
-        if (this.#bars.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
+        if (shown.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
       },
       stop: (): void => {
-        if (!this.#bars.has(line)) return;
-        this.#bars.delete(line);
+        if (!shown.has(line)) return;
+        shown.delete(line);
         stream.write(ERASE_LINE);
       },
     };
-    this.#bars.add(line);
+    shown.add(line);
     return line;
   }
 
   /** Erases all progress bars and status lines. */
   stopProgress(): void {
-    for (const bar of this.#bars) bar.stop();
+    for (const bar of shown) bar.stop();
   }
 
-  #write(stream: keyof Streams, text: string): void {
-    if (this.#bars.size > 0) this.#streams.stderr.write(ERASE_LINE);
-    this.#streams[stream].write(`${text}\n`);
+  #write(stream: keyof Streams, lines: Lines): void {
+    this.#send(stream, `${[lines].flat().map(printable).join('\n')}\n`);
+  }
+
+  #send(stream: keyof Streams, content: string | Uint8Array): void {
+    if (shown.size > 0) this.#streams.stderr.write(ERASE_LINE);
+    const { stdout, stderr } = this.#streams;
+    if (stream === 'stderr') stderr.write(content);
+    else this.#isDelivered = new Promise((resolve) => stdout.write(content, (error) => resolve(!error)));
   }
 }
 
@@ -258,7 +298,9 @@ export function facts(values: Readonly<Record<string, Cell>>): string[] {
 
 /** Formats rows as left-aligned columns, each as wide as its widest cell. */
 export function table(head: readonly string[] | undefined, rows: readonly (readonly Cell[])[]): string[] {
-  const all = (head === undefined ? rows : [head, ...rows]).map((row) => row.map((cell) => String(cell ?? '')));
+  const all = (head === undefined ? rows : [head, ...rows]).map((row) =>
+    row.map((cell) => printable(String(cell ?? ''))),
+  );
   const widths: number[] = [];
   for (const row of all) {
     for (const [i, cell] of row.entries()) widths[i] = Math.max(widths[i] ?? 0, cell.length);

@@ -5,7 +5,7 @@
 
 import type { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
-import { shellWord } from '../core/shell-word.ts';
+import { shellPath, shellWord } from '../core/shell-word.ts';
 import { isValueLike } from './cell-kinds.ts';
 import { type HeaderOptions, isNumber } from './header.ts';
 import { ADDRESS } from './json-rows.ts';
@@ -91,7 +91,7 @@ const jqPath = (path: readonly string[]): string =>
 
 /** Returns a shell command that converts a file. The output's name extends the input's, so that the two always differ. */
 function jqCommand(filter: string, { path }: RowFile, suffix: string): string {
-  return `jq -r ${shellWord(filter)} ${shellWord(path)} > ${shellWord(`${path.replace(/\.json$/, '')}.${suffix}`)}`;
+  return `jq -r ${shellWord(filter)} ${shellPath(path)} > ${shellPath(`${path.replace(/\.json$/, '')}.${suffix}`)}`;
 }
 
 /** Finds the array or the map of rows in a JSON object, such as the response of an API. Any other object is one row. */
@@ -156,4 +156,4 @@ function unwrapMap(map: Record<string, unknown>, name: string, file: RowFile): U
 }
 
 export const convertMap = (filter = ''): string =>
-  `convert each member to a row with the columns key and value: jq -c '${filter}to_entries[]' (jq before 1.7 rounds large numbers)`;
+  `convert each member to a row with the columns key and value: jq -c ${shellWord(`${filter}to_entries[]`)} (jq before 1.7 rounds large numbers)`;

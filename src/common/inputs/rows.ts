@@ -192,9 +192,7 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     const isRepeated = ({ remedy }: ZkraftError, i: number) => errors.slice(0, i).some((it) => it.remedy === remedy);
     const lines = errors.map((it, i) => (isRepeated(it, i) ? it.problem : it.message));
     if (errors.length === ERRORS_MAX) lines.push('Later rows were not checked');
-    return errors.length === 1
-      ? error
-      : new ZkraftError(error.code, lines.join('\n'), { field: error.field, quotes: error });
+    return errors.length === 1 ? error : new ZkraftError(error.code, lines, { field: error.field, quotes: error });
   }
 
   function find(name: string): string | undefined {

@@ -7,9 +7,9 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { splitLines, ZkraftError } from '../../common/core/index.ts';
+import { printable, splitLines, ZkraftError } from '../../common/core/index.ts';
 import { decodeChunks, readJsonFile } from '../../common/inputs/index.ts';
-import { checkOutput, type Output, startsLike, writeOutputs } from '../../common/node/index.ts';
+import { checkOutput, completeWrites, type Output, startsLike, writeOutputs } from '../../common/node/index.ts';
 import { findSnarkjs } from '../backends/snarkjs/locate.ts';
 import { looksLikeContents } from '../formats/binary-file.ts';
 import { fflonk, groth16, plonk, zKey } from './index.ts';
@@ -35,7 +35,9 @@ const print = (line: string): boolean => process.stdout.write(`${line}\n`);
 /** snarkjs writes every level to standard output, and uses colours even in a pipe. */
 const printer = (level: string, colour: number) => (message: string) => {
   if (LEVELS.indexOf(level) < threshold) return;
-  print(`\x1b[${colour};22m${`[${level}]`.padEnd(8)}\x1b[39;1msnarkJS\x1b[0m: ${message}`);
+  // The messages of snarkjs have further lines, which tabs can indent.
+  const text = message.replace(/[^\n\t]+/g, printable);
+  print(`\x1b[${colour};22m${`[${level}]`.padEnd(8)}\x1b[39;1msnarkJS\x1b[0m: ${text}`);
 };
 const logger = { debug: printer('DEBUG', 36), info: printer('INFO', 32), error: printer('ERROR', 31) };
 
@@ -171,7 +173,11 @@ const OPERATIONS: readonly Operation[] = [
       if (proof?.protocol === 'groth16') print(await groth16.exportSolidityCallData(proof, signals));
       else if (proof?.protocol === 'plonk') print(await plonk.exportSolidityCallData(proof, signals));
       else if (proof?.protocol === 'fflonk') print(await fflonk.exportSolidityCallData(signals, proof));
-      else throw new Error(`Invalid Protocol\nthe protocol in ${files[1]} must be groth16, plonk or fflonk`);
+      else
+        throw new ZkraftError('file_invalid', [
+          'Invalid Protocol',
+          `the protocol in ${files[1]} must be groth16, plonk or fflonk`,
+        ]);
       return true;
     },
   },
@@ -196,15 +202,22 @@ async function runAndExit(call: () => Promise<boolean>): Promise<void> {
   // Node would exit with 0 if the operation never settled.
   process.exitCode = 1;
   let isOutputLost = false;
-  process.stdout.on('error', ({ code }: NodeJS.ErrnoException) => {
+  completeWrites(process.stdout);
+  process.stdout.on('error', ({ code, message }: NodeJS.ErrnoException) => {
     // A reader such as `grep -q` can close the pipe before the operation ends.
-    if (code !== 'EPIPE') isOutputLost = true;
+    if (code === 'EPIPE' || isOutputLost) return;
+    isOutputLost = true;
+    process.stderr.write(`standard output cannot be written (${message})\n`);
   });
   let isSuccess = false;
   try {
     isSuccess = await call();
   } catch (error) {
-    logger.error(error instanceof ZkraftError ? `Error: ${error.message} [${error.code}]` : String(error));
+    logger.error(
+      error instanceof ZkraftError
+        ? `Error: ${error.lines.map(printable).join('\n')} [${error.code}]`
+        : printable(String(error)),
+    );
   }
   // An open standard input, or the threads of a forwarded call, would keep the process alive.
   process.stdout.write('', () => setImmediate(() => process.exit(isSuccess && !isOutputLost ? 0 : 1)));

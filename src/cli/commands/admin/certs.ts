@@ -1,5 +1,6 @@
+/** `zkraft admin certs`: creates a development certificate authority (CA) and issues node certificates. */
 import type { Argv } from 'yargs';
-import { readTextFile, shellWord } from '../../../common/index.ts';
+import { readTextFile, shellPath } from '../../../common/index.ts';
 import { defaultRole, hostsOutside, isDnsName, isServerRole, ROLES } from '../../../common/x509/index.ts';
 import { type ArgsOf, defineCommand, parentCommand } from '../../framework/command.ts';
 import { argument, JSON_OPTION, stringOption, usageError } from '../../framework/options.ts';
@@ -33,7 +34,7 @@ const init = defineCommand(
         ? 'It can certify any site, so clients should not import it. For them, create a CA with --hosts.'
         : `${files.certFile} is for clients to import. It permits only ${argv.hosts}, including subdomains.`,
       `${files.keyFile} is the CA private key. Keep it secret: it can issue certificates for any node.`,
-      `Next: zkraft admin certs issue NODE --role ROLE --dir ${shellWord(argv.dir)}`,
+      `Next: zkraft admin certs issue NODE --role ROLE --dir ${shellPath(argv.dir)}`,
     ]);
   },
 );

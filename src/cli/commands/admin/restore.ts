@@ -1,5 +1,5 @@
 /** `zkraft admin restore`: restores a database and a Raft directory from a backup. */
-import { plural, ZkraftError } from '../../../common/index.ts';
+import { plural, shellPath, ZkraftError } from '../../../common/index.ts';
 import { coordinatorSettings, type LocalNetwork } from '../../../dev/local-network.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { requiredOption, stringOption } from '../../framework/options.ts';
@@ -140,7 +140,7 @@ async function intactRaftDir(local: LocalNetwork): Promise<string | undefined> {
 
 function checkStopped(local: LocalNetwork | undefined): void {
   if (local?.running === undefined) return;
-  const stop = local.kind === 'dev' ? 'Ctrl-C in its terminal' : `zkraft cluster down --dir ${local.dir}`;
+  const stop = local.kind === 'dev' ? 'Ctrl-C in its terminal' : `zkraft cluster down --dir ${shellPath(local.dir)}`;
   throw new ZkraftError('already_running', 'the network must be stopped during a restore', {
     remedy: `stop it with ${stop}`,
   });

@@ -11,6 +11,7 @@ import {
   invitationName,
   parseDurationMs,
   plural,
+  shellPath,
   writeOutputs,
   ZkraftError,
 } from '../../../common/index.ts';
@@ -100,15 +101,18 @@ const invite = gatewayCommand(
     const limits = limitsText(invitation.owners, invitation.slots);
     // Other users of the worker's machine could read the token in its arguments.
     const command =
-      out === undefined ? `env ZKRAFT_WORKER_TOKEN=${token} zkraft worker` : `zkraft worker --join-file ${out}`;
+      out === undefined
+        ? `env ZKRAFT_WORKER_TOKEN=${token} zkraft worker`
+        : `zkraft worker --join-file ${shellPath(out)}`;
     const terms = [uses === 1 ? 'one worker' : `${uses} workers`];
     if (ephemeral) terms.push('at a time');
     terms.push(`until ${expires_at ?? 'it is cancelled'}`);
     if (limits !== '') terms.push(`(${limits})`);
-    terminal.note(
-      `Invitation ${id} admits ${terms.join(' ')}. Keep the token secret, because workers see private inputs.\n` +
-        `Run this on a machine that can reach ${addresses.join(', ')}:\n`,
-    );
+    terminal.note([
+      `Invitation ${id} admits ${terms.join(' ')}. Keep the token secret, because workers see private inputs.`,
+      `Run this on a machine that can reach ${addresses.join(', ')}:`,
+      '',
+    ]);
     terminal.result({ success: true, invitation, addresses, command, ...(out === undefined && { token }) }, [command]);
   },
 );

@@ -397,7 +397,7 @@ const vkey = gatewayCommand(
     const circuit = await findCircuit(argv, context);
     // Print the downloaded bytes unchanged, so that the SHA-256 of the output equals the verification_key_id.
     for await (const chunk of client.circuitFile(circuit.circuit_id, 'vkey', circuit.circuit_version, { signal })) {
-      process.stdout.write(chunk);
+      terminal.data(chunk);
     }
     warnOfExportedKey(terminal, circuit);
   },
@@ -420,7 +420,7 @@ const verifier = gatewayCommand(
     const { circuit_id: id, circuit_version: version } = circuit;
     const allowSinglePartyKeys = argv['allow-single-party-keys'];
     const source = await client.solidityVerifier(id, version, { signal, allowSinglePartyKeys });
-    terminal.result({ success: true, ...versionFields(circuit), source }, [source.trimEnd()]);
+    terminal.document({ success: true, ...versionFields(circuit), source }, source);
     terminal.note(LICENCE_NOTE);
     if (!allowSinglePartyKeys) noteDevelopmentChains(terminal, circuit);
     warnOfExportedKey(terminal, circuit, { isRestricted: !allowSinglePartyKeys });
@@ -618,7 +618,7 @@ async function register(
   }
   const resume = circuit.status === 'suspended' ? `zkraft circuits resume ${id} && ` : '';
   const command = `${resume}zkraft circuits activate ${id} ${circuit.circuit_version}`;
-  terminal.note(`\nTo make this version the default, run: ${command}`);
+  terminal.note(['', `To make this version the default, run: ${command}`]);
   return circuit;
 }
 

@@ -1,9 +1,8 @@
 /** `zkraft trees export`: downloads a tree as lines of text, or as static files. */
 import { fstatSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import type { Exported } from '../../../client/tree-blocks/export.ts';
-import { checkSynced, plural, SOCKET_STAT, startsLike, systemCodeOf, ZkraftError } from '../../../common/index.ts';
+import { checkSynced, plural, SOCKET_STAT, startsLike, ZkraftError } from '../../../common/index.ts';
 import { checkOut, writeLines } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import type { Progress } from '../../framework/terminal.ts';
@@ -70,16 +69,20 @@ export const exportTree = gatewayCommand(
       }
     }
     if (argv.out === undefined) {
-      return await pipeline(lines(0), process.stdout, { end: false }).catch((error: unknown) => {
-        if (systemCodeOf(error) !== 'EPIPE') throw error;
-      });
+      for await (const text of lines(0)) {
+        terminal.data(text);
+        if (!(await terminal.delivered())) break;
+      }
+      return;
     }
     // The root identifies the lines. A version number does not, because it can recur after a database restore.
     const out = resolve(argv.out);
-    await writeLines({ path: argv.out, ...exported }, `${id} ${size} ${root}`, lines).catch((error: unknown) => {
-      if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}.`);
-      throw error;
-    });
+    await writeLines({ path: argv.out, ...exported }, `${id} ${size} ${root}`, lines, signal).catch(
+      (error: unknown) => {
+        if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}.`);
+        throw error;
+      },
+    );
     terminal.result({ success: true, version, size, out }, [
       `Wrote ${plural(size, one, many)} of version ${version} to ${out}.`,
     ]);
@@ -105,7 +108,7 @@ async function exportBlocks(
   if (!tree.public_leaves && !yes) {
     const text = `anyone who can read ${dir} will see every leaf of ${name}, which was not created with --public-leaves`;
     if (!process.stdin.isTTY) throw usageError(text, 'yes', 'to confirm that, add --yes');
-    if (!(await confirm(`${text}.\nExport the leaves?`, context)))
+    if (!(await confirm([`${text}.`, 'Export the leaves?'], context)))
       throw new ZkraftError('cancelled', 'the export was not confirmed, so nothing was written');
   }
   const { BlockExport } = await import('../../../client/tree-blocks/export.ts');

@@ -138,13 +138,13 @@ function changeLines(changes: SyncChanges): string[] {
 }
 
 async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
-  const text = ['the sync does more than add rows.', ...changeLines(changes)].join('\n');
+  const lines = ['the sync does more than add rows.', ...changeLines(changes)];
   if (!process.stdin.isTTY)
     throw usageError(
-      `${text}\nTo confirm it, run:\n  ${importCommand(args, 'sync')} --yes\nNothing was changed`,
+      [...lines, 'To confirm it, run:', `  ${importCommand(args, 'sync')} --yes`, 'Nothing was changed'],
       'yes',
     );
-  return await confirm(`${text}\nApply these changes?`, context);
+  return await confirm([...lines, 'Apply these changes?'], context);
 }
 
 function syncAdvice(tree: Tree, sync: SyncResult): string[] {

@@ -2,7 +2,15 @@
 import { resolve } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Argv } from 'yargs';
-import { describeJsonError, hasFields, plural, THREADS_MAX, writeOutputs, ZkraftError } from '../../../common/index.ts';
+import {
+  describeJsonError,
+  hasFields,
+  plural,
+  shellPath,
+  THREADS_MAX,
+  writeOutputs,
+  ZkraftError,
+} from '../../../common/index.ts';
 import type { LinkClaim, TransitionState, TreeEdit, VerificationKeyLike } from '../../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../../framework/command.ts';
 import { checkOut, jsonText, parseDepth, readJson, readProofLines } from '../../framework/inputs.ts';
@@ -197,7 +205,7 @@ async function readKeys(argv: VerifyArgs): Promise<Record<string, VerificationKe
     const settings = settingsOf(argv);
     if (settings.sourceOf('data.dir') === 'default') {
       const message = 'specify --vkey or --data-dir, because whoever chooses the keys can forge a chain';
-      const remedy = `if you generated the keys in this directory yourself, add --data-dir ${settings.get('data.dir')}`;
+      const remedy = `if you generated the keys in this directory yourself, add --data-dir ${shellPath(settings.get('data.dir'))}`;
       throw usageError(message, 'vkey', remedy);
     }
     const { blobs, circuits } = await localArtifacts(argv);

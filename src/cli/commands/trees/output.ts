@@ -65,7 +65,7 @@ export async function warnOfMissingKeys(
 }
 
 /** Asks a question on the terminal, and returns whether the user agrees. */
-export async function confirm(question: string, context: GatewayContext): Promise<boolean> {
+export async function confirm(question: readonly string[], context: GatewayContext): Promise<boolean> {
   context.terminal.stopProgress();
   context.terminal.warn(question);
   return /^y(es)?$/i.test(await readStdin('answer (yes or no)', context));

@@ -181,7 +181,7 @@ async function printRoot<Result extends { readonly root: string | null }>(
 /** Prints the JSON of a Merkle path, or writes it to the file `out` instead, because it contains a private leaf. */
 async function printPath(path: object, out: string | undefined, { terminal }: CommandContext): Promise<void> {
   const json = JSON.stringify(path, null, 2);
-  if (out === undefined) return terminal.result(path, [json]);
+  if (out === undefined) return terminal.document(path, json);
   await writeOutputs({ path: out, ...PATH_OUTPUT, content: `${json}\n` });
   const file = resolve(out);
   const version = 'version' in path ? path.version : undefined;

@@ -33,7 +33,7 @@ export async function runWorker(
   const healthLogger = logsToTerminal ? logger.child({}, { level: 'silent' }) : undefined;
   const stepLogger = healthLogger ?? logger;
   const show = (lines: readonly string[]): void => {
-    if (line !== undefined) terminal.note(lines.join('\n'));
+    if (line !== undefined) terminal.note(lines);
   };
 
   // On a busy machine, even loading the worker's code takes seconds. The banner and the record therefore come first.

@@ -64,9 +64,9 @@ export const DEVELOPMENT_KEYS =
 export function warnOfPtau(
   terminal: Terminal,
   { ptau_file: file }: Pick<SetupStatus, 'ptau_file'>,
-  remedy = 'See docs/guides/production-keys.md.',
+  [remedy, ...details]: readonly string[] = ['See docs/guides/production-keys.md.'],
 ): void {
-  if (file === UNRECOGNIZED_PTAU) terminal.warn(`${UNRECOGNIZED_PTAU_RISK} ${remedy}`);
+  if (file === UNRECOGNIZED_PTAU) terminal.warn([`${UNRECOGNIZED_PTAU_RISK} ${remedy}`, ...details]);
 }
 
 /** The files of one circuit in a directory. */
@@ -114,10 +114,12 @@ export class CircomBuild {
       wasm,
       warnings = [],
     } = await compileCircuit(source, options).catch((error: ZkraftError) => {
+      if (error.code !== 'compile_failed') throw error;
+      const lines = error.message.split('\n');
       const [, remedy] = REMEDIES.find(([pattern]) => pattern.test(error.message)) ?? [];
       throw remedy === undefined
-        ? error
-        : new ZkraftError(error.code, `${error.message}\n${remedy}`, { field: 'main', quotes: { remedy } });
+        ? new ZkraftError(error.code, lines, { field: error.field, quotes: error })
+        : new ZkraftError(error.code, [...lines, remedy], { field: 'main', quotes: { remedy } });
     });
     for (const { file: path, line, message } of warnings.slice(0, WARNINGS_SHOWN_MAX)) {
       terminal.warn(`${relative('.', path)}:${line}: ${message}`);

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Circuit } from '../../../client/index.ts';
-import { diskFailure, plural, type ZkraftError } from '../../../common/index.ts';
+import { diskFailure, plural, shellPath, type ZkraftError } from '../../../common/index.ts';
 import type { FoldingEstimate } from '../../../prover/internal.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
 import { checkNewKey, type KeyContext, plainPath, runOnKey } from './key-files.ts';
@@ -88,12 +88,11 @@ export async function registerFolded(
     }
   }
   await register(plain);
-  terminal.note(
-    [
-      `\nThe key is not folded. Folding keeps the verification key, and ${advice}. To fold the key, run:`,
-      `  zkraft circuits export ${id} --circuit-version ${version.slice(0, 8)} --out ${id}-export`,
-      `  zkraft setup --fold ${zkey} --r1cs ${id}-export/circuit.r1cs --out ${id}-folded.zkey`,
-      `  zkraft circuits set-key ${id} --zkey ${id}-folded.zkey --ptau ${ptau}${stage ? ' --stage' : ''}`,
-    ].join('\n'),
-  );
+  terminal.note([
+    '',
+    `The key is not folded. Folding keeps the verification key, and ${advice}. To fold the key, run:`,
+    `  zkraft circuits export ${id} --circuit-version ${version.slice(0, 8)} --out ${id}-export`,
+    `  zkraft setup --fold ${shellPath(zkey)} --r1cs ${id}-export/circuit.r1cs --out ${id}-folded.zkey`,
+    `  zkraft circuits set-key ${id} --zkey ${id}-folded.zkey --ptau ${shellPath(ptau)}${stage ? ' --stage' : ''}`,
+  ]);
 }

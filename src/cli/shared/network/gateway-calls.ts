@@ -6,7 +6,7 @@ import { readOwnKey } from '../../../dev/local-network.ts';
 import { type CommandBody, defineCommand } from '../../framework/command.ts';
 import { JSON_OPTION, usageError } from '../../framework/options.ts';
 import type { CommandContext } from '../../framework/run.ts';
-import { ERASE_LINE } from '../../framework/terminal.ts';
+import { Terminal } from '../../framework/terminal.ts';
 import { findGateway, type GatewayAddress, hasDatabaseSettings, type NetworkArgs, networkFlags } from './network.ts';
 
 export interface GatewayArgs extends NetworkArgs {
@@ -29,8 +29,7 @@ export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGate
 function showPreparing(): (progress: string) => void {
   let last = '';
   return (progress) => {
-    if (progress !== last)
-      process.stderr.write(`${process.stderr.isTTY ? ERASE_LINE : ''}Waiting: the network is ${progress}\n`);
+    if (progress !== last) new Terminal(false).tell(`Waiting: the network is ${progress}`);
     last = progress;
   };
 }

@@ -1,6 +1,7 @@
 /** What `zkraft dev` and `zkraft cluster up` tell the user about their files. */
+
 import { realpathSync } from 'node:fs';
-import { shellWord } from '../../../common/index.ts';
+import { shellPath } from '../../../common/index.ts';
 import { apiKeyFile } from '../../../dev/local-network.ts';
 
 export const ROOT_DATABASE_NOTE =
@@ -25,6 +26,6 @@ export const ownKeyNote = (dir: string, network: { gatewayUrl: string; apiKey: s
         '',
         // A browser does not send the fragment to the server.
         `  console        ${network.gatewayUrl}/#key=${network.apiKey}`,
-        `  your programs  export ZKRAFT_API_KEY=$(cat ${shellWord(apiKeyFile(dir))})`,
+        `  your programs  export ZKRAFT_API_KEY=$(cat ${shellPath(apiKeyFile(dir))})`,
         '',
       ];

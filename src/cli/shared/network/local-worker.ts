@@ -15,7 +15,7 @@ import {
   replaceFileSync,
   type ServiceExit,
   serviceExitOf,
-  shellWord,
+  shellPath,
   tryReadFile,
   type WorkerAdvice,
   type WorkerHealth,
@@ -163,7 +163,7 @@ function readRun(dataDir: string): Run | undefined {
 function describeEnd(dataDir: string, run: Run | undefined): LocalCondition {
   const state = 'stopped';
   const worker = `The worker in ${dataDir}`;
-  const start = `zkraft worker --data-dir ${shellWord(dataDir)}`;
+  const start = `zkraft worker --data-dir ${shellPath(dataDir)}`;
   const restart = 'start its service, or run this command with your usual options:';
   if (run === undefined)
     return { state, ...workerAdvice(`${worker} is not running.`, `Read its log. Then ${restart}`, start) };

@@ -15,7 +15,14 @@ import { statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { directoryAndParents, isRemote, tryReadTextFile, ZkraftError } from '../../../common/index.ts';
+import {
+  directoryAndParents,
+  isRemote,
+  shellPath,
+  shellWord,
+  tryReadTextFile,
+  ZkraftError,
+} from '../../../common/index.ts';
 import { type Config, flagOf, SETTINGS, type SettingKey } from '../../../config/index.ts';
 import {
   coordinatorSettings,
@@ -37,7 +44,7 @@ import {
   stringOption,
   usageError,
 } from '../../framework/options.ts';
-import type { Terminal } from '../../framework/terminal.ts';
+import { Terminal } from '../../framework/terminal.ts';
 import { isWorkerDirectory, readLocalWorker } from './local-worker.ts';
 import { readLogin } from './saved-login.ts';
 
@@ -112,7 +119,8 @@ function locateGateway({ url, dir }: NetworkArgs): readonly string[] | LocalNetw
   if (local?.running) return announce(local, `${describe(local)} (${local.running.gatewayUrl})`);
   const login = readLogin();
   // Inputs that were meant for a local network must not go to another network just because the local one has crashed.
-  if (local !== undefined) throw notRunning(local, login && `, or use your login with --url ${login.urls.join()}`);
+  if (local !== undefined)
+    throw notRunning(local, login && `, or use your login with --url ${shellWord(login.urls.join())}`);
   if (login !== undefined) return announce(login.urls, `${login.urls.join()} (zkraft login)`);
   throw new ZkraftError('network_not_found', 'no network was found', {
     field: 'url',
@@ -141,7 +149,7 @@ export async function findWorker(
   }
   if (found === undefined || (!worker && candidates.some((path) => readLocalNetwork(path)?.running))) return undefined;
   if (!worker && dir === undefined && (await hasEnded(found, signal)) && readLogin()) {
-    process.stderr.write(`The worker in ${found} is not running; see zkraft status --worker\n`);
+    new Terminal(false).tell(`The worker in ${found} is not running; see zkraft status --worker`);
     return undefined;
   }
   return announce(found, `the worker in ${found} (for a network, give --url)`);
@@ -310,7 +318,7 @@ function preferRunning(networks: readonly LocalNetwork[]): LocalNetwork | undefi
 
 function onlyOne(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
   if (networks.length < 2) return networks[0];
-  const choices = networks.map(({ dir }) => `--dir ${dir}`).join(' or ');
+  const choices = networks.map(({ dir }) => `--dir ${shellPath(dir)}`).join(' or ');
   throw usageError('there are several local networks', 'dir', `choose one with ${choices}`);
 }
 
@@ -332,7 +340,7 @@ function notRunning(network: LocalNetwork, alternative = ''): ZkraftError {
   }
   const start = network.kind === 'dev' ? 'zkraft dev --data-dir' : 'zkraft cluster up --dir';
   const message = `${describe(network)} is not running, or is still starting`;
-  const remedy = `start it with ${start} ${network.dir} and your usual options, and wait until it is ready${alternative}`;
+  const remedy = `start it with ${start} ${shellPath(network.dir)} and your usual options, and wait until it is ready${alternative}`;
   return new ZkraftError('network_not_found', message, { field: 'dir', remedy });
 }
 
@@ -347,7 +355,7 @@ export function resetAnnouncement(): void {
 
 /** Prints which network was chosen to standard error, once per command and even with `--json`. Returns `choice`. */
 function announce<T>(choice: T, name: string | false): T {
-  if (name && !hasAnnounced) process.stderr.write(`Using ${name}\n`);
+  if (name && !hasAnnounced) new Terminal(false).tell(`Using ${name}`);
   hasAnnounced = true;
   return choice;
 }

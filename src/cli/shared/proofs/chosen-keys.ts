@@ -5,7 +5,7 @@ import type { VerificationKeyLike } from '../../../prover/internal.ts';
 import type { ProofVerifier } from '../../../prover/verifier/node.ts';
 import { readJson } from '../../framework/inputs.ts';
 import type { GatewayContext } from '../network/gateway-calls.ts';
-import { printable, readSavedKey, type SavedProof } from './saved-proofs.ts';
+import { readSavedKey, type SavedProof } from './saved-proofs.ts';
 
 const BATCH_PROOFS = 64;
 
@@ -169,5 +169,5 @@ async function findKey(proof: SavedProof, keys: ChosenKeys, verifier: ProofVerif
   // The versions of a circuit can have different numbers of public signals.
   const [error] = errors;
   if (error === undefined || errors.includes(undefined)) return undefined;
-  throw new ZkraftError(error.code, printable(`${proof.place}: ${error.message}`), { field: error.field });
+  throw new ZkraftError(error.code, `${proof.place}: ${error.message}`, { field: error.field });
 }

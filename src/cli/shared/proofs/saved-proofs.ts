@@ -170,7 +170,7 @@ export class SavedProofs {
   get skippedLines(): string[] {
     const { count, paths } = this.skipped;
     const more = count > paths.length ? ` and ${count - paths.length} more` : '';
-    return count === 0 ? [] : [printable(`Not read: ${paths.join(', ')}${more}`)];
+    return count === 0 ? [] : [`Not read: ${paths.join(', ')}${more}`];
   }
 
   /** Adds a path that the user named. Returns whether it holds proofs. */
@@ -308,7 +308,7 @@ export class SavedProofs {
 /** Reads a key from its own file, or from the output of `zkraft prove --bundle`. */
 export async function readSavedKey(path: string): Promise<unknown> {
   if (!existsSync(path)) {
-    throw new ZkraftError('file_not_found', printable(`the key ${path} does not exist`), {
+    throw new ZkraftError('file_not_found', `the key ${path} does not exist`, {
       field: 'vkey',
       remedy: 'replace --saved-keys with --vkey FILE or --circuit ID',
     });
@@ -317,16 +317,13 @@ export async function readSavedKey(path: string): Promise<unknown> {
   return Object(json).verification_key ?? json;
 }
 
-/** Replaces control characters, with which the name of a file could imitate other output. */
-export const printable = (text: string): string => text.replace(/\p{C}/gu, '?');
-
 const malformed = (message: string, remedy?: string) =>
-  new ZkraftError('file_invalid', printable(message), { field: 'paths', remedy });
+  new ZkraftError('file_invalid', message, { field: 'paths', remedy });
 
 const unreadable = (path: string) => (cause: unknown) => {
   if (cause instanceof ZkraftError) throw cause;
   const message = `${(cause as NodeJS.ErrnoException).path ?? path} cannot be read (${systemCodeOf(cause)})`;
-  throw new ZkraftError('file_not_found', printable(message), { field: 'paths', cause });
+  throw new ZkraftError('file_not_found', message, { field: 'paths', cause });
 };
 
 /** Identifies a file by its directory and name. A link to another file is not that file, because its companions differ. */

@@ -5,7 +5,7 @@ import { parseExpectedSignal } from '../../../tasks/index.ts';
 import { readJson } from '../../framework/inputs.ts';
 import { usageError } from '../../framework/options.ts';
 import type { ChosenKey } from './chosen-keys.ts';
-import { printable, type SavedProof } from './saved-proofs.ts';
+import type { SavedProof } from './saved-proofs.ts';
 
 const FILE_FLAG = 'expected-public-signals';
 /** The flags that stand for one name in the file of expected signals. */
@@ -43,7 +43,7 @@ export async function signalChecker(argv: Args): Promise<(proof: SavedProof, key
     if (count !== undefined && count !== signals.length) {
       const message = `--${FILE_FLAG} lists ${plural(count, 'value')}, but the proof in ${proof.place} has ${plural(signals.length, 'public signal')}`;
       const remedy = 'list the outputs and then the public inputs, with null for a free position';
-      throw usageError(printable(message), FILE_FLAG, remedy);
+      throw usageError(message, FILE_FLAG, remedy);
     }
     const isOwn = circuit === undefined && argv.vkey === undefined;
     const names = circuit?.public_signals ?? merkleLayout(signals, proof, isOwn, byFlag.length > 0);
@@ -116,7 +116,7 @@ function savedNames({ namedSignals, place }: SavedProof, signals: readonly strin
     values.has(value) && (valueByName(known, name) ?? value) === value;
   if (Object.entries(Object(namedSignals)).every(agrees)) return Object(namedSignals) as NamedSignals;
   const message = `the named_public_signals in ${place} differ from the public signals of its proof`;
-  throw new ZkraftError('file_invalid', printable(message), { field: 'paths' });
+  throw new ZkraftError('file_invalid', message, { field: 'paths' });
 }
 
 const valueByName = (named: NamedSignals | undefined, name: string): string | undefined =>
@@ -128,7 +128,7 @@ function unknownName({ place }: SavedProof, name: string, flag: Flag, named: Nam
   const unnamed = flag === FILE_FLAG ? 'was saved without names' : 'is of another circuit than a built-in Merkle one';
   const message = `--${flag} needs a public signal named ${name}, but the proof in ${place} ${named ? 'has none' : unnamed}`;
   const remedy = named
-    ? printable(`use these names in --${FILE_FLAG}: ${Object.keys(named).slice(0, NAMES_SHOWN_MAX).join(', ')}`)
+    ? `use these names in --${FILE_FLAG}: ${Object.keys(named).slice(0, NAMES_SHOWN_MAX).join(', ')}`
     : `use --circuit ID, or list the values by position in --${FILE_FLAG}`;
-  return usageError(printable(message), flag, remedy);
+  return usageError(message, flag, remedy);
 }
