@@ -79,10 +79,12 @@ export function useIsLive(): boolean {
 
 export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);
 
-interface ActionProgress {
+export interface ActionProgress {
   readonly text: string;
   /** Completed fraction from 0 to 1, if known. */
   readonly fraction?: number;
+  /** The error of a request that is being repeated. */
+  readonly failure?: ZkraftError;
 }
 
 export interface ActionContext {

@@ -1,5 +1,14 @@
 /** The building blocks that the views use to display data. */
-import { Component, type ComponentProps, type ReactNode, useContext, useId, useState } from 'react';
+import {
+  Component,
+  type ComponentProps,
+  type ReactNode,
+  useContext,
+  useId,
+  useLayoutEffect,
+  useRef,
+  useState,
+} from 'react';
 import { Link } from 'wouter';
 import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
 import { type Reading, StaleContext, useReading } from './api.ts';
@@ -326,9 +335,32 @@ export function Notice(props: { tone: Tone; title: string; action?: ReactNode; c
   );
 }
 
+/** Text in which each line is a paragraph. */
+export const Lines = ({ text }: { text: string }) =>
+  text.split('\n').map((line, i) => (
+    // biome-ignore lint/suspicious/noArrayIndexKey: a line is identified by its position.
+    <span key={i} className="line">
+      {line}
+    </span>
+  ));
+
+/** Takes the focus and scrolls into view when it appears. Unlike a button, it does nothing if Enter is pressed again. */
+export function Focused({ children }: { children: ReactNode }) {
+  const element = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    element.current?.focus({ preventScroll: true });
+    element.current?.scrollIntoView();
+  }, []);
+  return (
+    <div ref={element} className="focused stack" tabIndex={-1}>
+      {children}
+    </div>
+  );
+}
+
 export const ErrorNotice = ({ error, action }: { error: ZkraftError; action?: ReactNode }) => (
   <Notice tone="bad" title={labelOf(error.code)} action={action}>
-    {error.message}
+    <Lines text={error.message} />
   </Notice>
 );
 

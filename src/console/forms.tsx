@@ -12,31 +12,38 @@ import {
 } from 'react';
 import type { ZkraftError } from '../client/index.ts';
 import { type Action, type ActionContext, useAction } from './api.ts';
-import { Bar, Button, ErrorNotice } from './components.tsx';
+import { Bar, Button, ErrorNotice, Focused, Lines, Notice } from './components.tsx';
 import { formatBytes } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
+import { mayLeave } from './location.ts';
 
 interface LabelProps {
   label: string;
   hint?: ReactNode;
 }
 
-/** The error of the enclosing form, and the name of the control that it is about. */
-const FieldError = createContext<{ name: string; error: ZkraftError } | undefined>(undefined);
+/** The error of the enclosing form, the name of the control that it is about, if any, and a function that clears it. */
+export const FormError = createContext<{ error: ZkraftError; name: string | undefined; dismiss(): void } | undefined>(
+  undefined,
+);
 
 function Labelled(props: LabelProps & { name?: string | undefined; children(attributes: object): ReactNode }) {
   const { label, hint, name, children } = props;
   const id = useId();
-  const invalid = useContext(FieldError);
-  const error = invalid?.name === name ? invalid?.error : undefined;
-  useLayoutEffect(() => void (error && document.getElementById(id)?.focus()), [error, id]);
+  const invalid = useContext(FormError);
+  const error = name !== undefined && invalid?.name === name ? invalid.error : undefined;
+  useLayoutEffect(() => {
+    const control = error && document.getElementById(id);
+    control?.focus({ preventScroll: true });
+    control?.parentElement?.scrollIntoView({ block: 'nearest' });
+  }, [error, id]);
   return (
     <div className="field">
       <label htmlFor={id}>{label}</label>
       {children({ id, 'aria-describedby': error || hint ? `${id}-hint` : undefined, 'aria-invalid': error && true })}
       {(error || hint) && (
         <small id={`${id}-hint`} {...(error && { className: 'error-text', role: 'alert' })}>
-          {error?.message ?? hint}
+          {error ? <Lines text={error.message} /> : hint}
         </small>
       )}
     </div>
@@ -81,8 +88,13 @@ export const Select = ({ label, hint, value, options, onChange }: SelectProps) =
 
 /** An area that takes one file, by drag and drop or from the file chooser. */
 export function FileDrop(props: { prompt: string; hint: string; file?: File | undefined; onFile(file: File): void }) {
-  const { prompt, hint, file, onFile } = props;
+  const { prompt, hint, file } = props;
   const [isOver, setOver] = useState(false);
+  const invalid = useContext(FormError);
+  function onFile(chosen: File): void {
+    invalid?.dismiss();
+    props.onFile(chosen);
+  }
   return (
     <label
       className={isOver ? 'drop over' : 'drop'}
@@ -114,40 +126,48 @@ export function FileDrop(props: { prompt: string; hint: string; file?: File | un
   );
 }
 
-/** Returns the trimmed value of a form's named control, or undefined if it is empty. */
-export type FieldValue = (name: string) => string | undefined;
+/** Returns the value of a form's named control, which is trimmed unless it `isRaw`, or undefined if it is empty. */
+export type FieldValue = (name: string, options?: { isRaw: boolean }) => string | undefined;
 
 /** Keeps the browser from submitting a form, which would put its values into the URL, and returns those values. */
 export function takeFields(event: FormEvent<HTMLFormElement>): FieldValue {
   event.preventDefault();
   const values = new FormData(event.currentTarget);
-  return (name) => values.get(name)?.toString().trim() || undefined;
+  return (name, options) => {
+    const text = values.get(name)?.toString();
+    return (options?.isRaw ? text : text?.trim()) || undefined;
+  };
 }
 
 interface FormProps {
   submitLabel: string;
   isDestructive?: boolean;
+  /** Whether the form cannot be submitted yet. */
+  isWaiting?: boolean | undefined;
   onSubmit(context: ActionContext, field: FieldValue): unknown;
+  /** Returns what is displayed below an error. */
+  footer?(error: ZkraftError): ReactNode;
   children: ReactNode;
 }
 
 /**
  * A form that shows the progress and the error of its action, and keeps its input after an error. An error about the
- * API field `x` or `x[3]` appears at the control with the name `x`.
+ * API field `x` or `x[3]` appears at the control with the name `x`. Every error takes the focus.
  */
-export function Form({ submitLabel, isDestructive, onSubmit, children }: FormProps) {
-  const { run, cancel, isRunning, progress, error } = useAction();
+export function Form({ submitLabel, isDestructive, isWaiting, onSubmit, footer, children }: FormProps) {
+  const { run, cancel, dismiss, isRunning, progress, error } = useAction();
   const [names, setNames] = useState<readonly string[]>([]);
   const name = names.find((name) => name === error?.field || name === error?.field?.replace(/\[\d+\]$/, ''));
   function submit(event: FormEvent<HTMLFormElement>): void {
     const field = takeFields(event);
+    if (isWaiting) return;
     setNames([...new FormData(event.currentTarget).keys()]);
     void run((context) => onSubmit(context, field));
   }
   return (
     <form className="form" onSubmit={submit}>
       <fieldset className="form" disabled={progress !== undefined}>
-        <FieldError value={error && name ? { name, error } : undefined}>{children}</FieldError>
+        <FormError value={error && { error, name, dismiss }}>{children}</FormError>
       </fieldset>
       {progress && (
         <div className="field">
@@ -155,12 +175,24 @@ export function Form({ submitLabel, isDestructive, onSubmit, children }: FormPro
           <Bar label={progress.text} total={1} parts={{ busy: progress.fraction ?? 0 }} />
         </div>
       )}
-      {error && !name && <ErrorNotice error={error} />}
+      {progress?.failure && (
+        <Focused>
+          <Notice tone="warning" title="A request failed, and is being repeated">
+            {progress.failure.message}
+          </Notice>
+        </Focused>
+      )}
+      {error && !name && (
+        <Focused>
+          <ErrorNotice error={error} />
+          {footer?.(error)}
+        </Focused>
+      )}
       <div className="actions">
         <button
           type="submit"
           className={`button primary${isDestructive ? ' destructive' : ''}`}
-          aria-disabled={isRunning}
+          aria-disabled={isRunning || isWaiting}
         >
           {submitLabel}
         </button>
@@ -205,21 +237,35 @@ const CloseButton = ({ onClick }: { onClick(): void }) => (
   </button>
 );
 
-/** A modal dialog. The browser confines the focus to it, closes it on Escape and then restores the focus. */
+/**
+ * A modal dialog. The browser confines the focus to it, closes it on Escape and then restores the focus. It closes only if
+ * `mayLeave` allows that.
+ */
 export function Dialog({ title, onClose, children }: { title: string; onClose(): void; children: ReactNode }) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const element = dialog.current as HTMLDialogElement;
     element.showModal();
     element.querySelector<HTMLElement>('input, textarea')?.focus();
-    // The browser does not restore the focus if React removes a dialog that is still open.
-    return () => element.close();
+    // Chromium ignores a page that prevents two `cancel` events in a row, so the key itself is intercepted too.
+    const onKey = (event: KeyboardEvent) => event.key === 'Escape' && (mayLeave() || event.preventDefault());
+    addEventListener('keydown', onKey);
+    return () => {
+      removeEventListener('keydown', onKey);
+      // The browser does not restore the focus if React removes a dialog that is still open.
+      element.close();
+    };
   }, []);
   return (
-    <dialog ref={dialog} aria-label={title} onClose={onClose}>
+    <dialog
+      ref={dialog}
+      aria-label={title}
+      onCancel={(event) => mayLeave() || event.preventDefault()}
+      onClose={onClose}
+    >
       <div className="card-header">
         <h2>{title}</h2>
-        <CloseButton onClick={() => dialog.current?.close()} />
+        <CloseButton onClick={() => mayLeave() && dialog.current?.close()} />
       </div>
       {children}
     </dialog>

@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Browser, Locator, Page } from 'playwright-core';
+import { until } from '../scenarios/probes.ts';
 import { scaled } from '../support/scale.ts';
 
 export const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -85,7 +86,7 @@ export class Tab {
   }
 
   async choose(field: string, label: string): Promise<void> {
-    await this.page.getByLabel(field, { exact: true }).selectOption({ label });
+    await this.page.getByRole('combobox', { name: field, exact: true }).selectOption({ label });
   }
 
   /** Goes to a path of the console without loading a document. */
@@ -124,6 +125,15 @@ export class Tab {
   /** Returns the text of the element that has the keyboard focus. */
   focused(): Promise<string> {
     return this.page.evaluate('document.activeElement.textContent.slice(0, 100)');
+  }
+
+  /** Waits until an element with `text` has the focus, and asserts that all of it is in view. */
+  async seeFocused(text: RegExp): Promise<void> {
+    const isShown = `document.activeElement !== document.body && ${text}.test(document.activeElement.innerText)`;
+    await until(`${text} has the focus`, () => this.page.evaluate<boolean>(isShown), HANG_TIMEOUT_MS, 50);
+    const inner = await this.page.locator(':focus').boundingBox();
+    const outer = await this.page.getByRole('dialog').boundingBox();
+    assert.ok(inner && outer && inner.y >= outer.y && inner.y + inner.height <= outer.y + outer.height);
   }
 
   /** Asserts that placeholders and figures fit on one line, from a phone to a desktop. */

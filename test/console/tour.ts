@@ -4,9 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { IMT } from '@zk-kit/imt';
+import { poseidon1 } from 'poseidon-lite/poseidon1';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
 import { poseidon3 } from 'poseidon-lite/poseidon3';
 import { type Client, type ClusterWorker, createClient, formatCalldata, toCalldata } from '../../src/client/index.ts';
@@ -26,6 +29,7 @@ const WORKERS = ['worker-1', 'worker-2'];
 const MARKUP = '<img src=x onerror=alert(1)>';
 /** A smaller batch can finish between two refreshes of its page. */
 const SLOW_BATCH_ITEMS = 100;
+const PREVIEW = 'First rows as they will be stored';
 
 interface Tour {
   readonly depth: number;
@@ -98,7 +102,7 @@ const importTree: Step = async (tab, { client, depth, leaves }) => {
   await tab.drop('Drop a file to create a tree', 'members.txt', '1\n2\nthree\n');
   await tab.see(`circuits for depth ${depth}`);
   await tab.click('Create tree');
-  await tab.see('leaves[2] (members.txt, line 3) is not a field element');
+  await tab.see('members.txt, line 3: the value is text');
   assert.deepEqual((await client.trees()).trees, []);
   await tab.inspect('new-tree');
 
@@ -162,7 +166,7 @@ const proveBatch: Step = async (tab, { client, leaves, items }) => {
   await tab.follow('Trees');
   await tab.follow('members');
   await tab.click('Prove a batch');
-  await tab.page.getByLabel('Leaf indices').fill(`1-${items - 1}, ${leaves.length - 1}`);
+  await tab.page.getByLabel('Leaf indices').fill(`1-1, 2..${items - 1}, ${leaves.length - 1}`);
   await tab.inspect('prove-batch');
   await tab.click('Submit batch');
   await tab.see(new RegExp(`^0 of ${items} proved`));
@@ -537,7 +541,7 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.see('20, 30');
   await tab.see('circuits for depth 4.');
   await tab.click('Create tree');
-  await tab.see(/with "Key"/, page.getByRole('alert'));
+  await tab.see(/as the "Key"/, page.getByRole('alert'));
   await tab.choose('Key', 'Column account');
   await tab.choose('Value', 'Column reason');
   await tab.inspect('new-sparse-tree');
@@ -585,6 +589,9 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.inspect('sparse-trees');
   await tab.follow('denied');
   await tab.click('Prove a batch');
+  await page.getByLabel('Keys').fill('\n3\n2,20');
+  await tab.click('Submit batch');
+  await tab.see('line 3 has 2 values');
   await page.getByLabel('Keys').fill('3\n5');
   await page.getByLabel('External hash').fill('9');
   await tab.inspect('prove-keys');
@@ -669,25 +676,30 @@ const useRows: Step = async (tab, { client, depth }) => {
   const lookup = tab.card('Leaf path');
   const urls: string[] = [];
   page.on('request', (request) => urls.push(request.url(), page.url()));
-  async function hashColumns(): Promise<void> {
-    await tab.choose('Hash input 1', 'Column wallet');
-    await tab.choose('Hash input 2', 'Column tier');
-  }
 
   await tab.follow('Trees');
   await tab.drop('Drop a file to create a tree', 'tiers.csv', `wallet,tier\n11,1\n${`${wallet},2\n`.repeat(12)}`);
   await tab.choose('Leaf', 'Poseidon hash of columns');
-  await hashColumns();
+  await tab.choose('Hash input 1', 'Column wallet');
+  await tab.choose('Hash input 2', 'Column tier');
   await tab.click('Create tree');
-  await tab.see(/line 4.* repeats .*line 3.* choose "Add them again"/);
+  await tab.see(/line 4 repeats line 3/);
+  await tab.see(/^11 leaves are duplicates.* choose "Add them again"/);
   await tab.choose('Duplicates of earlier leaves', 'Add them again');
   await tab.click('Create tree');
   await tab.see('2 values', tab.card('Details'));
 
   // A tree of rows offers to hash a file, and warns if the user declines.
   await tab.click('Add leaves');
-  await tab.drop('Drop or choose a file of leaves', 'more.csv', 'wallet,tier\n12,3\n');
-  await hashColumns();
+  await tab.drop('Drop or choose a file of leaves', 'more.csv', 'Tier,Wallet\n3,12\n');
+  await tab.see('The last import in this browser hashed wallet, tier');
+  await tab.see('12, 3', tab.card(PREVIEW));
+  await tab.choose('Hash input 1', 'Column Tier');
+  await tab.choose('Hash input 2', 'Column Wallet');
+  await tab.click('Add leaves');
+  await tab.see('this one hashes Tier, Wallet, which is another order');
+  await tab.choose('Hash input 1', 'Column Wallet');
+  await tab.choose('Hash input 2', 'Column Tier');
   await tab.click('Add leaves');
   await page.getByRole('dialog').waitFor({ state: 'detached' });
   await tab.see('Appended 1');
@@ -699,7 +711,7 @@ const useRows: Step = async (tab, { client, depth }) => {
   await tab.inspect('import-warning');
   await tab.click('Done');
 
-  await lookup.getByLabel('Row', { exact: true }).fill(`${wallet}, 2`);
+  await lookup.getByLabel('Row', { exact: true }).fill(`"${wallet}";2`);
   await tab.click('Look up');
   const positions = /12 positions: 1, 2, .*, 10 and 2 more/;
   await tab.see(positions, lookup);
@@ -713,7 +725,7 @@ const useRows: Step = async (tab, { client, depth }) => {
   const leaves = [poseidon2([11, 1]), ...new Array(12).fill(0n), poseidon2([12, 3]), 13n];
   const removal = tab.card('Root history').getByRole('row').filter({ hasText: 'Removed 12' });
   await removal.getByTitle(String(new IMT(poseidon2, depth, 0n, 2, leaves).root)).waitFor();
-  assert.match(await tab.card('Details').innerText(), /Members\s+3\s+Leaves\s+15 \(12 removed\)/);
+  assert.match(await tab.card('Details').innerText(), /Members\s+3\s+Leaves\s+15 \(12 empty\)/);
   await tab.inspect('removed-member');
   const stored = await page.evaluate('JSON.stringify([localStorage, sessionStorage, history.state, document.cookie])');
   assert.doesNotMatch(`${urls} ${stored}`, new RegExp(`${wallet}|${poseidon2([wallet, 2])}`));
@@ -745,33 +757,153 @@ const useRows: Step = async (tab, { client, depth }) => {
   await page.unrouteAll();
 };
 
+const keepChoices: Step = async (tab, { client, depth }) => {
+  const { page } = tab;
+  const path = join(temporaryDirectory('console'), '(final) list.csv');
+  let edits = 0;
+  function save(content: string): void {
+    writeFileSync(path, content);
+    // A browser detects a change by the time of the modification.
+    utimesSync(path, 0, 1e9 + 60 * edits++);
+  }
+  const chooseFile = () => page.getByRole('dialog').locator('input[type=file]').setInputFiles(path);
+  const mistyped = `0x${'aB'.repeat(20)}`;
+
+  await tab.follow('Trees');
+  await tab.click('New tree');
+  save('wallet\n11\n12\n#N/A\n1.5\n');
+  await chooseFile();
+  await tab.choose('Leaf', 'Poseidon hash of columns');
+  await tab.choose('Hash input 1', 'Column wallet');
+  await tab.click('Create tree');
+  await tab.seeFocused(/line 4: .*\n+.*line 5: /);
+
+  save(`wallet\n11\n12\n${mistyped}\n`);
+  await tab.click('Create tree');
+  await tab.seeFocused(/has changed .* choose the file again/);
+  await chooseFile();
+  const leaves = [11n, 12n, BigInt(mistyped)].map((value) => poseidon1([value]));
+  await tab.card(PREVIEW).getByTitle(String(leaves[2])).waitFor();
+  await tab.see('line 1 was read as the header', tab.card(PREVIEW));
+
+  // Neither a second Enter nor a second submission accepts a warning.
+  for (let i = 0; i < 2; i++) {
+    await tab.button('Create tree').press('Enter');
+    await tab.seeFocused(/wrong EIP-55 checksum/);
+    await page.keyboard.press('Enter');
+  }
+  assert.ok((await client.trees()).trees.every(({ name }) => name !== 'final-list'));
+  await page.getByLabel('I have checked this').check();
+  await tab.click('Create tree');
+  const { root } = new IMT(poseidon2, depth, 0n, 2, leaves);
+  await tab.card('Root history').getByTitle(String(root)).waitFor();
+  await client.getTree('final-list');
+
+  const { tree } = await client.importEntries({ depth: 8 }, [{ key: 3n, value: 30n }]);
+  await tab.visit(`/trees/${tree.tree_id}`);
+  await tab.click('Add entries');
+  await tab.drop('Drop or choose a file of entries', 'serials.csv', 'serial;reason\n3;31\n');
+  await tab.choose('Key', 'Column serial');
+  await tab.click('Add entries');
+  await tab.seeFocused(/choose a column as the "Value"/);
+  await tab.choose('Value', 'Column reason');
+  await tab.see('31', tab.card(PREVIEW));
+  await tab.click('Add entries');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  assert.equal((await client.lookupKey(tree.tree_id, 3n)).value, '31');
+};
+
+const proveFiles: Step = async (tab, { client, depth }) => {
+  const { page } = tab;
+  const list = 'Payout 2026\nwallet;amount;2026\n21;1;a\n22;2;b\n';
+  await tab.follow('Trees');
+  await tab.drop('Drop a file to create a tree', 'payout.csv', 'key,value\n');
+  await tab.choose('Kind', 'Sparse (keys and values)');
+  await page.getByLabel('Resulting root').fill('7');
+  for (const text of [/has no rows/, /No entry was stored/]) {
+    await tab.click('Create tree');
+    await tab.seeFocused(text);
+    await assert.rejects(client.getTree('payout'), { code: 'tree_not_found' });
+    await tab.drop('payout.csv (', 'payout.csv', 'key,value\n1,2\n');
+  }
+  assert.equal(tab.errors.splice(0).filter((text) => !/404|422/.test(text)).length, 0);
+
+  await page.getByLabel('Resulting root').clear();
+  await tab.choose('Kind', 'Fixed depth');
+  await tab.drop('payout.csv (', 'payout.csv', list);
+  await page.getByLabel('Line of the header').fill('3');
+  await tab.see('line 3 names no column');
+  await page.getByLabel('Line of the header').fill('2');
+  await tab.choose('Leaf', 'Poseidon hash of columns');
+  await tab.choose('Hash input 1', 'Column wallet');
+  await tab.choose('Hash input 2', 'Column amount');
+  await tab.see('line 2 was read as the header, and line 1 as a title');
+  await tab.inspect('import-preview');
+  await tab.click('Create tree');
+  const { root } = new IMT(poseidon2, depth, 0n, 2, [poseidon2([21, 1]), poseidon2([22, 2])]);
+  await tab.card('Root history').getByTitle(String(root)).waitFor();
+
+  for (const [items, indices] of [
+    [list, [0, 1]],
+    ['row,external_hash\n"22,2",5\n"[21, 1]",6\n', [1, 0]],
+  ] as const) {
+    await tab.visit('/trees/payout');
+    await tab.click('Prove a batch');
+    await tab.choose('Select by', 'File of items');
+    await tab.drop('Drop or choose a file of items', 'items.csv', items);
+    if (items === list) await page.getByLabel('Line of the header').fill('2');
+    await tab.click('Submit batch');
+    await tab.see('2 of 2 proved');
+    const proved: unknown[] = [];
+    for await (const item of client.batchResults(page.url().split('/').at(-1) as string)) proved.push(item.leaf_index);
+    assert.deepEqual(proved, indices);
+  }
+};
+
 const resumeImport: Step = async (tab, { client, depth }) => {
   const leaves = Array.from({ length: 3_000 }, (_, i) => BigInt(i + 1));
   await tab.follow('Trees');
   await tab.drop('Drop a file to create a tree', 'resumed.txt', leaves.join('\n'));
-  // Leave the second append unanswered, so that the import is stopped after the first.
+  // Let the second append fail, so that the import is stopped after the first.
   let appends = 0;
-  await tab.page.route(/\/leaves\b/, (route) => ++appends !== 2 && route.continue());
+  await tab.page.route(/\/leaves\b/, (route) => (++appends === 1 ? route.continue() : route.abort()));
   await tab.click('Create tree');
-  await until('the second append starts', async () => appends === 2, HANG_TIMEOUT_MS, 100);
+  await tab.see(/cannot be reached or the connection was lost/);
+  await tab.inspect('failing-import');
+  const ways = [
+    () => tab.page.keyboard.press('Escape'),
+    () => tab.page.keyboard.press('Escape'),
+    () => tab.page.keyboard.press('Escape'),
+    () => tab.click('Close'),
+    () => tab.page.evaluate('history.back()'),
+    () => tab.page.evaluate('void setTimeout(() => location.reload())'),
+  ];
+  for (const leave of ways) {
+    await Promise.all([tab.page.waitForEvent('dialog').then((question) => question.dismiss()), leave()]);
+  }
+  assert.match(await tab.page.evaluate('location.hash'), /^#\/trees$/);
   await tab.click('Stop');
   await tab.see('The import is incomplete');
   await tab.inspect('stopped-import');
   assert.equal((await client.getTree('resumed')).size, 2_048);
   await tab.page.unrouteAll();
+  assert.equal(tab.errors.splice(0).filter((text) => !text.includes('ERR_FAILED')).length, 0);
   await tab.click('Resume import');
 
   await tab.click('Add leaves');
-  await tab.drop('Drop or choose a file of leaves', 'typo.txt', `0x${'aB'.repeat(20)}`);
+  await tab.drop('Drop or choose a file of leaves', 'left.txt', '3001');
+  await tab.page.route(/\/leaves\b/, (route) => route.request().method() === 'GET' && route.continue());
   await tab.click('Add leaves');
-  await tab.see(/wrong EIP-55 checksum in row 0 .* submit the form again/);
+  await tab.see('Imported 0 of 1 leaves');
+  tab.page.once('dialog', (question) => question.accept());
   await tab.page.keyboard.press('Escape');
   await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
+  await tab.page.unrouteAll();
   await tab.click('Add leaves');
   await tab.drop('Drop or choose a file of leaves', 'more.json', '["7", "0x08"]');
   await tab.inspect('add-leaves');
   await tab.click('Add leaves');
-  await tab.see(/already in the tree at index 6.* zkraft trees import .* choose "Add them again"/);
+  await tab.seeFocused(/already in the tree at index 6.* zkraft trees import .* choose "Add them again"/s);
   await tab.choose('Duplicates of earlier leaves', 'Add them again');
   await tab.click('Add leaves');
   const expected = new IMT(poseidon2, depth, 0n, 2, [...leaves, 7n, 8n]);
@@ -938,7 +1070,11 @@ const stepsOf = ({ leafCount, items }: Tour): Record<string, Step> => ({
   'a sparse tree is imported, and its keys are looked up and proved without entering a URL or storage': proveKeys,
   'members are proved by value for an earlier root, without entering a URL': proveByValue,
   'a member is found, removed and proved by its row, which enters no URL or storage': useRows,
-  'a stopped import resumes, and a tree can be extended and deleted': resumeImport,
+  'a corrected file keeps its choices, no value is assumed, and only a ticked box accepts a warning': keepChoices,
+  'a refused file leaves no tree, a header can be named, and the list of a tree and a column of rows are proved':
+    proveFiles,
+  'an import reports failures and asks before it is left, a stopped one resumes, and a tree can be extended and deleted':
+    resumeImport,
   'the browser verifies a transition chain, and rejects a link whose leaves were altered': verifyChain,
   'markup in names and error messages is shown as text': showMarkup,
   'the console reports an outage, asks for a key, and shows an owner no cluster and no foreign data': signIn,
@@ -952,6 +1088,7 @@ export const SLOW_STEPS = [
   changeInBulk,
   proveKeys,
   proveByValue,
+  proveFiles,
   resumeImport,
   verifyChain,
 ];

@@ -1,254 +1,172 @@
-/** The fields that choose a file, preview its columns and say how its rows become leaves or entries. */
-import { useEffect, useRef, useState } from 'react';
-import { hashRowsInBigInt, POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core/index.ts';
-import type { Wording } from '../../common/inputs/core.ts';
-import {
-  type EntryOptions,
-  entryColumnsOf,
-  type LeafOptions,
-  openEntries,
-  openLeaves,
-} from '../../common/inputs/leaf-text.ts';
-import { type LeafTable, readLeafTable } from '../../common/inputs/tree-exports.ts';
-import { ErrorNotice, Notice, Table } from '../components.tsx';
-import { rowFileOf } from '../files.ts';
+/** The fields that choose the file of an import, say how its rows become leaves or entries, and show the result. */
+import { useState } from 'react';
+import type { Tree } from '../../client/index.ts';
+import { hashRowsInBigInt, ZkraftError } from '../../common/core/index.ts';
+import { entryColumnsOf, openEntries, openLeaves } from '../../common/inputs/leaf-text.ts';
+import { columnLabel, type RowTable } from '../../common/inputs/rows.ts';
+import { rowFileOf, useFileReading } from '../files.ts';
 import { contentsOf } from '../format.ts';
 import { Field, FileDrop, Select } from '../forms.tsx';
+import {
+  type Choices,
+  EntryColumns,
+  FORM_WORDING,
+  findAll,
+  type Layout,
+  LeafColumns,
+  OrderColumn,
+  useColumns,
+} from './columns.tsx';
+import { hashedColumnsOf, hashHint, setHashedColumns } from './members.tsx';
+import { firstEntries, firstLeaves, Preview } from './stored-rows.tsx';
 
 export const FILE_FORMATS = "One value per line, CSV, JSON, JSON Lines or a tree library's export.";
 const ENTRY_FORMATS = 'One key per line, or keys and values in CSV, JSON or JSON Lines.';
+/** The `field` of an error that the user may overrule. */
+const DOUBT = 'doubt';
+const ACCEPT_LABEL = 'I have checked this. Import the file as it is';
 
-const PREVIEW = { rows: 2, columns: 64, chars: 20 };
-/** Values of the lists that denote no column. */
-const NONE = 'none';
-const SPECIAL = 'special';
-/** Prefix of the values that denote a column. It also keeps numbered columns in their place among an object's keys. */
-const COLUMN = 'column ';
-const listValue = (column: string | number | undefined): string => (column === undefined ? NONE : COLUMN + column);
-const columnIn = (value: string) => (value.startsWith(COLUMN) ? value.slice(COLUMN.length) : undefined);
-
-/** The labels of the fields, by the corresponding flags. */
-const LABELS: Readonly<Record<string, string>> = {
-  column: '"Leaf"',
-  'hash-columns': '"Poseidon hash of columns"',
-  'key-column': '"Key"',
-  'value-column': '"Value"',
-  'index-column': '"Order"',
-  'first-index': '"First index"',
-  'file-order': '"As in the file, unchecked"',
-  'resulting-root': '"Resulting root"',
-  'leaves-only': '"Use only the leaves"',
-  'zero-value': 'zero value',
-  start: `"Index of the file's first leaf"`,
-  'allow-duplicates': '"Add them again"',
-};
-
-export const FORM_WORDING: Wording = {
-  option: (flag) => LABELS[flag] ?? flag,
-  pass: 'choose',
-  rerun: (mode) =>
-    mode.startsWith('start')
-      ? `set ${mode.replace('start', `${LABELS.start} to`)}. `
-      : `import it with the command zkraft trees import and its flag --${mode}. `,
-  canMerge: false,
-};
-
-type Options = LeafOptions & EntryOptions;
-
-interface Preview extends LeafTable {
-  readonly samples: readonly { readonly column: string; readonly values: readonly string[] }[];
+/** Returns the choices that apply until the user makes others. `known` names the columns that the tree's rows had. */
+function defaultsOf({ table, exported }: Layout, isSparse: boolean, tree?: Tree, known?: readonly string[]): Choices {
+  if (isSparse) {
+    const [keyColumn, valueColumn] = table.columns.length > 1 ? entryColumnsOf(table) : [];
+    return { keyColumn, valueColumn };
+  }
+  const isExport = exported.root !== undefined && table.columns.length < 2;
+  return tree?.row_length && !isExport ? { hashColumns: findAll(table, known) ?? [] } : {};
 }
 
-async function previewOf(file: File): Promise<Preview> {
-  const found = await readLeafTable(rowFileOf(file));
-  const { table } = found;
-  const rows: NonNullable<typeof table.first>[] = [];
-  for await (const batch of table.batches()) {
-    rows.push(...batch.slice(0, PREVIEW.rows - rows.length));
-    if (rows.length === PREVIEW.rows) break;
-  }
-  const samples = table.columns.slice(0, PREVIEW.columns).map((column) => {
-    const values = rows.map(table.column(column, 'the preview')).map((value) => {
-      const text = typeof value === 'string' ? value : (JSON.stringify(value) ?? '');
-      return text.length > PREVIEW.chars ? `${text.slice(0, PREVIEW.chars)}…` : text;
-    });
-    return { column, values };
-  });
-  return { ...found, samples };
+/** Returns what the user has yet to choose. No default stands in for a column that a file may have. */
+function missingChoice({ columns }: RowTable, choices: Choices, isSparse: boolean): string | undefined {
+  const { column, hashColumns, keyColumn, valueColumn, hasNoValues } = choices;
+  if (!isSparse && hashColumns) return hashColumns.length === 0 ? 'choose "Hash input 1"' : undefined;
+  if (columns.length < 2) return undefined;
+  if (!isSparse) return column === undefined ? 'choose a column, or a hash of columns, as the "Leaf"' : undefined;
+  if (keyColumn === undefined) return 'choose a column as the "Key"';
+  return valueColumn === undefined && !hasNoValues ? 'choose a column as the "Value", or "1 for every key"' : undefined;
+}
+
+/** Returns the names of the hashed columns, unless one has no name that may be stored. */
+function hashedNames(table: RowTable | undefined, { hashColumns }: Choices): string[] | undefined {
+  const names = table && hashColumns?.map((name) => columnLabel(table, table.find(String(name)) ?? String(name)));
+  return names?.some((name) => /^\d+$/.test(name)) ? undefined : names;
+}
+
+/** Whether a column of `known` has another position in `names`. */
+function isReordered(names: readonly string[], known: readonly string[]): boolean {
+  const folded = known.map((name) => name.toLowerCase());
+  return names.some((name, i) => folded.includes(name.toLowerCase()) && folded[i] !== name.toLowerCase());
+}
+
+interface PickerOptions {
+  readonly dropped?: File | undefined;
+  /** The tree that the file extends, and the index of the file's first leaf. */
+  readonly tree?: Tree;
+  readonly start?: number;
 }
 
 /**
- * Returns the fields, the chosen file, what it says about its tree, and functions that open it as leaves and as entries.
- * `kind` is the kind of the tree, if it is known. If the tree `hasRows`, columns are hashed unless the user chooses otherwise.
+ * Returns the fields, the properties that their `Form` needs, the chosen file, what it says about its tree, and a function
+ * that prepares its import. `kind` is the kind of the tree, if it is known.
  */
-export function useFilePicker(
-  kind: string | undefined,
-  { dropped, hasRows }: { dropped?: File | undefined; hasRows?: boolean },
-) {
+export function useFilePicker(kind: string | undefined, { dropped, tree, start = 0 }: PickerOptions) {
+  const isSparse = kind === 'sparse';
   const [file, setFile] = useState(dropped);
-  const [read, setRead] = useState<{ file: File; preview?: Preview; error?: ZkraftError }>();
-  const [chosen, setChosen] = useState<Options>({});
-  const shownWarning = useRef('');
-  useEffect(() => {
-    let isCurrent = true;
-    setChosen({});
-    shownWarning.current = '';
-    if (file) {
-      previewOf(file).then(
-        (preview) => isCurrent && setRead({ file, preview }),
-        (error) => isCurrent && setRead({ file, error: ZkraftError.from(error) }),
+  const [accepted, setAccepted] = useState<readonly string[]>([]);
+  const [known] = useState(() => tree && hashedColumnsOf(tree.tree_id));
+  const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse ? ['key'] : undefined);
+  const { table, exported } = layout.data ?? {};
+  const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
+  const options = { ...choices, wording: FORM_WORDING };
+  const missing = table && missingChoice(table, choices, isSparse);
+  const names = isSparse ? undefined : hashedNames(table, choices);
+  const stored = useFileReading(table && !missing ? file : undefined, [choices, isSparse, start], (source, signal) => {
+    const stoppable = { ...options, onRead: () => signal.throwIfAborted() };
+    return isSparse ? firstEntries(source, stoppable) : firstLeaves(source, stoppable, start);
+  });
+
+  // The form closes after a successful submission, which would hide a warning. It is an error until the user accepts it.
+  function onWarning(message: string): void {
+    const problem = message.replace(/\.$/, '');
+    if (accepted.includes(problem)) return;
+    throw new ZkraftError('file_invalid', problem, { field: DOUBT, remedy: 'correct it, or tick the box below' });
+  }
+  const footer = ({ field, problem }: ZkraftError) =>
+    field === DOUBT && (
+      <label className="check">
+        <input
+          type="checkbox"
+          checked={accepted.includes(problem)}
+          onChange={({ target }) =>
+            setAccepted(target.checked ? [...accepted, problem] : accepted.filter((other) => other !== problem))
+          }
+        />
+        {ACCEPT_LABEL}
+      </label>
+    );
+
+  /** Returns the readers of the file as leaves and as entries. Throws unless the choices are complete. */
+  function prepare(source: File, onRead: Choices['onRead']) {
+    if (layout.error) throw layout.error;
+    if (missing) throw new ZkraftError('usage', missing);
+    if (names && known && isReordered(names, known)) {
+      onWarning(
+        `the last import hashed ${known.join(', ')}, but this one hashes ${names.join(', ')}, which is another order`,
       );
     }
-    return () => {
-      isCurrent = false;
+    const reading = { ...options, onRead, onWarning };
+    return {
+      leaves: { open: (first = 0) => openLeaves(rowFileOf(source), reading, first, hashRowsInBigInt) },
+      entries: { open: () => openEntries(rowFileOf(source), reading) },
     };
-  }, [file]);
-  const { preview, error } = (read?.file === file && read) || {};
-  const isSparse = kind === 'sparse';
-  const [keyColumn, valueColumn] = preview && preview.samples.length > 1 ? entryColumnsOf(preview.table) : [];
-  const isExport = preview?.exported.root !== undefined;
-  const hashColumns = hasRows && !isExport ? [] : undefined;
-  const options: Options = { keyColumn, valueColumn, hashColumns, wording: FORM_WORDING, ...chosen };
-  const onChange = (changed: Options): void => setChosen({ ...chosen, ...changed });
-  const samples = preview?.samples ?? [];
-  const columns = Object.fromEntries(samples.map(({ column }) => [listValue(column), `Column ${column}`]));
-  const Columns = isSparse ? EntryColumns : LeafColumns;
-
-  // The form closes after a successful submission, which would hide a warning. Report a new warning as an error
-  // instead, and let the user accept it by submitting again.
-  function onWarning(message: string): void {
-    if (shownWarning.current === message) return;
-    shownWarning.current = message;
-    throw new ZkraftError('file_invalid', `${message} To use the file as it is, submit the form again.`);
   }
-  const readersOf = (source: File, onRead: Options['onRead']) => ({
-    leaves: {
-      open: (start = 0) => openLeaves(rowFileOf(source), { ...options, onRead, onWarning }, start, hashRowsInBigInt),
-    },
-    entries: { open: () => openEntries(rowFileOf(source), { ...options, onRead, onWarning }) },
-  });
+
+  const columnProps = table && { table, choices, onChange: choose };
   const fields = (
     <>
       <FileDrop
         prompt={`Drop or choose a file of ${contentsOf(kind)}`}
         hint={isSparse ? ENTRY_FORMATS : FILE_FORMATS}
         file={file}
-        onFile={setFile}
+        onFile={(next) => {
+          setFile(next);
+          setAccepted([]);
+        }}
       />
-      {error && <ErrorNotice error={error} />}
-      {preview?.warning && (
-        <Notice tone="warning" title="The root will differ">
-          {preview.warning}
-        </Notice>
+      {layoutFields}
+      {columnProps && isSparse && <EntryColumns {...columnProps} />}
+      {columnProps && !isSparse && (
+        <>
+          <LeafColumns
+            {...columnProps}
+            none={columnProps.table.columns.length > 1 ? 'Choose…' : 'The value of each row'}
+            hint={tree && hashHint(tree, known)}
+          />
+          <OrderColumn {...columnProps} />
+        </>
       )}
-      {isSparse || !isExport ? (
-        preview && (
-          <>
-            <Table
-              rows={samples}
-              keyOf={({ column }) => column}
-              columns={[
-                { title: 'Column', cell: ({ column }) => column },
-                { title: 'First values', className: 'wide', cell: ({ values }) => <code>{values.join(', ')}</code> },
-              ]}
-            />
-            <Columns {...{ columns, options, onChange }} />
-          </>
-        )
-      ) : (
+      {Object.values(exported ?? {}).some((stated) => stated !== undefined) && (
         <Select
           label="Export of a tree"
-          value={options.leavesOnly ? SPECIAL : NONE}
-          options={{ [NONE]: 'Check the root and the shape', [SPECIAL]: 'Use only the leaves' }}
-          onChange={(value) => onChange({ leavesOnly: value === SPECIAL })}
+          value={choices.leavesOnly ? 'ignore' : 'check'}
+          options={{ check: 'Check the root and the shape', ignore: 'Use only the leaves' }}
+          onChange={(value) => choose({ leavesOnly: value === 'ignore' })}
         />
       )}
       {file && (
-        <Field
-          label="Resulting root"
-          name="root"
-          hint={`Optional. ${isSparse ? 'The import is undone' : 'Nothing is stored'} unless the root matches.`}
-        />
+        <>
+          <Preview reading={table ? stored : { ...layout, data: undefined }} missing={missing} />
+          <Field label="Resulting root" name="root" hint="Optional. Nothing stays stored unless the root matches." />
+        </>
       )}
     </>
   );
-  return { file, fields, readersOf, exported: (!options.leavesOnly && preview?.exported) || {} };
-}
-
-interface ColumnsProps {
-  /** The options of a list that selects a column. */
-  columns: Readonly<Record<string, string>>;
-  options: Options;
-  onChange(changed: Options): void;
-}
-
-function EntryColumns({ columns, options: { keyColumn, valueColumn }, onChange }: ColumnsProps) {
-  if (Object.keys(columns).length < 2) return <p className="muted">Each row is a key, and every value is 1.</p>;
-  return (
-    <>
-      <Select
-        label="Key"
-        value={listValue(keyColumn)}
-        options={{ ...(keyColumn === undefined && { [NONE]: 'Choose…' }), ...columns }}
-        onChange={(value) => onChange({ keyColumn: columnIn(value) })}
-      />
-      <Select
-        label="Value"
-        value={listValue(valueColumn)}
-        options={{ [NONE]: '1 for every key', ...columns }}
-        onChange={(value) => onChange({ valueColumn: columnIn(value) })}
-      />
-    </>
-  );
-}
-
-function LeafColumns({ columns, options, onChange }: ColumnsProps) {
-  const { column, hashColumns, indexColumn, firstIndex = 0, fileOrder } = options;
-  const hasChoice = Object.keys(columns).length > 1;
-  // The list of inputs ends with an empty one, which adds a column.
-  const inputs = hashColumns ? [...hashColumns.map(listValue), NONE].slice(0, POSEIDON_INPUTS_MAX) : [];
-  return (
-    <>
-      <Select
-        label="Leaf"
-        value={hashColumns ? SPECIAL : listValue(column)}
-        options={{
-          ...(hasChoice ? { [NONE]: 'Choose…', ...columns } : { [NONE]: 'The value of each row' }),
-          [SPECIAL]: 'Poseidon hash of columns',
-        }}
-        onChange={(value) => onChange({ column: columnIn(value), hashColumns: value === SPECIAL ? [] : undefined })}
-      />
-      {inputs.map((input, i) => (
-        <Select
-          // biome-ignore lint/suspicious/noArrayIndexKey: an input of the hash is identified by its position.
-          key={i}
-          label={`Hash input ${i + 1}`}
-          value={input}
-          options={{ [NONE]: 'None', ...columns }}
-          onChange={(value) =>
-            onChange({ hashColumns: inputs.with(i, value).flatMap((chosen) => columnIn(chosen) ?? []) })
-          }
-        />
-      ))}
-      {hasChoice && (
-        <Select
-          label="Order"
-          value={fileOrder ? SPECIAL : listValue(indexColumn)}
-          options={{ [NONE]: 'As in the file', ...columns, [SPECIAL]: 'As in the file, unchecked' }}
-          onChange={(value) =>
-            onChange({ indexColumn: columnIn(value), fileOrder: value === SPECIAL, firstIndex: undefined })
-          }
-          hint="Choose the column with the index of each leaf, if there is one."
-        />
-      )}
-      {indexColumn !== undefined && (
-        <Select
-          label="First index"
-          value={String(firstIndex)}
-          options={{ 0: '0', 1: '1' }}
-          onChange={(value) => onChange({ firstIndex: Number(value) })}
-        />
-      )}
-    </>
-  );
+  return {
+    file,
+    fields,
+    formProps: { isWaiting: layout.isPending || stored.isPending, footer },
+    exported: (!choices.leavesOnly && exported) || {},
+    prepare,
+    rememberColumns: (treeId: string) => names && setHashedColumns(treeId, names),
+  };
 }

@@ -1,8 +1,9 @@
 /** The forms that submit a task for a registered circuit: a field for each signal, circom's input JSON, or a witness. */
 import { useState } from 'react';
 import type { Circuit, CircuitInput } from '../../client/index.ts';
+import { decodeText } from '../../common/inputs/text.ts';
 import type { ActionContext } from '../api.ts';
-import { parseJson } from '../files.ts';
+import { parseJson, readFile } from '../files.ts';
 import { plural } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
@@ -43,7 +44,7 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
     const input: CircuitInput | CircuitInput[] =
       format === 'fields'
         ? Object.fromEntries(entries)
-        : parseJson(file ? await file.text() : (field('input') ?? ''), file?.name ?? 'input');
+        : parseJson(file ? decodeText(await readFile(file)) : (field('input') ?? ''), file?.name ?? 'input');
     const request = {
       circuit_id: circuitId,
       circuit_version: circuitVersion,
@@ -105,7 +106,7 @@ export function WitnessForm({ circuit_id: circuitId, circuit_version: circuitVer
 
   async function submit({ client, signal }: ActionContext) {
     if (file === undefined) throw new Error('Choose a .wtns file.');
-    const witness = new Uint8Array(await file.arrayBuffer());
+    const witness = await readFile(file);
     const request = { circuit_id: circuitId, circuit_version: circuitVersion, witness };
     return taskPath((await client.submitProof(request, { signal })).task_id);
   }

@@ -2,15 +2,32 @@
 import type { Tree, TreePath } from '../../client/index.ts';
 import { abbreviate, formatCount, plural, treeName } from '../format.ts';
 import { Dialog, Form } from '../forms.tsx';
+import { load, store } from '../storage.ts';
 
 const POSITIONS_SHOWN = 10;
 
-/** Splits a row that was typed, or pasted from a file or a spreadsheet. An empty value stays, so that it is rejected. */
-export const parseRow = (text: string): string[] => text.trim().split(/\s*,\s*|\s+/);
+const columnsKey = (treeId: string): string => `columns.${treeId}`;
 
-export function rowHint({ row_length: length }: Tree): string {
+/** Returns the names of the columns that this browser last hashed for a tree. The gateway never learns them. */
+export const hashedColumnsOf = (treeId: string): string[] | undefined =>
+  load('localStorage', columnsKey(treeId))?.split('\n');
+
+export const setHashedColumns = (treeId: string, names: readonly string[] | undefined): void =>
+  store('localStorage', columnsKey(treeId), names?.join('\n'));
+
+/** Says which columns to hash for a tree of rows. `known` has the names that this browser knows. */
+export function hashHint({ row_length: length }: Tree, known: readonly string[] | undefined): string | undefined {
+  if (length === null) return undefined;
+  return known
+    ? `The last import in this browser hashed ${known.join(', ')}, in this order.`
+    : `The tree holds hashes of ${plural(length, 'column')}. Choose those of its import, in the same order; this browser does not know them.`;
+}
+
+export function rowHint({ tree_id: treeId, row_length: length }: Tree): string {
   const values = length === null ? 'values' : plural(length, 'value');
-  return `A row has the ${values} whose hash is the leaf, in the order of the import and separated by commas.`;
+  const names = hashedColumnsOf(treeId)?.join(', ');
+  const order = `in the order of the import${names ? ` (${names})` : ''}`;
+  return `A row has the ${values} whose hash is the leaf, ${order}, separated by commas, semicolons or tabs.`;
 }
 
 /** Formats positions as `index 4`, or as `3 positions: 4, 7, 9`. A long list is cut. */

@@ -3,13 +3,14 @@ import { type FormEvent, useRef, useState } from 'react';
 import { flushSync } from 'react-dom';
 import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
 import { TREE_LEAVES_MAX } from '../../common/core/index.ts';
+import { parsePastedRow } from '../../common/inputs/pasted-rows.ts';
 import { type Access, type Action, useAccess, useReading } from '../api.ts';
 import { Button, Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, contentsOf, plural } from '../format.ts';
 import { ActionButton, Field, Select, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
-import { formatPositions, parseRow, type Removal, RemovalDialog, rowHint } from './members.tsx';
+import { formatPositions, type Removal, RemovalDialog, rowHint } from './members.tsx';
 
 export const PUBLIC_KEY_NOTE = 'The key and its value are public in the proof.';
 
@@ -43,9 +44,9 @@ export const RootField = () => (
   />
 );
 
-/** A leaf index, a string with the value of a leaf or a key, or a row, and the version in which to find it. */
+/** A leaf index, a string with the value of a leaf or a key, or the text of a row, and the version in which to find it. */
 interface Query {
-  readonly target: number | string | { row: string[] };
+  readonly target: number | string | { row: string };
   readonly version?: number | undefined;
   readonly root?: string | undefined;
 }
@@ -73,7 +74,7 @@ function Lookup({ tree }: { tree: Tree }) {
   function choose(event: FormEvent<HTMLFormElement>): void {
     const field = takeFields(event);
     const text = field(by) ?? '';
-    const target = by === 'index' ? Number(text) : by === 'row' ? { row: parseRow(text) } : text;
+    const target = by === 'index' ? Number(text) : by === 'row' ? { row: text } : text;
     const version = field('version');
     show({ target, version: version === undefined ? undefined : Number(version), root: field('root') });
   }
@@ -133,10 +134,13 @@ function Path({ tree, target, version, root, onRemove }: Query & { tree: Tree; o
   const { tree_id: treeId } = tree;
   const reading = useReading<TreePath | SparsePath>(
     ['path', treeId, version ?? tree.version, root, target],
-    (client, call) => {
+    async (client, call) => {
       const options = { version, root, ...call };
       if (typeof target === 'number') return client.treePath(treeId, target, options);
-      return tree.kind === 'sparse' && typeof target === 'string'
+      if (typeof target === 'object') {
+        return client.lookupLeaf(treeId, { row: await parsePastedRow(target.row, 'the row') }, options);
+      }
+      return tree.kind === 'sparse'
         ? client.lookupKey(treeId, target, options)
         : client.lookupLeaf(treeId, target, options);
     },

@@ -5,12 +5,13 @@
 import { useState } from 'react';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
 import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/inputs/core.ts';
-import { type ActionContext, useAccess, useCircuits } from '../api.ts';
-import { Button, Notice } from '../components.tsx';
+import { type ActionContext, type ActionProgress, useAccess, useCircuits } from '../api.ts';
+import { Button, Focused, Notice } from '../components.tsx';
 import { contentsOf, formatCount } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
-import { navigate, treePath } from '../location.ts';
-import { FORM_WORDING, useFilePicker } from './file-picker.tsx';
+import { askingBeforeLeaving, navigate, treePath } from '../location.ts';
+import { FORM_WORDING } from './columns.tsx';
+import { useFilePicker } from './file-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
 /** The depths that a kind of tree allows, and the type of its built-in circuits. */
@@ -26,11 +27,24 @@ const DEPTHS = {
 };
 /** A file of full-length leaves is divided into about ten appends, so that the progress is visible. */
 const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16, perFileByte: 1 / 700 };
+const LEAVING = 'The import has not finished. If you leave now, it stops, and the tree stays incomplete. Leave anyway?';
+
+/** Returns a valid name for the tree of a file, or an empty one. */
+const suggestName = (fileName: string): string =>
+  fileName
+    .replace(/\.\w+$/, '')
+    .normalize('NFKD')
+    .replaceAll(/\p{M}/gu, '')
+    .replaceAll(/[^\w.]+/g, '-')
+    .replaceAll(/^[_.-]+|-$/g, '')
+    .slice(0, 64)
+    // A name must not look like the ID of a tree.
+    .replace(/^([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i, '$1');
 
 /** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
 async function importFile(
-  { client, signal, report }: ActionContext,
-  { file, readersOf }: ReturnType<typeof useFilePicker>,
+  { client, signal, ...context }: ActionContext,
+  { file, prepare, rememberColumns }: ReturnType<typeof useFilePicker>,
   kind: string,
   field: FieldValue,
   destination: string | NewTree,
@@ -40,8 +54,13 @@ async function importFile(
   if (file === undefined) throw new ZkraftError('invalid_request', `choose a file of ${contents}`);
   const { min, max, perFileByte } = APPEND_LEAVES;
   let isChecked = false;
-  report({ text: 'Checking the file' });
-  const { leaves, entries } = readersOf(file, (bytes, total) => {
+  let progress: ActionProgress = { text: 'Checking the file' };
+  function report(next: ActionProgress): void {
+    progress = next;
+    context.report(next);
+  }
+  report(progress);
+  const { leaves, entries } = prepare(file, (bytes, total) => {
     if (!isChecked) report({ text: 'Checking the file', fraction: bytes / total });
   });
   const options = {
@@ -51,23 +70,35 @@ async function importFile(
     ...mode,
     onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,
+    onFailure: (failure) => context.report({ ...progress, failure }),
     onProgress({ imported, count = 0, tree }) {
       isChecked = true;
       onTree?.(tree);
+      if (imported > 0) rememberColumns(tree.tree_id);
       report({
         text: `Imported ${formatCount(imported)} of ${formatCount(count)} ${contents}`,
         fraction: imported / count,
       });
     },
   } satisfies ImportOptions;
-  return await (kind === 'sparse'
-    ? client.importEntries(destination, entries, options)
-    : client.importLeaves(destination, leaves, {
-        ...options,
-        start: Number(field('start') ?? 0),
-        appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
-      }));
+  return await askingBeforeLeaving<{ tree: Tree; warning?: string }>(LEAVING, () =>
+    kind === 'sparse'
+      ? client.importEntries(destination, entries, options)
+      : client.importLeaves(destination, leaves, {
+          ...options,
+          start: Number(field('start') ?? 0),
+          appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
+        }),
+  );
 }
+
+/** Says that an import has stopped after it began to store its file. */
+const Incomplete = ({ kind, start }: { kind: string; start: number }) => (
+  <Notice tone="warning" title="The import is incomplete">
+    The tree keeps any {contentsOf(kind)} that were stored. To resume later, add the same file
+    {kind === 'sparse' ? '' : ` from the index ${start}`}.
+  </Notice>
+);
 
 /** Returns the field that says whether an import may store a duplicate, and its value. */
 function useDuplicates() {
@@ -86,13 +117,13 @@ function useDuplicates() {
 /** Takes the place of a form whose import has succeeded with a warning, which closing the dialog would hide. */
 const ImportWarning = ({ warning, onDone }: { warning: string; onDone(): void }) => (
   <div className="stack">
-    <Notice tone="warning" title="The file was imported">
-      Note that {warning}
-    </Notice>
+    <Focused>
+      <Notice tone="warning" title="The file was imported">
+        Note that {warning}
+      </Notice>
+    </Focused>
     <div className="actions">
-      <Button autoFocus onClick={onDone}>
-        Done
-      </Button>
+      <Button onClick={onDone}>Done</Button>
     </div>
   </div>
 );
@@ -139,13 +170,17 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
       setWarned({ warning, path });
       return undefined;
     } catch (error) {
-      setCreated(started ?? created);
+      // The import deletes its new tree if it is refused before anything is stored.
+      const isDeleted = (thrown: unknown): boolean => ZkraftError.from(thrown).code === 'tree_not_found';
+      const check = (tree: Tree) =>
+        client.getTree(tree.tree_id, { signal, retriesMax: 0 }).then(() => false, isDeleted);
+      if (started) setCreated((await check(started)) ? undefined : started);
       throw error;
     }
   }
   if (warned) return <ImportWarning warning={warned.warning} onDone={() => navigate(warned.path)} />;
   return (
-    <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create}>
+    <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create} {...picker.formProps}>
       {!created && (
         <Select
           label="Kind"
@@ -161,20 +196,15 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
       {picker.fields}
       {file && kind !== 'sparse' && select}
       {created ? (
-        <Notice tone="warning" title="The import is incomplete">
-          The tree exists and keeps the {contentsOf(kind)} that were stored.
-        </Notice>
+        <Incomplete kind={kind} start={0} />
       ) : (
         <>
           <Field
             label="Name"
             name="name"
             maxLength={64}
-            defaultValue={file?.name
-              .replace(/\.\w+$/, '')
-              .replaceAll(/[^\w.-]+/g, '-')
-              .slice(0, 64)}
-            hint="Optional. Letters, digits, dots, hyphens and underscores."
+            defaultValue={file && suggestName(file.name)}
+            hint="Optional. Letters, digits, dots, hyphens and underscores, starting with a letter or digit."
           />
           {kind !== 'lean' && (
             <Field
@@ -195,22 +225,32 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
 }
 
 export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
-  const picker = useFilePicker(tree.kind, { hasRows: tree.row_length !== null });
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
-  const [start] = useState(tree.size);
+  const [startText, setStartText] = useState(String(tree.size));
+  const start = /^\d+$/.test(startText) ? Number(startText) : 0;
+  const picker = useFilePicker(tree.kind, { tree, start });
   const { select, allowDuplicates } = useDuplicates();
   const [warning, setWarning] = useState<string>();
+  // The index from which an interrupted import has changed the tree.
+  const [stoppedFrom, setStoppedFrom] = useState<number>();
   async function add(context: ActionContext, field: FieldValue): Promise<void> {
+    let isChanged = false;
     const result = await importFile(context, picker, tree.kind, field, tree.tree_id, {
       merge: tree.kind === 'sparse',
       allowDuplicates,
+      onTree: ({ version }) => (isChanged = version > tree.version),
+    }).catch((error: unknown) => {
+      // A refused import of entries undoes its changes, and says so.
+      const isInterrupted = context.signal.aborted || ZkraftError.from(error).retryable;
+      if (isChanged && isInterrupted) setStoppedFrom(start);
+      throw error;
     });
     if (result.warning === undefined) onDone();
     else setWarning(result.warning);
   }
   if (warning) return <ImportWarning {...{ warning, onDone }} />;
   return (
-    <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add}>
+    <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add} {...picker.formProps}>
       {picker.fields}
       {tree.kind === 'sparse' ? (
         <p className="muted">
@@ -224,7 +264,8 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
             type="number"
             min={0}
             required
-            defaultValue={start}
+            value={startText}
+            onChange={(event) => setStartText(event.target.value)}
             hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
           />
           {select}
@@ -233,6 +274,7 @@ export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
       <p className="muted">
         To make the tree equal to a corrected list, run <code>zkraft trees import</code> with <code>--sync</code>.
       </p>
+      {stoppedFrom !== undefined && <Incomplete kind={tree.kind} start={stoppedFrom} />}
     </Form>
   );
 }
