@@ -8,14 +8,12 @@ import {
   checkOutput,
   checkRowLength,
   decodeChunks,
-  type ErrorCode,
   exclusively,
   hashLeaf,
   hasWrongChecksum,
   makeDirectory,
   messageOf,
   type Output,
-  POSEIDON_INPUTS_MAX,
   parseElement,
   type Replaceable,
   readJsonFile,
@@ -29,9 +27,12 @@ import {
   writeOutputs,
   ZkraftError,
 } from '../../common/index.ts';
+import { parsePastedRow } from '../../common/inputs/pasted-rows.ts';
 import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Terminal } from './terminal.ts';
+
+export { parseIndices, parseRanges, type Range } from '../../common/index.ts';
 
 /** Enough for the keys of one change. */
 const STDIN_CHARS_MAX = 128 * 4096;
@@ -119,32 +120,23 @@ export async function readMember(argv: MemberArgs, context: InputContext): Promi
   if (row === undefined) {
     const text = leaf === '-' ? await readStdin('leaf', context) : leaf;
     const field = leaf === '-' ? 'the leaf on standard input' : '--leaf';
-    if (!text.includes(',')) return { leaf: parseElement(text, field, 'invalid_leaf') };
+    if (!/[,;\t]/.test(text)) return { leaf: parseElement(text, field, 'invalid_leaf') };
     const remedy = `to name a member by the values of its row, use --row${leaf === '-' ? ' -' : ' in place of --leaf'}`;
-    throw new ZkraftError('invalid_leaf', `${field} has a comma, but a leaf is one number`, { field, remedy });
+    throw new ZkraftError('invalid_leaf', `${field} has a separator, but a leaf is one number`, { field, remedy });
   }
-  const texts = (row === '-' ? await readStdin('row', context) : row).split(',');
-  if (texts.length > POSEIDON_INPUTS_MAX) {
-    const message = `--row has ${texts.length} values, but a row has at most ${POSEIDON_INPUTS_MAX}`;
-    throw new ZkraftError('invalid_leaf', message, { field: '--row' });
-  }
-  checkRowLength(argv['hash-columns']?.split(',').length ?? null, texts.length, '--row');
-  const parse = (text: string, i: number) => parseKey(text.trim(), `value ${i + 1} of --row`, context, 'invalid_leaf');
-  return { leaf: hashLeaf(await Promise.all(texts.map(parse))), rowLength: texts.length };
+  const text = row === '-' ? await readStdin('row', context) : row;
+  const values = await parsePastedRow(text, '--row', (message) => context.terminal.warn(message));
+  checkRowLength(argv['hash-columns']?.split(',').length ?? null, values.length, '--row');
+  return { leaf: hashLeaf(values), rowLength: values.length };
 }
 
 export const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
   await parseKey(flag === '-' ? await readStdin('key', context) : flag, '--key', context);
 
-/** Parses the key of a sparse tree or a value of a row, and warns if it is an address with a wrong checksum. */
-export async function parseKey(
-  text: string,
-  name: string,
-  { terminal }: InputContext,
-  code: ErrorCode = 'invalid_entry',
-): Promise<bigint> {
+/** Parses the key of a sparse tree, and warns if it is an address with a wrong checksum. */
+export async function parseKey(text: string, name: string, { terminal }: InputContext): Promise<bigint> {
   if (await hasWrongChecksum(text)) terminal.warn(`an address may be mistyped: ${name} has a wrong EIP-55 checksum.`);
-  return parseElement(text, name, code);
+  return parseElement(text, name, 'invalid_entry');
 }
 
 const stdinTooLong = (noun: string): ZkraftError =>
@@ -191,36 +183,6 @@ export function parseThreads(text: string | number | undefined): number | undefi
 /** Parses a list such as `8,16` into distinct depths from 1 to 32. */
 export function parseDepths(text: string, flag: string): number[] {
   return [...new Set(text.split(',').map((part) => parseDepth(part.trim(), flag)))];
-}
-
-/** Expands a list such as `0,3,5..9` into indices. Throws if there are more than `countMax` indices. */
-export function parseIndices(text: string, flag: string, countMax = 1000): number[] {
-  const ranges = parseRanges(text, flag);
-  if (ranges.reduce((count, { from, to }) => count + to - from + 1, 0) > countMax) {
-    throw new ZkraftError('invalid_leaf_index', `--${flag} ${text} selects more than ${countMax} leaves`, {
-      field: flag,
-      remedy: 'split the list',
-    });
-  }
-  return ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, i) => from + i));
-}
-
-/** An inclusive range of leaf indices. */
-export interface Range {
-  readonly from: number;
-  readonly to: number;
-}
-
-/** Parses a list such as `0,3,5..9` into ranges, preserving order and overlaps. */
-export function parseRanges(text: string, flag: string): Range[] {
-  return text.split(',').map((piece, position) => {
-    const part = piece.trim();
-    const match = /^(\d{1,10})(?:\.\.(\d{1,10}))?$/.exec(part);
-    const range = { from: Number(match?.[1]), to: Number(match?.[2] ?? match?.[1]) };
-    if (match && range.from <= range.to) return range;
-    const message = `--${flag}: entry ${position + 1} must be an index or an ascending range such as 0..255`;
-    throw new ZkraftError('invalid_leaf_index', message, { field: flag });
-  });
 }
 
 /** Parses a leaf index, which the caller must check against the tree size. The error omits `text`, which may be a leaf. */
