@@ -66,16 +66,18 @@ const TITLES = ['Allowlist', 'Snapshot, final', '#TYPE System.Object', '# a "com
 /** These titles need named columns. */
 const NAMED_TITLES = ['Exported,2026-01-05', 'The 5" list', 'Holders of 0x3FD7a2D0CC003935A6C7D903e954387aA1baAC23'];
 
-const numeral = fc.oneof(
+/** The kinds of values that a column can hold. */
+const NUMERALS = [
   fc.bigInt(0n, 2n ** 160n - 1n).map((value) => `0x${value.toString(16).padStart(40, '0')}`),
-  fc.bigInt(1n, R - 1n).map(String),
+  fc.bigInt(10n ** 20n, R - 1n).map(String),
   fc.integer({ min: 1, max: 2000 }).map(String),
-);
+];
+const numeral = fc.constantFrom(...NUMERALS);
 
 const forms = fc.record({
-  members: fc.array(fc.record({ values: fc.tuple(numeral, numeral), note: fc.constantFrom(...NOTES) }), {
-    minLength: 2,
-    maxLength: 2 ** DEPTH,
+  members: fc.tuple(numeral, numeral).chain(([first, second]) => {
+    const member = fc.record({ values: fc.tuple(first, second), note: fc.constantFrom(...NOTES) });
+    return fc.array(member, { minLength: 2, maxLength: 2 ** DEPTH });
   }),
   /** The order of the columns. 0 and 1 are used, and 2 holds the note. */
   layout: fc.constantFrom([0], [0, 1], [1, 0], [0, 2], [2, 0], [0, 1, 2], [2, 1, 0], [0, 2, 1]),
@@ -164,6 +166,7 @@ describe('a saved list', () => {
     const header = (line: number) => `f: line ${line} was read as the header`;
     for (const [content, options, report, isCertain = false] of [
       ['address\n7\n8', {}, header(1)],
+      [`V1\n0x${'7'.padStart(40, '0')}\n8`, {}, header(1)],
       ['Wallet 2026\n7\n8', {}, header(1)],
       ['c1,c2\n7,1\n8,1', { column: 'C1' }, header(1), true],
       ['a,b,2026\n7,1,x\n8,1,y', { column: 'a' }, header(1), true],
@@ -187,6 +190,7 @@ describe('a saved list', () => {
     for (const [content, options, message] of [
       ['\u200b987\n1', {}, /line 1: the value has the invisible character U\+200B at position 1/],
       ["'987\n1", {}, /line 1: the value begins with an apostrophe/],
+      ['V987\n1', {}, /line 1: the value is text/],
       ['ann987.eth\n1', {}, /line 1: the value is an ENS name/],
       ['1\n#N/A\n987', {}, /line 2: the value is the error of a spreadsheet formula/],
       ['1\n######\n987', {}, /only # in line 2/],

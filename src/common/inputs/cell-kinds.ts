@@ -19,7 +19,7 @@ export const isEnsName = (cell: string): boolean => /^\S+\.eth$/i.test(cell);
 export const isValueLike = (cell: string): boolean =>
   /^(0x|\\+x|[0-9a-f]{8,}$|[-+$]?\d[\d.,_ e+-]*$)/i.test(cell) ||
   (/\p{Nd}/u.test(cell) && !/\p{L}/u.test(cell)) ||
-  (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-f]{32}|.@./i.test(cell)) ||
+  (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-f]{32}|.@[^@.]+\.\w/i.test(cell)) ||
   isEnsName(cell);
 
 /** Whether a line has only separators, empty quotes and white space. */

@@ -201,10 +201,15 @@ function canBeHeader(cells: readonly string[], next: readonly string[], used: re
     isValueLike(cell) || (i >= from && isAboveValue[i] === true && isMissing(cell));
   if (cells.length === 0 || cells.some(isOfRow)) return false;
   // If only one column is used, no second value would reveal a row.
-  return used.length > 1 || isWord(cells[used[0] as number] as string);
+  const [at = 0, ...others] = used;
+  return others.length > 0 || isName(cells[at] as string, next[at] ?? '');
 }
 
-/** Whether text has more letters than digits, and no address or long number. */
-const isWord = (text: string): boolean =>
-  text.replaceAll(/\P{L}/gu, '').length > text.replaceAll(/\P{Nd}/gu, '').length &&
-  !/0x[0-9a-f]{4}|[0-9a-f]{16}|\d{9}/i.test(text);
+/** Whether text cannot be a damaged value of the column in which `below` follows it. */
+function isName(text: string, below: string): boolean {
+  const letters = text.replaceAll(/[^\p{L}#%]/gu, '').length;
+  const digits = text.replaceAll(/\P{Nd}/gu, '').length;
+  if (letters === 0 || /0x[0-9a-f]{4}|[0-9a-f]{16}|\d{9}/i.test(text)) return false;
+  // A short name such as V1 may be a mistyped amount, but not a mistyped address.
+  return letters > digits || (digits <= 4 && below.length >= 16);
+}
