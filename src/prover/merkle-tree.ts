@@ -5,6 +5,7 @@
  * aborted change leaves the tree as it was.
  */
 import { fromBytesBE, packElements, requireObject, toBytesBE, ZkraftError } from '../common/core/index.ts';
+import { checkExportedShape, checkRoot, isReader, type OpenLeaves, shapeFor } from '../common/inputs/core.ts';
 import { depthFor, merkleInput } from './circuits/merkle/circuit.ts';
 import { type LeafChanges, type PlannedLink, planTransition } from './circuits/transition/plan.ts';
 import type { KernelChoice } from './node/index.ts';
@@ -47,7 +48,7 @@ export interface GrowOptions extends GpuOptions {
 
 export interface BuildOptions extends GrowOptions, TreeShapeOptions {
   readonly leaves: Leaves;
-  /** Depth of a fixed tree, 1 to 32. Default: the smallest of 8, 16, 20 and 32 that fits the leaves. */
+  /** Depth of a fixed tree, 1 to 32. Default: that of a `LeafFile`, or else the smallest of 8, 16, 20 and 32 that fits the leaves. */
   readonly depth?: number | undefined;
   /** Kernel module for hashing. Default: `auto`. */
   readonly kernel?: KernelChoice | undefined;
@@ -78,11 +79,12 @@ export class MerkleTree {
   #changing: Promise<unknown> = Promise.resolve();
 
   /**
-   * Builds a tree, which may be empty.
+   * Builds a tree, which may be empty. A `LeafFile` that states its tree's shape supplies the defaults of `kind`, `depth`
+   * and `zeroValue`.
    *
    * Rejects with `invalid_request`, `invalid_depth`, `invalid_leaf`, `invalid_leaves`, `config_invalid`,
    * `backend_unavailable`, `cancelled`, `prover_crashed` or `prover_timeout`. A `LeafFile` can also cause
-   * `file_not_found` or `file_invalid`. Exceptions from the iterator and from callbacks also reject the build.
+   * `file_not_found`, `file_invalid` or `tree_root_mismatch`. Exceptions from the iterator and from callbacks also reject the build.
    *
    * @example
    * const tree = await MerkleTree.build({ leaves: [11n, 22n, 33n], depth: 20 });
@@ -99,12 +101,15 @@ export class MerkleTree {
         remedy: 'use SparseMerkleTree',
       });
     }
+    const { leaves, file } = await openOnce(options.leaves, 0);
+    const chosen = file ? await shapeFor(file, options, options.signal) : options;
+    shape = treeShape(chosen);
     const hasher = options.hasher ?? (await TreeHasher.create({ threads: 0, kernel: options.kernel }));
-    const capacity = options.depth === undefined ? TREE_LEAVES_MAX : capacityOf(shape);
-    const hashed = await hashLeaves(options.leaves, 0, capacity, options);
-    if (shape.kind === 'fixed') shape = { ...shape, depth: depthFor(hashed.size, options.depth) };
+    const capacity = chosen.depth === undefined ? TREE_LEAVES_MAX : capacityOf(shape);
+    const hashed = await hashLeaves(leaves, 0, capacity, options);
+    if (shape.kind === 'fixed') shape = { ...shape, depth: depthFor(hashed.size, chosen.depth) };
     const tree = new MerkleTree(await emptyTree(shape, hasher), await hasher.zeroRoots(shape), hasher, options);
-    await tree.#finishAppend(hashed, options.signal);
+    await tree.#finishAppend(hashed, file, options.signal);
     return tree;
   }
 
@@ -192,8 +197,10 @@ export class MerkleTree {
   /** Appends leaves and rehashes only their ancestors. Rejects with the same errors as `build`. */
   append(leaves: Leaves, options: GrowOptions = {}): Promise<void> {
     return this.#enqueue(async () => {
-      const hashed = await hashLeaves(leaves, this.leafCount, capacityOf(this.shape), { ...this.#hashing, ...options });
-      await this.#finishAppend(hashed, options.signal);
+      const { leaves: opened, file } = await openOnce(leaves, this.leafCount);
+      if (file) checkExportedShape(file, this.shape);
+      const hashed = await hashLeaves(opened, this.leafCount, capacityOf(this.shape), { ...this.#hashing, ...options });
+      await this.#finishAppend(hashed, file, options.signal);
     });
   }
 
@@ -235,7 +242,9 @@ export class MerkleTree {
     return this.#enqueue(async () => {
       requireObject(options?.circuits, 'circuits', '{ circuits }, an array of the IDs of transition circuits');
       const changes: LeafChanges[] = [];
-      for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`));
+      const files: OpenLeaves[] = [];
+      for (const [i, edit] of edits.entries()) changes.push(await parseEdit(edit, `changes[${i}]`, files));
+      for (const file of files) checkExportedShape(file, this.shape);
       const { sequence = this.sequence } = options;
       if (!Number.isSafeInteger(sequence) || sequence < this.leafCount) {
         const text = `sequence must be the number of leaves (${this.leafCount}) plus the number of earlier updates`;
@@ -246,6 +255,7 @@ export class MerkleTree {
       const links: PlannedLink[] = [];
       let next = await plan.next();
       for (; !next.done; next = await plan.next()) links.push(next.value);
+      for (const file of files) checkStatedRoot(file, next.value.state);
       this.#updateCount = changes.reduce(
         (count, change) => count + (change.type === 'update' ? change.updates.length : 0),
         sequence - this.leafCount,
@@ -262,8 +272,13 @@ export class MerkleTree {
     return changed;
   }
 
-  async #finishAppend(hashed: Awaited<ReturnType<typeof hashLeaves>>, signal: AbortSignal | undefined): Promise<void> {
+  async #finishAppend(
+    hashed: Awaited<ReturnType<typeof hashLeaves>>,
+    file: OpenLeaves | undefined,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
     const change = await unlessCancelled(() => finishAppend(this.#state, hashed, this.#pages, this.#hasher), signal);
+    if (file) checkStatedRoot(file, change.state);
     hashed.reportDone();
     if (this.#pages.size === 0) this.#pages = change.pages;
     else for (const [id, page] of change.pages) this.#pages.set(id, page);
@@ -272,7 +287,18 @@ export class MerkleTree {
   }
 }
 
-async function parseEdit(edit: TreeEdit, field: string): Promise<LeafChanges> {
+/** Opens `leaves` if they are a file, and returns that file with a source that does not open it again. */
+async function openOnce(leaves: Leaves, start: number): Promise<{ leaves: Leaves; file?: OpenLeaves }> {
+  if (!isReader(leaves)) return { leaves };
+  const file = await leaves.open(start);
+  return { leaves: { open: async () => file }, file };
+}
+
+const checkStatedRoot = (file: OpenLeaves, { shape, root, size }: TreeState): void =>
+  checkRoot(file, { ...shape, root, size }, undefined);
+
+/** Validates an edit. If it appends a file, adds that to `files`. */
+async function parseEdit(edit: TreeEdit, field: string, files: OpenLeaves[]): Promise<LeafChanges> {
   if (edit?.type === 'update' && Array.isArray(edit.updates)) {
     const updates = edit.updates.map((update, i) => ({
       leafIndex: update?.leafIndex,
@@ -284,9 +310,11 @@ async function parseEdit(edit: TreeEdit, field: string): Promise<LeafChanges> {
     const text = `${field} must have the type "append" and leaves, or the type "update" and an array of updates`;
     throw new ZkraftError('invalid_request', text, { field });
   }
+  const { leaves, file } = await openOnce(edit.leaves, 0);
+  if (file) files.push(file);
   const pieces: Uint8Array[] = [];
   let count = 0;
-  for await (const batch of leafBatches(edit.leaves)) {
+  for await (const batch of leafBatches(leaves)) {
     count += batch.length;
     checkCount(count, TREE_LEAVES_MAX);
     pieces.push(packElements(batch));

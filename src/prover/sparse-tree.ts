@@ -5,7 +5,14 @@
  */
 
 import { parseElement, ZkraftError } from '../common/core/index.ts';
-import { type Entry, type EntrySource, SortedEntries } from '../common/inputs/core.ts';
+import {
+  checkRoot,
+  type Entry,
+  type EntryReader,
+  type EntrySource,
+  isReader,
+  SortedEntries,
+} from '../common/inputs/core.ts';
 import { sparseInput } from './circuits/sparse.ts';
 import { emptyTree } from './trees/paged-tree.ts';
 import type { PageId } from './trees/pages.ts';
@@ -30,7 +37,7 @@ export interface SetOptions extends TreeHasherOptions {
 export interface SparseBuildOptions extends SetOptions {
   /** Default: none. */
   readonly entries?: EntrySource | undefined;
-  /** 2 to 254. The keys must differ in their low `depth - 1` bits. Default: 64. */
+  /** 2 to 254. The keys must differ in their low `depth - 1` bits. Default: the depth that an `EntryFile` states, or 64. */
   readonly depth?: number | undefined;
 }
 
@@ -60,11 +67,10 @@ export class SparseMerkleTree {
     }
     const { threads, kernel } = options;
     const hasher = await TreeHasher.create({ threads: 0, kernel });
-    const tree = new SparseMerkleTree(await emptyTree(treeShape({ kind: 'sparse', depth }), hasher), hasher, {
-      threads,
-      kernel,
-    });
-    await tree.set(entries, options);
+    const file = isReader(entries) ? await (entries as EntryReader).open() : undefined;
+    const shape = treeShape({ kind: 'sparse', depth: depth ?? file?.exported?.depth });
+    const tree = new SparseMerkleTree(await emptyTree(shape, hasher), hasher, { threads, kernel });
+    await tree.set(file ? { open: async () => file } : entries, options);
     return tree;
   }
 
@@ -95,22 +101,25 @@ export class SparseMerkleTree {
   /**
    * Inserts or replaces entries. A repeated entry counts once. Rejects with `invalid_entry` (also for a key with two
    * values), `key_collision`, `tree_full`, `cancelled`, `prover_crashed`, `prover_timeout`, or an error of the source.
+   * If an `EntryFile` states a root that the tree would not have, rejects with `tree_root_mismatch`.
    */
   set(source: EntrySource, { signal, onProgress, ...hashing }: SetOptions = {}): Promise<void> {
     return this.#change(async (apply) => {
       const entries = await SortedEntries.read(source, this.depth, signal);
       const { size } = entries;
+      let state = this.#state;
       await using threaded = await TreeHasher.create({ ...this.#hashing, ...hashing });
       for (let from = 0; from < size; from += STEP_ENTRIES) {
         const length = Math.min(STEP_ENTRIES, size - from);
         const set = Array.from({ length }, (_, i) => ({ key: entries.key(from + i), value: entries.value(from + i) }));
-        await apply({ set, delete: [] }, size < THREADED_ENTRIES_MIN ? this.#hasher : threaded, signal).catch(
+        state = await apply({ set, delete: [] }, size < THREADED_ENTRIES_MIN ? this.#hasher : threaded, signal).catch(
           (error) => {
             throw entries.locateIn(ZkraftError.from(error), (i) => from + i);
           },
         );
         onProgress?.({ entriesHashed: from + length, entriesTotal: size });
       }
+      checkRoot(entries, { ...state.shape, root: state.root, size: state.size }, undefined);
     });
   }
 
@@ -147,7 +156,9 @@ export class SparseMerkleTree {
 
   /** Runs the steps of a change, and stores their pages once all have succeeded. */
   #change(
-    steps: (apply: (changes: EntryChanges, hasher: TreeHasher, signal?: AbortSignal) => Promise<void>) => Promise<void>,
+    steps: (
+      apply: (changes: EntryChanges, hasher: TreeHasher, signal?: AbortSignal) => Promise<TreeState>,
+    ) => Promise<unknown>,
   ) {
     return this.#enqueue(async () => {
       let state = this.#state;
@@ -158,6 +169,7 @@ export class SparseMerkleTree {
         const change = await changeEntries(state, changes, read, hasher, { signal });
         for (const [id, page] of change.pages) written.set(id, page);
         state = change.state;
+        return state;
       });
       for (const [id, page] of written) {
         if (page.length > 0) this.#pages.set(id, page);

@@ -32,8 +32,10 @@ import {
   checkRowLength,
   checkSynced,
   checkTreeKind,
+  checkZeroValueKnown,
   type EntrySource,
   FLAG_WORDING,
+  ignoringStated,
   isReader,
   type LeafReader,
   type OpenLeaves,
@@ -192,9 +194,17 @@ async function storeLeaves(
   async function refuseDuplicates(): Promise<void> {
     if (duplicates?.found.count) throw await duplicateError(duplicates.found, base, leaves, start, wording);
   }
+  const zeros = { count: 0, first: -1, next: start };
+  function onBatch(batch: readonly bigint[]): Promise<void> | undefined {
+    const zero = shape.zeroValue ?? 0n;
+    if (zeros.count === 0) zeros.first = zeros.next + batch.indexOf(zero);
+    for (const leaf of batch) if (leaf === zero) zeros.count += 1;
+    zeros.next += batch.length;
+    return duplicates?.add(batch, base);
+  }
   if (leaves) {
-    const checks = { onBatch: (batch: readonly bigint[]) => duplicates?.add(batch, base), onEnd: refuseDuplicates };
-    count = await checkLeaves(target, existing, shape, leaves, root, checks, options);
+    if (!existing && shape.kind === 'fixed') checkZeroValueKnown(leaves, (destination as NewTree).zero_value, wording);
+    count = await checkLeaves(target, existing, shape, leaves, root, { onBatch, onEnd: refuseDuplicates }, options);
   }
   if (leaves && count === 0) checkEmptySource(source, leaves.name, existing, options);
   root ??= leaves?.exported.root;
@@ -206,6 +216,10 @@ async function storeLeaves(
     const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
     const values = plural(length ?? 0, 'value');
     const warnings = [
+      zeros.count > 0 &&
+        isReader(source) &&
+        `${leaves?.name} has ${plural(zeros.count, 'row')} with the tree's zero value, ${zeros.count > 1 ? 'the first ' : ''}at index ${zeros.first}. ` +
+          'Such a row is an empty position, and not a member.',
       duplicates?.readsTree === false &&
         'the API key lacks the leaves scope, so only the source was checked for duplicates, and not the leaves that the tree already had.',
       existing?.row_length &&
@@ -600,11 +614,24 @@ async function storeEntries(
   checkTreeKind({ kind }, 'entries');
   checkInteger(depth, 'depth', 2, SPARSE_DEPTH_MAX);
   checkMode(existing, destination, options);
-  const entries = await SortedEntries.read(source, depth, options.signal);
+  const entries = await SortedEntries.read(source, depth, options.signal, options.wording);
   if (entries.size === 0)
     checkEmptySource(source, isReader(source) ? 'the file' : 'the source of the entries', existing, options);
+  const stated = entries.exported.root;
+  const statedRootError = (problem: string) =>
+    new ZkraftError('tree_root_mismatch', problem, {
+      field: 'entries',
+      remedy: `if that root is of another tree or of a hash other than Poseidon, ${ignoringStated(options.wording ?? FLAG_WORDING)}`,
+    });
+  if ((root ?? stated) !== (stated ?? root))
+    throw statedRootError(`${entries.name} states another root than the resulting root`);
   const tree = existing ?? (await create(destination as NewTree));
-  const stored = await (options.sync ? syncEntries : addEntries)(client, tree, entries, root, options);
+  const storing = (options.sync ? syncEntries : addEntries)(client, tree, entries, root ?? stated, options);
+  const stored = await storing.catch((thrown: unknown) => {
+    const { code, message } = ZkraftError.from(thrown);
+    if (code !== 'tree_root_mismatch' || stated === undefined) throw thrown;
+    throw statedRootError(`with ${entries.name}, ${message}. The expected root is the root in that file`);
+  });
   const result = { ...stored, repeated: entries.repeated };
   const safeDepth = Math.min(SPARSE_DEPTH_MAX, entries.largestKey.toString(2).length + 1);
   if (depth >= safeDepth) return result;

@@ -1,5 +1,7 @@
 /** Checks the leaves of a file against the root and the shape of the tree that they are meant for. */
+import type { ErrorCode } from '../core/error-table.ts';
 import { ZkraftError } from '../core/errors.ts';
+import { MERKLE_DEPTH_MAX } from '../core/merkle.ts';
 import { plural } from '../core/plural.ts';
 import type { HashRows } from '../core/poseidon.ts';
 
@@ -19,6 +21,17 @@ export interface Shape {
   readonly zeroValue?: bigint | undefined;
 }
 
+/** What a file states about its tree. */
+export interface StatedTree extends Shape {
+  readonly root?: bigint | undefined;
+  /** @internal The zero value that the file has if it is a group of Semaphore 3, which derives that value from its ID. */
+  readonly groupZeroValue?: bigint | undefined;
+  /** @internal Why no tree can agree with the file, as a clause that follows its name. */
+  readonly fault?: string | undefined;
+}
+
+type Source = Pick<OpenLeaves, 'name' | 'exported'>;
+
 /** A source of leaves that can be read repeatedly, such as a `LeafFile`. */
 export interface LeafReader {
   /** `start` is the index in the tree of the first leaf. Default: 0. */
@@ -33,8 +46,8 @@ export const isReader = (source: unknown): source is LeafReader =>
 export interface OpenLeaves {
   /** Name of the source in error messages. */
   readonly name: string;
-  /** What the export of a tree library says about its tree. Empty for any other source. */
-  readonly exported: Shape & { readonly root?: bigint | undefined };
+  /** The kind, depth, zero value and root that the source states. Empty for a plain list. */
+  readonly exported: StatedTree;
   /** A warning about the source that its user should see. */
   readonly warning?: string | undefined;
   /** The lines that were read as a header or a title. */
@@ -72,8 +85,8 @@ export const FLAG_WORDING: Wording = {
 export function shapeFlags({ kind, depth, zeroValue }: Shape, { option } = FLAG_WORDING): string {
   if (kind === 'lean') return `${option('kind')} lean`;
   const flags = kind === 'sparse' ? [`${option('kind')} sparse`] : [];
-  flags.push(`${option('depth')} ${depth}`);
-  if (zeroValue) flags.push(`${option('zero-value')} ${zeroValue}`);
+  if (depth !== undefined) flags.push(`${option('depth')} ${depth}`);
+  if (zeroValue || flags.length === 0) flags.push(`${option('zero-value')} ${zeroValue ?? 0n}`);
   return flags.join(' ');
 }
 
@@ -115,17 +128,75 @@ export function checkSynced(tree: {
 export const shapesDiffer = (a: Shape, b: Shape): boolean =>
   (['kind', 'depth', 'zeroValue'] as const).some((key) => (a[key] ?? b[key]) !== (b[key] ?? a[key]));
 
-/** Throws `invalid_leaves` if the source is the export of a tree with another shape. */
-export function checkExportedShape({ name, exported }: OpenLeaves, shape: Shape, wording = FLAG_WORDING): void {
+/** Returns the remedy for a tree that differs from what its file states. */
+export const ignoringStated = ({ pass, option }: Wording): string =>
+  `${pass} ${option('leaves-only')} to ignore the root and the shape that the file states`;
+
+/** Throws `invalid_leaves`, or `invalid_entry` for a sparse `shape`, if the source states another shape or an impossible tree. */
+export function checkExportedShape({ name, exported }: Source, shape: Shape, wording = FLAG_WORDING): void {
+  const isSparse = shape.kind === 'sparse';
+  const refusal = (problem: string, remedy: string) =>
+    new ZkraftError(isSparse ? 'invalid_entry' : 'invalid_leaves', `${name} ${problem}`, {
+      field: isSparse ? 'entries' : 'leaves',
+      remedy,
+    });
+  if (exported.fault !== undefined) throw refusal(exported.fault, ignoringStated(wording));
   if (!shapesDiffer(exported, shape)) return;
-  const message = `${name} is the export of a tree of another shape`;
-  const remedy = `use a tree with ${shapeFlags(exported, wording)}, or ${wording.pass} ${wording.option('leaves-only')} to accept a different root`;
+  const remedy = `use a tree with ${shapeFlags(exported, wording)}, or ${ignoringStated(wording)}`;
+  throw refusal('is the export of a tree of another shape', remedy);
+}
+
+/** Throws `invalid_leaves` if neither the source nor the `given` value determines the zero value of a new tree. */
+export function checkZeroValueKnown({ name, exported }: Source, given: unknown, wording = FLAG_WORDING): void {
+  const { depth, groupZeroValue: zeroValue, root } = exported;
+  if (zeroValue === undefined || (given ?? root) !== undefined) return;
+  const { option, pass } = wording;
+  const message = `${name} looks like a Semaphore group, but states neither its zero value nor its root`;
+  const remedy = `for a group of Semaphore 3, ${pass} ${shapeFlags({ depth, zeroValue }, wording)}; if the zero value is 0, ${pass} ${option('depth')} ${depth} ${option('zero-value')} 0`;
   throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy });
 }
 
-/** Throws `tree_root_mismatch` unless the tree with the source's leaves has `resultingRoot` and the exported root. */
+/**
+ * Completes the `given` shape of a new tree with what the source states. If that leaves a choice and the source states a
+ * root, hashes the leaves to find the shape with that root. Throws like `checkExportedShape` and `checkZeroValueKnown`.
+ */
+export async function shapeFor(source: OpenLeaves, given: Shape, signal?: AbortSignal): Promise<Shape> {
+  const { exported, hashRows } = source;
+  const givenKind = given.kind ?? ((given.depth ?? given.zeroValue) === undefined ? undefined : 'fixed');
+  checkExportedShape(source, { ...given, kind: givenKind });
+  const kind = givenKind ?? exported.kind;
+  if (kind === 'lean') return { kind };
+  checkZeroValueKnown(source, given.zeroValue);
+  const depth = given.depth ?? exported.depth;
+  const zeroValue = given.zeroValue ?? exported.zeroValue;
+  const usual: Shape = { kind: 'fixed', depth, zeroValue };
+  if (exported.root === undefined) return usual;
+
+  const depths = depth === undefined ? Array.from({ length: MERKLE_DEPTH_MAX }, (_, i) => i + 1) : [depth];
+  const zeroValues = new Set([zeroValue ?? 0n, zeroValue ?? exported.groupZeroValue ?? 0n]);
+  const choices = depths.flatMap((depth) =>
+    [...zeroValues].map((zeroValue): Shape => ({ ...usual, depth, zeroValue })),
+  );
+  // A full tree has the same root in both kinds. It counts as fixed if it has a depth.
+  if (kind === undefined) choices.splice(depth === undefined ? 0 : choices.length, 0, { kind: 'lean' });
+  if (choices.length === 1) return usual;
+  const builder = new RootBuilder(hashRows);
+  let size = 0;
+  for await (const batch of source.batches()) {
+    if (signal?.aborted) throw new ZkraftError('cancelled', 'reading the leaves was cancelled');
+    size += batch.length;
+    await builder.add(batch);
+  }
+  for (const choice of choices) {
+    const hasRoom = size <= 2 ** (choice.depth ?? MERKLE_DEPTH_MAX);
+    if (hasRoom && (await builder.root(choice)) === exported.root) return choice;
+  }
+  return usual;
+}
+
+/** Throws `tree_root_mismatch` unless the tree with the source's rows has `resultingRoot` and the root that the source states. */
 export function checkRoot(
-  { name, exported }: Pick<OpenLeaves, 'name' | 'exported'>,
+  { name, exported }: Source,
   tree: Shape & { readonly root: bigint; readonly size: number },
   resultingRoot: bigint | undefined,
   wording = FLAG_WORDING,
@@ -134,16 +205,34 @@ export function checkRoot(
   if (!isExportWrong && (resultingRoot ?? tree.root) === tree.root) return;
   // The root of a lean tree with one leaf is that leaf.
   const root = tree.size === 1 ? 'a root' : `the root ${tree.root}`;
-  const { option, pass } = wording;
-  const expected = isExportWrong
-    ? 'the root in that export. The exported tree has another shape or zero value, or a hash other than Poseidon'
-    : option('resulting-root');
-  const remedy = isExportWrong
-    ? `${pass} ${option('leaves-only')} to accept a different root`
-    : `check the tree's shape, the columns, the order of the rows (${option('index-column')}) and that no row is missing`;
-  const message = `with ${name}, a tree with ${shapeFlags(tree, wording)} and size ${tree.size} has ${root}, which differs from ${expected}`;
-  throw new ZkraftError('tree_root_mismatch', message, { field: isExportWrong ? 'leaves' : 'resulting_root', remedy });
+  const { option } = wording;
+  const isSparse = tree.kind === 'sparse';
+  const problem = `with ${name}, a tree with ${shapeFlags(tree, wording)} and size ${tree.size} has ${root}, which differs from`;
+  const layout = isSparse
+    ? 'the columns'
+    : `the tree's shape, the columns, the order of the rows (${option('index-column')})`;
+  const checking = `check ${layout} and that no row is missing`;
+  if (!isExportWrong) {
+    const message = `${problem} ${option('resulting-root')}`;
+    throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root', remedy: checking });
+  }
+  const { groupZeroValue } = exported;
+  const group = groupZeroValue ? ` (a group of Semaphore 3 has ${option('zero-value')} ${groupZeroValue})` : '';
+  throw new ZkraftError('tree_root_mismatch', `${problem} the root in that file`, {
+    field: isSparse ? 'entries' : 'leaves',
+    remedy: `${checking}${group}. If that root is of another tree or of a hash other than Poseidon, ${ignoringStated(wording)}`,
+  });
 }
+
+/**
+ * Returns the error for a member whose leaf, named by `field`, is the zero value. The `code` is `leaf_not_found` in a
+ * search, and `invalid_leaf` in a request for a proof.
+ */
+export const zeroLeafError = (field: string, code: ErrorCode): ZkraftError =>
+  new ZkraftError(code, `${field} is the tree's zero value, which marks an empty position and is never a member`, {
+    field,
+    remedy: 'leave it out',
+  });
 
 /** Computes the root of a stream of leaves, keeping one node per level. */
 export class RootBuilder {

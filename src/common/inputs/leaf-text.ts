@@ -19,10 +19,9 @@ import {
   type RowFile,
   type RowFormat,
   type RowTable,
-  readRows,
 } from './rows.ts';
 import type { OpenEntries } from './sorted-entries.ts';
-import { readLeafTable } from './tree-exports.ts';
+import { readEntryTable, readLeafTable } from './tree-exports.ts';
 
 /** Maximum number of hashed leaves that are kept after a pass over the file, so that the next pass needs no hashing. */
 const KEPT_LEAVES_MAX = 2 ** 20;
@@ -44,7 +43,7 @@ export interface LeafOptions {
   readonly firstIndex?: number | undefined;
   /** Keep the order of the file even if a column looks like an index that contradicts it. By default that is an error. */
   readonly fileOrder?: boolean | undefined;
-  /** Ignore the root and the shape in the export of a tree library. */
+  /** Ignore the depth, the zero value and the root that the file states. */
   readonly leavesOnly?: boolean | undefined;
   /** Called after each chunk with the bytes read so far and the file size. */
   readonly onRead?: OnRead | undefined;
@@ -168,7 +167,8 @@ function checkOptions(
   if (field !== undefined) throw new ZkraftError('usage', `${option(field)} ${problem}`, { field });
 }
 
-export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'headerLine'> {
+export interface EntryOptions
+  extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'headerLine' | 'leavesOnly'> {
   /**
    * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, for a JSON map
    * from addresses to numbers, and for two columns without a header, as in the export of a tree. In the last three cases,
@@ -188,7 +188,7 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const selectors = hasColumns ? [keyColumn, valueColumn].filter((column) => column !== undefined) : undefined;
-  const found = await readRows(file, { format, headerLine, selectors, usualNames: ['key'] });
+  const { table: found, exported } = await readEntryTable(file, { format, headerLine, selectors, usualNames: ['key'] });
   const table = withAddressCheck(found, options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
@@ -205,6 +205,8 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
     values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== table.find(String(keys)));
   const mayCountRows = !hasColumns && values === '2' && /^[01],/.test(String(table.first?.value));
   return {
+    name: file.name,
+    exported: options.leavesOnly ? {} : exported,
     warning: [
       table.first === undefined && `${file.name} has no entries`,
       ignored && `every value will be 1; to use the column ${ignored}, ${pass} ${option('value-column')} ${ignored}`,

@@ -4,7 +4,7 @@
  */
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
-import { isReader, type Skipped } from './leaf-checks.ts';
+import { checkExportedShape, isReader, type Skipped, type StatedTree, type Wording } from './leaf-checks.ts';
 
 /** A key and its value, each a bigint or a decimal or 0x string. The value defaults to 1. */
 export interface Entry {
@@ -26,6 +26,10 @@ export interface OpenEntries {
   batches(): AsyncIterable<{ key: bigint; value: bigint; place: number }[]>;
   /** Returns the name of a place for error messages. */
   locate(place: number): string;
+  /** Name of the source in error messages. */
+  readonly name?: string | undefined;
+  /** The depth and the root that the source states. */
+  readonly exported?: StatedTree | undefined;
 }
 
 /** Entries in any order. An iterable can also yield arrays of entries. */
@@ -56,10 +60,17 @@ export class SortedEntries {
 
   /**
    * Reads and sorts a source, in 80 bytes per row, and checks that a tree of `depth` can hold it. Rejects with
-   * `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`, `cancelled` or an error of the source.
+   * `invalid_entry` (also for a key with two values, or a source that states another depth), `key_collision`, `tree_full`,
+   * `cancelled` or an error of the source.
    */
-  static async read(source: EntrySource, depth: number, signal?: AbortSignal): Promise<SortedEntries> {
+  static async read(
+    source: EntrySource,
+    depth: number,
+    signal?: AbortSignal,
+    wording?: Wording,
+  ): Promise<SortedEntries> {
     const entries = new SortedEntries(isReader(source) ? await (source as EntryReader).open() : openIterable(source));
+    checkExportedShape(entries, { kind: 'sparse', depth }, wording);
     let count = 0;
     for await (const batch of entries.#source.batches()) {
       if (signal?.aborted) throw new ZkraftError('cancelled', 'reading the entries was cancelled');
@@ -79,6 +90,14 @@ export class SortedEntries {
 
   private constructor(source: OpenEntries) {
     this.#source = source;
+  }
+
+  get name(): string {
+    return this.#source.name ?? 'these entries';
+  }
+
+  get exported(): StatedTree {
+    return this.#source.exported ?? {};
   }
 
   get size(): number {

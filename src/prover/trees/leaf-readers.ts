@@ -95,8 +95,8 @@ function reportSkipped<T extends OpenLeaves | OpenEntries>(opened: T, { onSkippe
 /**
  * A file of leaves, for `MerkleTree` and for `importLeaves` of `zkraft/client`: one leaf per line, CSV, JSON Lines, a
  * JSON array, a map of addresses, an object that wraps either, or the export of a tree library. docs/guides/trees.md
- * describes the formats. All but the last three are read as a stream. `importLeaves` checks the root and the shape in an export;
- * `MerkleTree` does not, but `open` returns them.
+ * describes the formats. All but the last three are read as a stream. If the file states a depth, a zero value or a root,
+ * the tree must have them, unless `leavesOnly` is set.
  *
  * Reading throws `usage`, `file_not_found`, `file_invalid`, `invalid_leaf` or any error from `onRead`.
  */

@@ -26,7 +26,7 @@ const FILE_OPTIONS = {
   'first-index': stringOption("Value of --index-column for a tree's first leaf, 0 or 1 [default: 0]"),
   'file-order': { type: 'boolean', describe: 'Keep the order of the rows even if a column looks like an index' },
   'resulting-root': stringOption('Fail unless the resulting tree has this root'),
-  'leaves-only': { type: 'boolean', describe: 'Ignore the root and the shape in the export of a tree library' },
+  'leaves-only': { type: 'boolean', describe: 'Ignore the depth, zero value and root that the file states' },
   format: { ...stringOption('Format of the file [default: detected]'), choices: ROW_FORMATS },
 } as const;
 
@@ -75,9 +75,11 @@ export function leafFlags<T>(yargs: Argv<T>, shown: readonly string[] = ['column
       const remedy = 'omit --external-hash, or select the members with --column or --hash-columns';
       throw usageError('each item of --items has its own external hash', 'external-hash', remedy);
     }
-    const isForEntries = (flag: string) => argv.entries !== undefined && ['format', 'resulting-root'].includes(flag);
+    const isForEntries = (flag: string) =>
+      argv.entries !== undefined && ['format', 'resulting-root', 'leaves-only'].includes(flag);
     const isForItems = (flag: string) => argv.items !== undefined && ['column', 'hash-columns'].includes(flag);
-    const needsLeaves = (flag: string) => !isForEntries(flag) && !isForItems(flag);
+    const isForAppend = (flag: string) => argv.append !== undefined && flag === 'leaves-only';
+    const needsLeaves = (flag: string) => !isForEntries(flag) && !isForItems(flag) && !isForAppend(flag);
     const flag = Object.keys(FILE_OPTIONS).find((name) => argv[name] !== undefined && needsLeaves(name));
     if (flag === undefined || argv.leaves !== undefined) return true;
     const hint =
@@ -147,6 +149,7 @@ export function entryFileOf(argv: LeafArgs, terminal: Terminal, onRead?: OnRead)
       format,
       keyColumn,
       valueColumn,
+      leavesOnly: argv['leaves-only'],
       onRead,
       onWarning: (message) => terminal.warn(message),
     });

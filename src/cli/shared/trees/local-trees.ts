@@ -1,5 +1,5 @@
 /** Builds a Merkle tree from a file, for `zkraft prove`, `zkraft submit` and the `zkraft trees` commands. */
-import { checkExportedShape, checkRoot, parseElement, type Shape, ZkraftError } from '../../../common/index.ts';
+import { checkRoot, parseElement, type Shape, ZkraftError, zeroLeafError } from '../../../common/index.ts';
 import type { MerkleTree, ProverConfig, SparseMerkleTree } from '../../../prover/internal.ts';
 import { parseDepth, parseThreads } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
@@ -23,7 +23,7 @@ export function shapeOf({ kind, depth, 'zero-value': zeroValue, entries }: Local
 }
 
 /**
- * Builds the tree that the flags describe, shows the progress and checks the root. The export of a tree library supplies
+ * Builds the tree that the flags describe, shows the progress and checks the root. The file supplies
  * the defaults of the shape. Without `--leaves`, the tree is empty.
  */
 export async function buildTree(
@@ -40,15 +40,10 @@ export async function buildTree(
     fractionRead = bytes / bytesTotal;
   };
   const file = argv.leaves === undefined ? undefined : await leafFileOf(argv, terminal, onRead).open();
-  if (file) checkExportedShape(file, shape);
-  const exported = file?.exported ?? {};
   const progress = terminal.progress('Tree');
   const tree = await MerkleTree.build({
     leaves: file ? { open: async () => file } : [],
-    // An export that shows no kind is a full tree, which has the same root as a lean tree.
-    kind: shape.kind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean'),
-    depth: shape.depth ?? exported.depth,
-    zeroValue: shape.zeroValue ?? exported.zeroValue,
+    ...shape,
     threads,
     kernel,
     signal,
@@ -75,9 +70,9 @@ export async function buildSparseTree(
     entries: entryFileOf(argv, terminal),
     onProgress: ({ entriesHashed, entriesTotal }) => progress.count(entriesHashed, entriesTotal, 'entries'),
   }).finally(progress.stop);
-  if ((resultingRoot ?? tree.root) === tree.root) return tree;
-  const message = `the ${tree.size} entries of --entries ${argv.entries} have the root ${tree.root}, which differs from --resulting-root. Check the columns, and that no row is missing`;
-  throw new ZkraftError('tree_root_mismatch', message, { field: 'resulting_root' });
+  const file = { name: `--entries ${argv.entries}`, exported: {} };
+  checkRoot(file, { ...tree.shape, root: tree.root, size: tree.size }, resultingRoot);
+  return tree;
 }
 
 /** Builds the tree of `--leaves`, and checks that the built-in Merkle circuits can prove its leaves. */
@@ -92,7 +87,7 @@ export async function provableTree(...args: Parameters<typeof buildTree>): Promi
 
 /**
  * Searches `tree` once for all `values`. Returns a function that gives the first index of one of them, or throws
- * `leaf_not_found` for `field`.
+ * `leaf_not_found` for `field`, or `invalid_leaf` for the zero value of a provable tree.
  */
 export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: bigint, field: string) => number {
   // V8 hashes only the low 64 bits of a bigint, which leaves may have in common.
@@ -103,6 +98,7 @@ export function leafFinder(tree: MerkleTree, values: readonly bigint[]): (leaf: 
     if (wanted.has(leaf) && !found.has(leaf)) found.set(leaf, index);
   }
   return (leaf, field) => {
+    if (leaf === 0n) throw zeroLeafError(field, 'invalid_leaf');
     const index = found.get(leaf.toString(16));
     if (index !== undefined) return index;
     const remedy = 'check the value; with --hash-columns, a leaf is the hash of its row, so give the row with --row';
