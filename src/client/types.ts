@@ -100,7 +100,7 @@ export type TreeSource =
 
 /**
  * One proof of membership. `leaf` selects the first leaf with that value, and `row` the first that is the hash of that
- * row, or the call rejects with `leaf_not_found`. In a stored tree, both need the `leaves` scope. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's
+ * row, or the call rejects with `leaf_not_found` (`invalid_leaf` for the zero value). In a stored tree, both need the `leaves` scope. `path` accepts the results of `treePath`, `lookupLeaf` and the prover's
  * `pathToJson` unchanged. With `key`, the proof shows that the key is present in a sparse tree or absent from it. That
  * proof publishes the key and its value, and needs the `leaves` scope.
  */

@@ -463,7 +463,7 @@ describe('paths in the input of a circuit', () => {
         [{ leaf: leafAt(1) }],
         [{ leaf_index: 2 }, 'invalid_leaf'],
         [{ leaf: leafAt(2) }, 'leaf_not_found'],
-        [{ leaf: '0' }, 'leaf_not_found'],
+        [{ leaf: '0' }, 'invalid_leaf'],
         [{ leaf_index: 987654 }, 'invalid_leaf_index'],
         [{ key: leafAt(0) }, 'tree_id' in source ? 'wrong_tree_kind' : 'invalid_request'],
         [{ leaf: R }, 'invalid_leaf'],

@@ -19,6 +19,7 @@ import {
   ZkraftError,
   zeroValueOf,
 } from '../../common/core/index.ts';
+import { zeroLeafError } from '../../common/inputs/core.ts';
 import { checkTimeout, hexOf, readBytes, reasonOf } from '../transport/transport.ts';
 import type { FieldElement } from '../values.ts';
 import {
@@ -168,7 +169,8 @@ export async function pathFromBlocks(url: string | URL, options: BlockPathOption
     }
     const downloads = Array.from({ length: DOWNLOADS_MAX }, downloadBlocks);
     const [top] = await Promise.all([hashTop(), ...downloads]);
-    if (found === undefined || leaf === zeroValueOf(shape)) {
+    if (leaf === zeroValueOf(shape)) throw zeroLeafError('leaf', 'leaf_not_found');
+    if (found === undefined) {
       const remedy = 'check the leaf, and use a root from after it was added';
       throw new ZkraftError('leaf_not_found', 'the tree with this root does not have the leaf', {
         field: 'leaf',

@@ -15,6 +15,7 @@ import {
   plural,
   sha256Hex,
   ZkraftError,
+  zeroLeafError,
 } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
@@ -296,10 +297,10 @@ async function leafFinder(
       throw fieldError('invalid_request', field, 'applies only to a stored sparse tree: send its tree_id');
     }
     if (isMemberRequest(target)) {
+      if ('leaf' in target && target.leaf === 0n) throw zeroLeafError(field, 'invalid_leaf');
       const found = indexOf.get(target);
       if (found !== undefined) return found;
-      const problem =
-        'row' in target ? 'has a hash that is not among leaves' : 'is not among the nonzero values of leaves';
+      const problem = 'row' in target ? 'has a hash that is not among leaves' : 'is not among leaves';
       throw fieldError('leaf_not_found', field, problem, 'check the value');
     }
     const leaf = leaves[target.leafIndex];
@@ -313,14 +314,14 @@ async function leafFinder(
 }
 
 /**
- * Maps each nonzero leaf, in hexadecimal, to its first index. V8 hashes only the low 64 bits of a bigint, so with bigint
+ * Maps each leaf, in hexadecimal, to its first index. V8 hashes only the low 64 bits of a bigint, so with bigint
  * keys a client could make the map take quadratic time.
  */
 function firstIndices(leaves: readonly bigint[]): Map<string, number> {
   const indices = new Map<string, number>();
   for (const [index, leaf] of leaves.entries()) {
     const text = leaf.toString(16);
-    if (leaf !== 0n && !indices.has(text)) indices.set(text, index);
+    if (!indices.has(text)) indices.set(text, index);
   }
   return indices;
 }

@@ -719,7 +719,14 @@ async function locate(
   hasher: TreeHasher,
 ): Promise<(bigint | number | ZkraftError)[]> {
   const members = tree.shape.kind === 'sparse' ? [] : selection.filter(isMemberRequest);
-  const positionsOf = await findMembers(tree, new LookupIndex(pages, key, tree), members, hasher, { eachMax: 1 });
+  const positionsOf = await findMembers(
+    tree,
+    new LookupIndex(pages, key, tree),
+    members,
+    hasher,
+    { eachMax: 1 },
+    'invalid_leaf',
+  );
   const locateOne = (request: PathRequest | KeyRequest): bigint | number => {
     checkTreeKind(tree.shape, 'key' in request ? 'entries' : 'leaves', request.field);
     if ('key' in request) return request.key;

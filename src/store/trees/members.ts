@@ -1,5 +1,13 @@
 /** The members of a tree, which are its leaves other than the zero value: finding them by leaf or by row. */
-import { checkRowLength, packElements, plural, UPDATES_MAX, unpackElements, ZkraftError } from '../../common/index.ts';
+import {
+  checkRowLength,
+  packElements,
+  plural,
+  UPDATES_MAX,
+  unpackElements,
+  ZkraftError,
+  zeroLeafError,
+} from '../../common/index.ts';
 import { type LeafUpdate, type TreeHasher, zeroValueOf } from '../../prover/internal.ts';
 import type { LookupIndex, SearchLimits } from './lookup-index.ts';
 import type { MemberRequest, StoredTree } from './types.ts';
@@ -18,7 +26,7 @@ export async function memberLeaves(members: readonly MemberRequest[], hasher: Tr
 
 /**
  * Searches a version for members. Returns a function that gives the positions of one of them in ascending order, or
- * throws `invalid_leaf` for a row of the wrong length, or `leaf_not_found`.
+ * throws `invalid_leaf` for a row of the wrong length, or `leaf_not_found`. The error for the zero value has the code `zeroCode`.
  */
 export async function findMembers(
   tree: StoredTree,
@@ -26,11 +34,13 @@ export async function findMembers(
   members: readonly MemberRequest[],
   hasher: TreeHasher,
   limits: SearchLimits,
+  zeroCode: 'leaf_not_found' | 'invalid_leaf' = 'leaf_not_found',
 ): Promise<(member: MemberRequest) => readonly [number, ...number[]]> {
   const found = await index.find(await memberLeaves(members, hasher), limits);
   const positionsOf = new Map(members.map((member, i) => [member, found[i]]));
   return (member) => {
     if ('row' in member) checkRowLength(tree.rowLength, member.row.length, member.field);
+    else if (member.leaf === zeroValueOf(tree.shape)) throw zeroLeafError(member.field, zeroCode);
     const positions = positionsOf.get(member);
     if (positions?.length) return positions as [number, ...number[]];
     throw notAMember(tree, member);
