@@ -27,7 +27,8 @@ export {
 } from './job/job.ts';
 export type { JobCircuit } from './job/pass.ts';
 export type { FailedRow, JobFailure, JobResult } from './job/resumable-directory.ts';
-export { type RowSource, readItems, readTemplate, rowRef, type Template } from './job/rows.ts';
+export { type RowSource, readItems } from './job/rows.ts';
+export { readTemplate, rowRef, type Template } from './job/template.ts';
 
 /** Creates a client that also accepts paths as circuit files, and uploads files of any size in bounded memory. */
 export const createClient = (options: ClientOptions): Client => createClientWith(options, NODE_FILES);

@@ -1,6 +1,15 @@
 /** Tests the checks of rows and resumable proving jobs against a fake gateway. */
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { JobDirectory } from '../../src/client/job/resumable-directory.ts';
@@ -59,10 +68,10 @@ test('readItems reads JSON, JSON lines and CSV, and reports the position of an i
   for (const text of [`[${a},${b}]`, `${a}\n\n${b}`, `${csv}c,"101",1`])
     assert.deepEqual((await read(text)).items, itemsOf(2));
   for (const [text, expected] of [
-    [`[${a},null]`, /^row 1 .*element 1.*column leaf_index/],
-    [`${a}\n{"leaf_index":1}`, /^row 1 .*line 2.*column external_hash/],
+    [`[${a},null]`, /^\S+, element 1: column leaf_index/],
+    [`${a}\n{"leaf_index":1}`, /^\S+, line 2: column external_hash/],
     [`${a}\n{secret}`, /line 2 is not valid JSON/],
-    [`${csv}c,1,secret`, /^row 1 .*line 3.*column leaf_index/],
+    [`${csv}c,1,secret`, /^\S+, line 3: column leaf_index/],
     [`${csv}c,secret"1,1`, /quote in line 3/],
     ['1,secret', /begin it with the header leaf,external_hash/],
     ['leaf,leaf_index,external_hash\n1,1,1', /both leaf and leaf_index/],
@@ -92,15 +101,14 @@ async function assertRefused(template: unknown, rows: string | object[], expecte
 const TEMPLATE = { paths: { m: { tree_id: '$row.tree', leaf_index: '$row.i' } }, input: { a: '$row.a' } };
 const GOOD_LINE = '{"tree":"t","i":0,"a":1}\n';
 
-test('a job rejects a row value that begins with $, at any depth and in any column [mutant:row-becomes-reference]', async () => {
+test('a job rejects a used value that begins with $, at any depth [mutant:row-becomes-reference]', async () => {
   for (const [rows, column] of [
     ['tree,i,a\nt,0,1\nt,1,$secret.leaf', 'column a'],
     ['tree,i,a\nt,0,1\nt,1,$row.secret', 'column a'],
     ['tree,i,a\nt,0,1\n$secret.leaf,1,1', 'column tree'],
     [`${GOOD_LINE}{"tree":"t","i":0,"a":[1,{"x":["\\u0024secret.leaf"]}]}`, 'column a'],
-    [`${GOOD_LINE}{"tree":"t","i":0,"a":1,"unused":"$secret.leaf"}`, 'a column'],
   ] as const) {
-    await assertRefused(TEMPLATE, rows, new RegExp(`^row 1 .*: ${column} has a value that begins with \\$`));
+    await assertRefused(TEMPLATE, rows, new RegExp(`line \\d: ${column} has a value that begins with \\$`));
   }
   for (const a of ['$secret.leaf', [ref('secret', 'leaf')]]) {
     await assertRefused(TEMPLATE, [{ tree: 't', i: 0, a }], /begins with \$/);
@@ -109,7 +117,108 @@ test('a job rejects a row value that begins with $, at any depth and in any colu
 
 test('a job reports a row that is nested too deeply as a bad row', async () => {
   const rows = `${GOOD_LINE}{"tree":"t","i":0,"a":${'['.repeat(20_000)}${']'.repeat(20_000)}}`;
-  await assertRefused(TEMPLATE, rows, /^row 1 .*: a column is nested more than 64 levels deep/);
+  await assertRefused(TEMPLATE, rows, /line 2: column a is nested more than 64 levels deep/);
+});
+
+test('a job finds its columns under a title and in any case, and ignores the content of the others', async (t) => {
+  const { gateway, out } = await setUp(t);
+  const client = createClient({ url: gateway.url });
+  const path = join(temporaryDirectory('rows'), 'rows');
+  const deep = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
+  const unused = { price: '$3.20', rate: 0.5, at: new Date(), none: undefined, big: 2 ** 60, path: ref('m', 'leaf') };
+  for (const [rows, column, warning] of [
+    ['price,a\n$3.20,100', 'a'],
+    [Buffer.from('Name,A\nJos\xe9,100', 'latin1'), 'a'],
+    ['Holders of 2026\n\nprice,a\n$member.leaf,100', 'a', /line 3 was read as the header, and line 1 as a title/],
+    [`[{"a":100,"unused":${deep},"other":["$member.leaf"]}]`, 'a'],
+    [[{ a: 100, ...unused }], 'a'],
+    [[{ args: { a: 100, ...unused } }], 'args.a'],
+  ] as [string | Buffer | object[], string, RegExp?][]) {
+    if (!Array.isArray(rows)) writeFileSync(path, rows);
+    const template = { input: { external_hash: rowRef(column) } };
+    const request = { circuit_id: 'c', template, rows: Array.isArray(rows) ? rows : path, out, restart: true };
+    const warnings: string[] = [];
+    const { resultsPath } = await proveRows(client, request, { onWarning: (message) => warnings.push(message) });
+    assert.deepEqual(JSON.parse(readFileSync(resultsPath, 'utf8')).public_signals, ['3', '100']);
+    assert.match(warnings.join(), warning ?? /^$/);
+  }
+});
+
+test('a job reports its first bad rows together', async () => {
+  const rows = 'tree,i,a\nt,0,#N/A\nt,1,1\nt\ufffd,2,1\nt,x,1';
+  await assertRefused(
+    TEMPLATE,
+    rows,
+    /line 2: column a .*formula.*\n.*line 4: column tree .*UTF-8.*\n.*line 5: column i/,
+  );
+});
+
+test('the digests of rows are those that 1.0.0-rc.4 wrote to the directory of a job', async () => {
+  for (const [name, text, digest] of [
+    [
+      'a.csv',
+      '\ufeffleaf_index, external_hash ,Note,Note,7x\r\n 0 ,"100","two\r\nlines, ""quoted""", a b ,\r\n\r\n1,\t101," kept ",é,x\r\n',
+      '4ea21a8556d01e56d3e1f75169aac05d00af877b85f07f228cfa366a717a301b',
+    ],
+    [
+      'b.tsv',
+      'leaf\texternal_hash\t\n5\t100\ta,b\n0x6\t101\t"c\nd"\n',
+      '5efd5d9b4a7d9755406cfcb13b28cd6fd267d214f8e3ee19e28603c9e187a7d1',
+    ],
+    [
+      'c.jsonl',
+      '# comment\n{"leaf":5,"external_hash":"100","more":{"a":[1.50,null,true],"2":"x"}}\r\n{"external_hash":101,"leaf":"6"}',
+      '12a8341be37047b8e48bf81d8b08b93ad8df5181e86f7612f5a6b0721d8bef1b',
+    ],
+    [
+      'd.json',
+      '{"data":[{"row":[1,2],"external_hash":100}]}',
+      '2b0ff9c1e33b2ba3387c7f1023a2d35a07bd8fcdd81b221b8e6d8fe5e4451707',
+    ],
+    [
+      'e.csv',
+      'note;leaf;external_hash\r#1;5;100\r"# x";6;101\r',
+      'afcb855f749e4ce3b08ad5012e46ecc4d5452cccce4f4dbefeb27466c2fcfb24',
+    ],
+    [
+      'f.csv',
+      'leaf,external_hash,note\n5,100,\u00a0x\u00a0\n6,101,"a\n\n# b\n,,\n c"\n7,102, "q" \n8,103,"a\rb"\n',
+      '51ecc848972550c4a0425a39de47aed7d7ff7ff516337ea4fad0b6e8b85189fe',
+    ],
+  ] as const) {
+    const path = join(temporaryDirectory('digests'), name);
+    writeFileSync(path, text);
+    assert.equal((await readItems(path)).digest, digest, name);
+  }
+});
+
+test('a template is read in UTF-16, and is refused if a digit or a character would be lost or a limit is passed', async () => {
+  const path = join(temporaryDirectory('template'), 'template.json');
+  const read = (content: string | Buffer) => {
+    writeFileSync(path, content);
+    return readTemplate(path);
+  };
+  const withInput = (value: string) => `{"input":\r\n{"a":${value}}}`;
+  const nested = (levels: number) => `${'['.repeat(levels)}1${']'.repeat(levels)}`;
+  const saved = Buffer.from(`\ufeff${withInput('[0, -7, 2.0, 1.5e3, "1e400"]')}`, 'utf16le');
+  assert.deepEqual(await read(saved), { input: { a: [0, -7, 2, 1500, '1e400'] } });
+  await read(withInput(nested(64)));
+  for (const number of ['9007199254740993', '1.00000000000000001', '1e-400', '0.5']) {
+    await assert.rejects(read(withInput(number)), /number in line 2 that is not an integer/);
+  }
+  await assert.rejects(read(Buffer.from(withInput('"$row.\xe9"'), 'latin1')), /not UTF-8 in line 2/);
+  for (const levels of [65, 20_000]) await assert.rejects(read(withInput(nested(levels))), /more than 64 levels/);
+  truncateSync(path, 2 ** 26 + 1);
+  await assert.rejects(readTemplate(path), { code: 'file_invalid', message: /limit of 64 MiB/ });
+
+  const client = createClient({ url: 'http://127.0.0.1:1' });
+  for (const [a, message] of [
+    [JSON.parse(nested(20_000)), /more than 64 levels/],
+    ['1'.repeat(2 ** 26), /limit of 64 MiB/],
+  ]) {
+    const request = { circuit_id: 'c', template: { input: { a } }, rows: [{}], out: path };
+    await assert.rejects(proveRows(client, request), { code: 'invalid_input', message });
+  }
 });
 
 test('a template in a program refers to columns and paths only through functions', async (t) => {
@@ -126,25 +235,21 @@ test('a job checks the template and every row first, and names the row and the c
   const csv = `tree,i,a\n${'t,0,1\n'.repeat(3000)}`;
   const trees = Array.from({ length: 17 }, (_, i) => ({ tree: `t${i}`, i, a: 1 }));
   for (const [template, rows, expected] of [
-    [TEMPLATE, `${csv}t,0,secret`, /^row 3000 \(.*line 3002\): column a is text/],
+    [TEMPLATE, `${csv}t,0,secret`, /line 3002: column a is text/],
     // A pattern that backtracks over the zeros would take minutes.
-    [TEMPLATE, `tree,i,a\nt,0,${'0'.repeat(1e6)}x`, /^row 0 .*column a is not a field element/],
+    [TEMPLATE, `tree,i,a\nt,0,${'0'.repeat(1e6)}x`, /line 2: column a is text/],
     [{ ...TEMPLATE, paths: '$row.a' }, csv, /template\.paths must be an object/],
-    [TEMPLATE, `${csv}t,0,`, /^row 3000 .*column a is missing or empty/],
-    [TEMPLATE, `${csv}t,0,${2n ** 254n}`, /^row 3000 .*column a is not below r/],
-    [TEMPLATE, `${csv}t,1.5,1`, /^row 3000 .*column i must be a non-negative decimal integer/],
-    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":[1e30]}`, /^row 1 .*column a is not a field element/],
-    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /^row 1 .*column a is not a field element/],
+    [TEMPLATE, `${csv}t,0,`, /line 3002: column a is missing or empty/],
+    [TEMPLATE, `${csv}t,0,${2n ** 254n}`, /line 3002: column a is not below r/],
+    [TEMPLATE, `${csv}t,1.5,1`, /line 3002: column i must be a non-negative decimal integer/],
+    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":[1e30]}`, /line 2: column a is not a field element/],
+    [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /line 2: column a is empty/],
     [TEMPLATE, [{ tree: 't', i: 0, a: 2 ** 53 }], /^rows\[0\]\.a is a number but not a safe integer/],
     [TEMPLATE, 'tree,i,b\nt,0,1', /^input\.a .*\(a\).*the columns tree, i, b$/],
-    [
-      { input: {}, expected_public_signals: ['$row.root'] },
-      '{"root":null}',
-      /^row 0 .*column root is not a field element/,
-    ],
+    [{ input: {}, expected_public_signals: ['$row.root'] }, '{"root":null}', /column root is empty/],
     [TEMPLATE, 'tree,i,a\n', /has no rows/],
-    [TEMPLATE, trees, /^row 16 .*more than 16 trees/],
-    [{ input: { a: 2 ** 53 } }, csv, /input\.a is a number but not a safe integer/],
+    [TEMPLATE, trees, /^rows\[16\]: .*more than 16 trees/],
+    [{ input: { a: 2 ** 53 } }, csv, /number in line 1 that is not an integer below 2\^53/],
     [{ ...TEMPLATE, paths: { row: TEMPLATE.paths.m } }, csv, /paths\.row .* reserved/],
     [
       { ...TEMPLATE, paths: { m: { tree_id: 't', leaf: '$n.root' } } },

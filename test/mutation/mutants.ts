@@ -108,8 +108,8 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'row-becomes-reference',
-    description: 'A job accepts a row with a value that begins with $.',
-    edits: [{ file: 'src/client/job/rows.ts', find: 'if (hasDollar(row.value))', replace: 'if (row.number < 0)' }],
+    description: 'A job accepts a row with a used value that begins with $.',
+    edits: [{ file: 'src/client/job/template.ts', find: 'checkData(cell, name);', replace: '' }],
   },
   {
     id: 'job-keeps-changed-row',

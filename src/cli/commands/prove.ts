@@ -12,6 +12,7 @@ import {
   type FileContent,
   formatMs,
   hasJson,
+  itemHeaderOf,
   parseDurationMs,
   parseElement,
   passes,
@@ -405,8 +406,10 @@ async function readLocalItems(argv: Args, file: string, context: CommandContext)
   const { checkLeafIndex, checkProvableLeaf, hashRows } = await import('../../prover/internal.ts');
   const { checkRows } = await import('../../client/job/rows.ts');
   const externalHash = argv['external-hash'] === undefined ? undefined : externalHashOf(argv);
-  const options = { ...memberColumnsOf(argv), externalHash };
-  const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, { ...options, isForLeaves: true }), {
+  const options = { ...memberColumnsOf(argv), externalHash, isForLeaves: true };
+  const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, options), {
+    header: itemHeaderOf(options),
+    onSkipped: (report) => terminal.note(report),
     signal,
     onWarning: (message) => terminal.warn(message),
   });

@@ -218,8 +218,8 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
     }
     leaves.push(...batch);
   }
-  if ((argv['resulting-root'] ?? file.exported.root) === undefined) return { leaves, depth };
-  // Send the depth at which the root was checked.
+  if (argv['resulting-root'] === undefined && Object.keys(file.exported).length === 0) return { leaves, depth };
+  // Send the depth of the tree that was checked.
   return { leaves, depth: (await provableTree({ ...argv, threads: 0 }, context)).depth };
 }
 
@@ -270,6 +270,7 @@ async function submitJob(
   const running = run({
     signal,
     onWarning: (message) => terminal.warn(message),
+    onSkipped: (report) => terminal.note(report),
     onRowFailed: failedRowPrinter(terminal, rows ?? items ?? ''),
     onProgress: (job) => {
       proved = job.proved;
@@ -289,6 +290,8 @@ async function submitJob(
     const remedy = `run the same command ${restart && proved > 0 ? 'without --restart ' : ''}to resume it`;
     throw new ZkraftError(deadline.isTimedOut ? 'request_timeout' : 'cancelled', message, { cause, remedy });
   });
+  // No change to the tree makes an invalid leaf, such as the zero value, provable.
+  if (summary.failures.every(({ code }) => code === 'invalid_leaf')) return reportJob(terminal, summary, {}, []);
   return reportJob(terminal, summary, {}, [
     'Also add --restart after you change the template, the circuit or a tree, for example to add a missing member.',
     ...(summary.trees.length === 0

@@ -7,14 +7,22 @@
  */
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../../common/core/index.ts';
-import { bindItems, checkSynced, type MemberColumns, type Row, type RowTable } from '../../common/inputs/index.ts';
+import {
+  bindItems,
+  checkSynced,
+  itemHeaderOf,
+  type MemberColumns,
+  type Row,
+  type RowTable,
+} from '../../common/inputs/index.ts';
 import { sha256Hex } from '../../common/node/index.ts';
 import type { BatchItem, PathSelector, Tree, UsedTree } from '../api-types.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from '../types.ts';
 import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from '../values.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './pass.ts';
 import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './resumable-directory.ts';
-import { bindTemplate, checkRows, type RowRequest, type RowSource, type Template, TreeUse } from './rows.ts';
+import { checkRows, type RowSource } from './rows.ts';
+import { bindTemplate, type RowRequest, type Template, TreeUse, templateColumns } from './template.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one
@@ -87,6 +95,11 @@ export interface JobOptions {
   readonly onRowFailed?: (failure: FailedRow) => void;
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
+  /**
+   * Receives a sentence that names the lines of a file which were read as a header or a title. By default it is a warning,
+   * unless there is only a header, which has the names of the columns that the job uses.
+   */
+  readonly onSkipped?: (report: string) => void;
 }
 
 export interface JobSummary {
@@ -165,8 +178,12 @@ export async function proveRows(
 ): Promise<JobSummary> {
   const { circuit_id, template } = request;
   const trees = new Map<string, TreeUse>();
+  const header = { selectors: templateColumns(template) };
   const kind: JobKind<RowRequest> = {
-    rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), options),
+    rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), {
+      ...options,
+      header,
+    }),
     identity: [circuit_id, template],
     trees,
     circuitId: () => circuit_id,
@@ -208,8 +225,9 @@ export async function proveItems(
   const selection = { column, hashColumns, externalHash };
   const root = request.root === undefined ? undefined : parseElement(request.root, 'root', 'invalid_request');
   const use = new TreeUse();
+  const itemOptions = { ...selection, isForLeaves: leaves !== undefined };
   function bind(table: RowTable): (row: Row) => BatchItem {
-    const convert = bindItems(table, { ...selection, isForLeaves: leaves !== undefined });
+    const convert = bindItems(table, itemOptions);
     return (row) => {
       const item = convert(row);
       use.add({ version, root, ...item });
@@ -222,7 +240,7 @@ export async function proveItems(
     ...Object.entries(fields).filter(([, value]) => value !== undefined),
   ];
   const kind: JobKind<BatchItem> = {
-    rows: await checkRows(request.items, 'items', bind, options),
+    rows: await checkRows(request.items, 'items', bind, { ...options, header: itemHeaderOf(itemOptions) }),
     identity: identityWith(selection),
     // Items that select their own members ignore the columns of `leaves`, and 1.0.0-rc.3 did not record those.
     equivalentIdentity: leaves && identityWith({ externalHash }),

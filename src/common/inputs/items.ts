@@ -68,12 +68,6 @@ export function columnOf<T>(
   };
 }
 
-/** Adds the place of a row to its error. `field` names the file. */
-export function rowError(thrown: unknown, table: RowTable, row: Row, field: string): ZkraftError {
-  const { code, message, ...quotes } = ZkraftError.from(thrown);
-  return new ZkraftError(code, `row ${row.number} (${table.locate(row)}): ${message}`, { field, quotes });
-}
-
 /** Returns the converter of rows to items. It selects by `key` if that is a column, unless `leaf_index` or `options` select. */
 export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row) => Item {
   const own = ownColumns(table, ['key', 'leaf_index', 'leaf']);
