@@ -143,10 +143,10 @@ describe('the members of a stored tree', () => {
     assert.match(await refusal('duplicate_leaf', `trees update list --index 1 --leaf ${SECRET}`), /index 0.*index 1/);
     assert.match(
       await refusal('duplicate_leaf', updates([0, 8], [1, 8])),
-      /updates\[1\].*updates\[0\].*index 0.*index 1/,
+      /element 1.*element 0.*index 0.*index 1/,
     );
     await refusal('duplicate_leaf', updates([0, 8], [1, 3]));
-    await refusal('invalid_leaf_index', `trees update list --updates ${file('no-index.json', '[{"leaf":"2"}]')}`);
+    await refusal('file_invalid', `trees update list --updates ${file('no-index.json', '[{"leaf":"2"}]')}`);
     assert.equal((await client.getTree('list')).version, 1);
     await runQuietly('trees update list --index 3 --leaf 3');
     await runQuietly(updates([1, 3], [2, 2]));

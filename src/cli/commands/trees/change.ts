@@ -1,18 +1,11 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
 import type { SparseEntry, Tree } from '../../../client/index.ts';
-import { parseElement, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
-import {
-  parseIndex,
-  parseIndices,
-  parseKey,
-  readJson,
-  readKey,
-  readMember,
-  readStdin,
-} from '../../framework/inputs.ts';
+import { parseElement, plural, UPDATES_MAX } from '../../../common/index.ts';
+import { parseIndex, parseIndices, parseKey, readKey, readMember } from '../../framework/inputs.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
+import { readKeyList, readUpdates } from './change-lists.ts';
 import { DUPLICATES_OPTION, LEAF_OPTION, treeArgument } from './flags.ts';
 import { printTree } from './output.ts';
 
@@ -52,7 +45,7 @@ export const update = gatewayCommand(
       .option('row', { ...rowOption(), implies: 'index' })
       .option('key', keyOption('Key to insert or replace', 'index', 'updates'))
       .option('value', { ...stringOption('Value of the key [default: 1]'), implies: 'key' })
-      .option('updates', stringOption(`JSON file with up to ${UPDATES_MAX} {leaf_index, leaf} or {key, value} objects`))
+      .option('updates', stringOption(`CSV or JSON file of up to ${UPDATES_MAX} rows: leaf_index,leaf or key,value`))
       .option('allow-duplicates', DUPLICATES_OPTION)
       .options(CHANGE_OPTIONS)
       .check(({ index, key, updates, cursor }) => {
@@ -66,7 +59,7 @@ export const update = gatewayCommand(
     const { client, signal } = context;
     const { tree, index, key, value = '1' } = argv;
     const options = changeOptions(argv, signal);
-    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates);
+    const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, context);
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
     }
@@ -123,9 +116,8 @@ export const remove = gatewayCommand(
       return await warnOfRemaining(changed, updates, context);
     }
     if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
-    // Standard input has one key per line. If commas separated keys, the values of an export would be deleted as keys.
-    const texts = key === '-' ? (await readStdin('keys', context)).split(/\n\s*/) : key.split(',');
-    const keys = await Promise.all(texts.map((text, i) => parseKey(text.trim(), `key ${i + 1} of --key`, context)));
+    const parse = (text: string, i: number) => parseKey(text.trim(), `key ${i + 1} of --key`, context);
+    const keys = key === '-' ? await readKeyList(context) : await Promise.all(key.split(',').map(parse));
     // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
     const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
     const change = client.changeEntries(tree, { delete: keys }, options);
@@ -174,24 +166,6 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
     idempotencyKey: argv['idempotency-key'],
     signal,
   };
-}
-
-/** Reads `--updates`, whose first object shows whether it has leaves or entries. */
-async function readUpdates(file: string): Promise<(Update | SparseEntry)[]> {
-  const rows = await readJson(file, 'updates');
-  if (!Array.isArray(rows)) {
-    const message = `--updates ${file} must be a JSON array of {leaf_index, leaf} or {key, value} objects`;
-    throw new ZkraftError('file_invalid', message, { field: 'updates' });
-  }
-  return rows.map((row, i) => {
-    const parse = (name: string) =>
-      parseElement(row?.[name], `updates[${i}].${name}`, name === 'leaf' ? 'invalid_leaf' : 'invalid_entry');
-    if (rows[0]?.key !== undefined) return { key: parse('key'), value: parse('value') };
-    const leaf = parse('leaf');
-    if (Number.isInteger(row.leaf_index)) return { leaf_index: row.leaf_index, leaf };
-    const field = `updates[${i}].leaf_index`;
-    throw new ZkraftError('invalid_leaf_index', `${field} must be an integer, without quotes`, { field });
-  });
 }
 
 /** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */

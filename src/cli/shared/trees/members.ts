@@ -17,6 +17,8 @@ const LISTED_MAX = 5;
 export interface Update {
   readonly leaf_index: number;
   readonly leaf: bigint;
+  /** The update's row in `--updates`, for errors. */
+  readonly place?: string;
 }
 
 /** The version to read. What is known about it depends on the scopes of the API key. */
@@ -63,6 +65,7 @@ export async function withMember<T>(
     const expected = tree?.row_length ?? null;
     if (rowLength !== undefined) checkRowLength(expected, rowLength, '--row');
     const field = rowLength === undefined ? '--leaf' : '--row';
+    if (leaf === BigInt(tree?.zero_value ?? 0)) throw error.withField(field);
     const given = rowLength === undefined ? 'value' : 'values and their order';
     let remedy = `check the ${given}, and that the member has not been removed`;
     if (expected !== null && rowLength === undefined) {
@@ -88,7 +91,11 @@ export async function changeLeaves(
   const send = (version = options.expected_version) =>
     'append' in change
       ? client.appendLeaves(argv.tree, [change.append], { ...options, expected_version: version })
-      : client.updateLeaves(argv.tree, change.updates, { ...options, expected_version: version });
+      : client.updateLeaves(
+          argv.tree,
+          change.updates.map(({ leaf_index, leaf }) => ({ leaf_index, leaf })),
+          { ...options, expected_version: version },
+        );
   const updatesFor = (size = Number.POSITIVE_INFINITY) =>
     'append' in change ? [{ leaf_index: size, leaf: change.append }] : change.updates;
 
@@ -158,7 +165,8 @@ function checkIndices({ size = Number.POSITIVE_INFINITY }: Snapshot, updates: re
   const position = updates.findIndex(({ leaf_index: index }) => index >= size);
   if (position < 0) return;
   const field = updates.length === 1 ? 'index' : `updates[${position}].leaf_index`;
-  const message = `${field} is out of range, because the tree has ${plural(size, 'leaf', 'leaves')}`;
+  const place = updates[position]?.place;
+  const message = `${place ? `${place}: column leaf_index` : field} is out of range, because the tree has ${plural(size, 'leaf', 'leaves')}`;
   throw new ZkraftError('invalid_leaf_index', message, {
     field,
     remedy: 'count from 0, or add a leaf with zkraft trees append TREE',
@@ -175,7 +183,10 @@ const resultOf = (updates: readonly Update[]) => new Map(updates.map(({ leaf_ind
 async function checkDuplicates(tree: Snapshot, updates: readonly Update[], context: GatewayContext): Promise<boolean> {
   const result = resultOf(updates);
   const written = new Map<bigint, number[]>();
-  for (const [index, leaf] of result) written.set(leaf, [...(written.get(leaf) ?? []), index]);
+  for (const [index, leaf] of result) {
+    if (!written.has(leaf)) written.set(leaf, []);
+    written.get(leaf)?.push(index);
+  }
   written.delete(BigInt(tree.zero_value ?? 0));
   const stored = await findLeaves(tree, [...written.keys()], context).catch(ignoring('forbidden'));
   for (const [leaf, indices] of written) {
@@ -185,8 +196,10 @@ async function checkDuplicates(tree: Snapshot, updates: readonly Update[], conte
     if (after.length <= Math.max(1, before.length)) continue;
     const first = after[0] as number;
     const second = after.at(-1) as number;
-    const nameOf = (index: number) =>
-      updates.length === 1 ? 'the leaf' : `updates[${updates.findLastIndex((update) => update.leaf_index === index)}]`;
+    function nameOf(index: number): string {
+      const row = updates.findLast((update) => update.leaf_index === index)?.place;
+      return row ? `the leaf of ${row}` : 'the leaf';
+    }
     const place = Number.isFinite(second) ? `index ${second}` : 'the end of the tree';
     const problem =
       kept.length > 0

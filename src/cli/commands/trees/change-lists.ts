@@ -1,0 +1,89 @@
+/** Reads the lists of one change: the file of `trees update --updates`, and the keys of `trees remove --key -`. */
+import type { SparseEntry } from '../../../client/index.ts';
+import {
+  columnOf,
+  convertRows,
+  type ErrorCode,
+  openRowFile,
+  parseElement,
+  parseIntegerCell,
+  type Row,
+  type RowFile,
+  type RowTable,
+  readRows,
+  UPDATES_MAX,
+  withAddressCheck,
+  ZkraftError,
+} from '../../../common/index.ts';
+import { readStdin } from '../../framework/inputs.ts';
+import type { CommandContext } from '../../framework/run.ts';
+import type { Update } from '../../shared/trees/members.ts';
+
+/** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`. */
+export async function readUpdates(path: string, { terminal }: CommandContext): Promise<(Update | SparseEntry)[]> {
+  const file = await openRowFile(path, 'updates', `--updates ${path}`);
+  const found = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
+  const table = withAddressCheck(found, (message) => terminal.warn(message));
+  if (table.skipped) terminal.note(table.skipped.report);
+  // A program that has no updates writes an empty array, whereas one that has failed leaves an empty file.
+  if (table.first === undefined && table.format === 'json' && table.columns.length === 0) return [];
+  const has = (...names: string[]): boolean => names.every((name) => table.find(name) !== undefined);
+  if (has('key', 'value')) {
+    const key = cellOf(table, 'key', 'invalid_entry', parseElement);
+    const value = cellOf(table, 'value', 'invalid_entry', parseElement);
+    return await readChange(file, table, (row) => ({ key: key(row), value: value(row) }));
+  }
+  if (!has('leaf_index', 'leaf')) {
+    const remedy = 'give it the columns leaf_index and leaf or, for a sparse tree, key and value; CSV needs a header';
+    const problem = table.first === undefined ? `${file.name} has no rows` : table.summary;
+    throw new ZkraftError('file_invalid', problem, { field: 'updates', remedy });
+  }
+  const index = cellOf(table, 'leaf_index', 'invalid_leaf_index', parseIntegerCell);
+  const leaf = cellOf(table, 'leaf', 'invalid_leaf', parseElement);
+  return await readChange(file, table, (row) => ({
+    leaf_index: index(row),
+    leaf: leaf(row),
+    place: table.locate(row),
+  }));
+}
+
+/** Reads one key per line from standard input. If commas separated keys, the values of an export would be deleted as keys. */
+export async function readKeyList(context: CommandContext): Promise<bigint[]> {
+  const bytes = Buffer.from(await readStdin('keys', context));
+  async function* chunks(): AsyncGenerator<Uint8Array, void> {
+    yield bytes;
+  }
+  const file: RowFile = { name: 'standard input', path: '', field: 'key', bytes: bytes.length, chunks };
+  const table = withAddressCheck(await readRows(file, { format: 'lines' }), (message) =>
+    context.terminal.warn(message),
+  );
+  if (table.first === undefined) throw new ZkraftError('invalid_entry', 'standard input has no keys', { field: 'key' });
+  return await readChange(file, table, cellOf(table, '1', 'invalid_entry', parseElement));
+}
+
+/** Returns a function that parses a column, and throws errors with this `code` that name the row. */
+function cellOf<T>(table: RowTable, column: string, code: ErrorCode, parse: (value: unknown, name: string) => T) {
+  const read = columnOf(table, column, 'the change', parse);
+  return (row: Row): T => {
+    try {
+      return read(row);
+    } catch (thrown) {
+      const error = ZkraftError.from(thrown);
+      if (error.code === 'file_invalid') throw error;
+      throw new ZkraftError(code, `${table.locate(row)}: ${error.message}`, { field: column, quotes: error });
+    }
+  };
+}
+
+/** Converts the rows of a table. Stops reading as soon as they are too many for one change. */
+async function readChange<T>({ name, field }: RowFile, table: RowTable, convert: (row: Row) => T): Promise<T[]> {
+  const all: T[] = [];
+  for await (const { values } of convertRows(table, convert)) {
+    all.push(...values);
+    if (all.length <= UPDATES_MAX) continue;
+    const message = `${name} has more than ${UPDATES_MAX} rows, which is the limit of one change`;
+    const remedy = 'split it, or import the complete list with zkraft trees import TREE --sync';
+    throw new ZkraftError('file_invalid', message, { field, remedy });
+  }
+  return all;
+}
