@@ -1,7 +1,7 @@
 /** Tests the parsers of typed rows and ranges, which the command line and the console share. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { parseIndices } from '../../src/common/index.ts';
+import { parseIndices, readBatchItems } from '../../src/common/index.ts';
 import { parsePastedRow, parsePastedValue } from '../../src/common/inputs/pasted-rows.ts';
 
 it('a range has two forms, and anything else is refused without being quoted', () => {
@@ -23,6 +23,19 @@ it('a pasted row is refused if a value is missing or could be divided', async ()
     await assert.rejects(parsePastedRow(text, 'the row'), { code: 'invalid_leaf', message: /^(?!.*987)/ }, text);
   }
   await assert.rejects(parsePastedRow('1;\u200b2', 'the row'), /value 2 of the row has the invisible character/);
+});
+
+it('a column of a CSV file can hold rows, unless it holds the numbers of the rows', async () => {
+  function read(text: string) {
+    async function* chunks(): AsyncGenerator<Uint8Array, void> {
+      yield Buffer.from(text);
+    }
+    return readBatchItems({ name: 'f', path: 'f.csv', field: 'items', bytes: text.length, chunks }, 10);
+  }
+  const cells = ['"11,2"', '11;2', '"[11, 2]"', '"[""11"",""2""]"'];
+  const items = await read(`Row,external_hash\n${cells.map((cell) => `${cell},5\n`).join('')}`);
+  assert.deepEqual(items, Array(4).fill({ row: [11n, 2n], external_hash: 5n }));
+  assert.deepEqual(await read('row,leaf,external_hash\n1,7,5\n'), [{ leaf: 7n, external_hash: 5n }]);
 });
 
 it('a line of keys holds one key', async () => {

@@ -41,7 +41,15 @@ export function parseIntegerCell(value: unknown, name: string): number {
   throw invalid(name, 'must be a non-negative decimal integer of at most 15 digits');
 }
 
-export function parseRowCell(value: unknown, name: string): bigint[] {
+/** Returns the values of a cell that holds a row: a JSON array or, as CSV has no arrays, text such as `[1, 2]` or `1;2`. */
+function valuesIn(cell: unknown): unknown {
+  if (typeof cell !== 'string' || !/^\[.*\]$|[,;]/.test(cell)) return cell;
+  const texts = cell.replace(/^\[(.*)\]$/, '$1').split(cell.includes(';') ? ';' : ',');
+  return texts.map((text) => text.trim().replace(/^"(.*)"$/, '$1'));
+}
+
+export function parseRowCell(cell: unknown, name: string): bigint[] {
+  const value = valuesIn(cell);
   const isRow = Array.isArray(value) && value.length >= 1 && value.length <= POSEIDON_INPUTS_MAX;
   if (!isRow) throw invalid(name, `must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`);
   return value.map((item, i) => parseElement(item, `${name}[${i}]`));
@@ -91,7 +99,9 @@ export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row:
   const { first } = table;
   // In a spreadsheet, a column with the name `row` holds row numbers.
   const hasRow =
-    first !== undefined && table.columns.includes('row') && Array.isArray(table.column('row', 'an item')(first));
+    first !== undefined &&
+    table.find('row') !== undefined &&
+    Array.isArray(valuesIn(table.column('row', 'an item')(first)));
   const own = ownColumns(table, ['leaf', 'leaf_index', ...(hasRow ? ['row'] : [])]);
   const usesOptions = hasColumns(options) && !(options.isForLeaves && own.length > 0);
   const select = usesOptions ? bindMemberColumns(table, options) : bindOwnColumn(table, own, options);
