@@ -120,7 +120,7 @@ function memberColumnsOf(table: RowTable, tree: Tree): Choices {
 function useFileWay(tree: Tree, canRead: boolean): Way {
   const isSparse = tree.kind === 'sparse';
   const [file, setFile] = useState<File>();
-  const { layout, chosen, choose, fields: layoutFields } = useColumns(file, itemHeaderOf().usualNames);
+  const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, itemHeaderOf().usualNames);
   const table = layout.data?.table;
   const choices = { ...(table && canRead && memberColumnsOf(table, tree)), ...chosen };
   const hasExternalHashes = table?.columns.some((name) => /^external.?hash$/i.test(name));

@@ -4,7 +4,7 @@ import { POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core/index.ts';
 import type { Wording } from '../../common/inputs/core.ts';
 import type { EntryOptions, LeafOptions } from '../../common/inputs/leaf-text.ts';
 import { columnLabel, type RowOptions, type RowTable } from '../../common/inputs/rows.ts';
-import { type LeafTable, readLeafTable } from '../../common/inputs/tree-exports.ts';
+import { type LeafTable, readEntryTable, readLeafTable } from '../../common/inputs/tree-exports.ts';
 import { Table } from '../components.tsx';
 import { rowFileOf, useFileReading } from '../files.ts';
 import { Field, Select } from '../forms.tsx';
@@ -27,7 +27,8 @@ const LABELS: Readonly<Record<string, string>> = {
   'file-order': '"As in the file, unchecked"',
   'resulting-root': '"Resulting root"',
   'leaves-only': '"Use only the leaves"',
-  'zero-value': 'zero value',
+  depth: '"Depth"',
+  'zero-value': '"Zero value"',
   start: `"Index of the file's first leaf"`,
   'allow-duplicates': '"Add them again"',
 };
@@ -53,8 +54,8 @@ export interface Layout extends LeafTable {
   readonly samples: readonly { readonly column: string; readonly values: readonly string[] }[];
 }
 
-async function layoutOf(file: File, options: RowOptions): Promise<Layout> {
-  const found = await readLeafTable(rowFileOf(file), options);
+async function layoutOf(file: File, isSparse: boolean, options: RowOptions): Promise<Layout> {
+  const found = await (isSparse ? readEntryTable : readLeafTable)(rowFileOf(file), options);
   const { table } = found;
   const { headerLine } = options;
   const hasName = table.columns.some((column) => !/^\d+$/.test(columnLabel(table, column)));
@@ -84,12 +85,12 @@ async function layoutOf(file: File, options: RowOptions): Promise<Layout> {
  * Returns the layout of a file, the user's choices, and the fields that show the columns and choose the header. The
  * choices outlast the file, so that a corrected file is read in the same way.
  */
-export function useColumns(file: File | undefined, usualNames?: RowOptions['usualNames']) {
+export function useColumns(file: File | undefined, isSparse: boolean, usualNames?: RowOptions['usualNames']) {
   const [chosen, setChosen] = useState<Choices>({});
   const choose = (changed: Choices): void => setChosen({ ...chosen, ...changed });
   const { headerLine } = chosen;
   const options = { headerLine, usualNames };
-  const layout = useFileReading(file, options, (source) => layoutOf(source, options));
+  const layout = useFileReading(file, [isSparse, options], (source) => layoutOf(source, isSparse, options));
   const { table, samples = [] } = layout.data ?? {};
   const fields = file && (
     <>

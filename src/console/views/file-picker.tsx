@@ -74,7 +74,7 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   const [file, setFile] = useState(dropped);
   const [accepted, setAccepted] = useState<readonly string[]>([]);
   const [known] = useState(() => tree && hashedColumnsOf(tree.tree_id));
-  const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse ? ['key'] : undefined);
+  const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, isSparse ? ['key'] : undefined);
   const { table, exported } = layout.data ?? {};
   const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
   const options = { ...choices, wording: FORM_WORDING };
@@ -147,7 +147,7 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
       )}
       {Object.values(exported ?? {}).some((stated) => stated !== undefined) && (
         <Select
-          label="Export of a tree"
+          label="The tree that the file states"
           value={choices.leavesOnly ? 'ignore' : 'check'}
           options={{ check: 'Check the root and the shape', ignore: 'Use only the leaves' }}
           onChange={(value) => choose({ leavesOnly: value === 'ignore' })}

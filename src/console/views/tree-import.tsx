@@ -138,7 +138,8 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [created, setCreated] = useState<Tree>();
   const [warned, setWarned] = useState<{ warning: string; path: string }>();
   const circuits = useCircuits().data ?? [];
-  const kind = chosenKind ?? exported.kind ?? (exported.root === undefined ? 'fixed' : 'lean');
+  const hasOnlyRoot = exported.root !== undefined && exported.depth === undefined;
+  const kind = chosenKind ?? exported.kind ?? (hasOnlyRoot ? 'lean' : 'fixed');
   const { min, max, usual, circuitType, note } = DEPTHS[kind === 'sparse' ? kind : 'fixed'];
   const depths = circuits
     .flatMap(({ circuit_type: type, depth }) => (type === circuitType && depth ? [depth] : []))
@@ -153,7 +154,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
     const shape = {
       kind,
       ...(kind !== 'lean' && { depth: Number(depth) }),
-      ...(kind === 'fixed' && { zero_value: exported.zeroValue }),
+      ...(kind === 'fixed' && { zero_value: field('zero_value') }),
     };
     const name = field('name');
     if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
@@ -216,6 +217,19 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
               value={depth}
               onChange={(event) => setDepthText(event.target.value)}
               hint={`${note}This network has ${circuitType} circuits for ${available}.`}
+            />
+          )}
+          {kind === 'fixed' && (exported.zeroValue ?? exported.groupZeroValue) !== undefined && (
+            <Field
+              key={exported.zeroValue}
+              label="Zero value"
+              name="zero_value"
+              defaultValue={exported.zeroValue?.toString()}
+              hint={
+                exported.groupZeroValue === undefined
+                  ? 'The value of the empty leaves, as the file states it.'
+                  : `The value of the empty leaves: ${exported.groupZeroValue} in a group of Semaphore 3, and otherwise usually 0.`
+              }
             />
           )}
         </>
