@@ -15,8 +15,10 @@ import {
   itemHeaderOf,
   parseDurationMs,
   parseElement,
+  parseRanges,
   passes,
   plural,
+  type Range,
   type Replaceable,
   setupStatusOf,
   shellWord,
@@ -40,17 +42,7 @@ import type {
   SparsePath,
 } from '../../prover/internal.ts';
 import { type ArgsOf, defineCommand } from '../framework/command.ts';
-import {
-  isInput,
-  jsonText,
-  makeOutDirectory,
-  parseIndex,
-  parseRanges,
-  type Range,
-  readJson,
-  readKey,
-  readMember,
-} from '../framework/inputs.ts';
+import { isInput, jsonText, makeOutDirectory, parseIndex, readJson, readKey, readMember } from '../framework/inputs.ts';
 import {
   ALLOW_INSECURE_KEY_OPTION,
   INSECURE_KEY_WARNING,

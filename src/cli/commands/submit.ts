@@ -9,9 +9,17 @@ import type {
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
-import { AbortScope, checkOutputs, parseDurationMs, parseElement, shellPath, ZkraftError } from '../../common/index.ts';
+import {
+  AbortScope,
+  checkOutputs,
+  parseDurationMs,
+  parseElement,
+  parseIndices,
+  shellPath,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { ArgsOf } from '../framework/command.ts';
-import { parseDepth, parseIndices, readJson, readKey } from '../framework/inputs.ts';
+import { parseDepth, readJson, readKey } from '../framework/inputs.ts';
 import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
 import { readWitnessFile } from '../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';

@@ -32,8 +32,6 @@ import { usageError } from './options.ts';
 import type { CommandContext } from './run.ts';
 import type { Terminal } from './terminal.ts';
 
-export { parseIndices, parseRanges, type Range } from '../../common/index.ts';
-
 /** Enough for the keys of one change. */
 const STDIN_CHARS_MAX = 128 * 4096;
 /** The line of a proof has each public signal three times, so 4,096 signals with the longest names take 1.5 MB. */

@@ -1,7 +1,7 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
 import type { SparseEntry, Tree } from '../../../client/index.ts';
-import { parseElement, plural, UPDATES_MAX } from '../../../common/index.ts';
-import { parseIndex, parseIndices, parseKey, readKey, readMember } from '../../framework/inputs.ts';
+import { parseElement, parseIndices, plural, UPDATES_MAX } from '../../../common/index.ts';
+import { parseIndex, parseKey, readKey, readMember } from '../../framework/inputs.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
