@@ -21,7 +21,7 @@ import {
   type Range,
   type Replaceable,
   setupStatusOf,
-  shellWord,
+  shellPath,
   startsLike,
   writeOutputs,
   ZkraftError,
@@ -181,7 +181,7 @@ export const prove = defineCommand(
         `Proved and verified (${circuit.circuitId}, ${describeBackend([result.backend], prover.kernel)}, ${time}).`,
         `Public signals: ${result.publicSignals.join(', ')}`,
         `Written to ${out}: proof.json, public.json, ${PROOF_INFO}.json, verification_key.json`,
-        `Check: zkraft verify ${shellWord(argv.out.replace(/^-/, './-'))} --saved-keys${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
+        `Check: zkraft verify ${shellPath(argv.out)} --saved-keys${argv['allow-insecure-key'] ? ' --allow-insecure-key' : ''}`,
       ],
     );
     return 0;
@@ -291,7 +291,7 @@ async function circuitProof(argv: Args, context: CommandContext): Promise<Prepar
   if (argv.debug) {
     const { readCircuitLog } = await import('../../prover/internal.ts');
     await readCircuitLog(circuit.wasm as Uint8Array, input, {
-      onLine: (line) => process.stderr.write(`${line}\n`),
+      onLine: (line) => context.terminal.tell(line),
       signal: context.signal,
       timeoutMs: timeoutOf(argv),
     });

@@ -385,7 +385,7 @@ function syncAdvice(tree: Tree, { rerun }: Wording): string {
 
 /** Returns the error for a source that does not continue the tree. The likeliest `advice` comes first. */
 const differs = (problem: string, ...advice: (string | false)[]): ZkraftError =>
-  new ZkraftError('tree_version_conflict', problem, { field: 'sync', remedy: remedyOf(advice) });
+  new ZkraftError('tree_version_conflict', [problem], { field: 'sync', remedy: remedyOf(advice) });
 
 /** Names a leaf by its place in a file, or else by its position in the source. */
 const nameOf = async (position: number, leaves: OpenLeaves | undefined): Promise<string> =>
@@ -429,7 +429,7 @@ async function duplicateError(
   }
   advice.push(`to store a leaf twice, ${passing('allow-duplicates', wording)}. `);
   const field = `leaves[${(listed[0] as Duplicate).index - start}]`;
-  return new ZkraftError('duplicate_leaf', lines.join('\n'), { field, remedy: remedyOf(advice) });
+  return new ZkraftError('duplicate_leaf', lines, { field, remedy: remedyOf(advice) });
 }
 
 /** One change of a sync. `imported` is the number of source rows that are in place afterwards. */

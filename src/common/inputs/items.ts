@@ -4,7 +4,7 @@ import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { explainCell } from './cell-values.ts';
 import { FLAG_WORDING, type Wording } from './leaf-checks.ts';
-import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows } from './rows.ts';
+import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows, withColumn } from './rows.ts';
 
 type LeafItem = ({ leaf_index: number } | { leaf: bigint } | { row: bigint[] }) & { external_hash: bigint };
 type Item = LeafItem | { key: bigint; external_hash: bigint };
@@ -113,7 +113,10 @@ function bindMemberColumns(table: RowTable, { column, hashColumns, wording: { op
   const usage = (field: string, problem: string) => new ZkraftError('usage', `${option(field)} ${problem}`, { field });
   if (hashColumns === undefined) {
     if (String(column).includes(',') && !table.columns.includes(String(column))) {
-      throw usage('column', `takes one column; to hash several, use ${option('hash-columns')} ${column}`);
+      throw usage(
+        'column',
+        `takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}`,
+      );
     }
     return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseElement(value, name) }));
   }

@@ -1,9 +1,8 @@
 /** Orders the leaves of a file by an index column, or checks that no such column contradicts the order of the file. */
 import { ZkraftError } from '../core/errors.ts';
 import { TREE_LEAVES_MAX } from '../core/merkle.ts';
-import { shellWord } from '../core/shell-word.ts';
 import type { Wording } from './leaf-checks.ts';
-import { columnLabel, type Row, type RowTable } from './rows.ts';
+import { columnLabel, type Row, type RowTable, withColumn } from './rows.ts';
 
 const PAGE_LEAVES = 1024;
 /** Number of leading columns that are examined for an index. */
@@ -150,7 +149,7 @@ export class OrderGuard {
     const { option, pass } = this.#wording;
     const label = columnLabel(this.#table, suspect.name);
     const firstIndex = suspect.min === 1 ? ` ${option('first-index')} 1` : '';
-    const flags = `${option('index-column')} ${shellWord(label)}${firstIndex}`;
+    const flags = `${withColumn('index-column', label, option)}${firstIndex}`;
     const message = `column ${label} looks like the index of each leaf, but does not match the order of the rows; ${pass} ${flags} to order the leaves by it, or ${option('file-order')} to keep the order of the file; ${this.#table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'index-column' });
   }

@@ -19,6 +19,7 @@ import {
   type RowFile,
   type RowFormat,
   type RowTable,
+  withColumn,
 } from './rows.ts';
 import type { OpenEntries } from './sorted-entries.ts';
 import { readEntryTable, readLeafTable } from './tree-exports.ts';
@@ -81,7 +82,7 @@ export async function openLeaves(
     throw new ZkraftError('file_invalid', oneLine ?? table.summary, { field: 'column', remedy });
   }
   if (String(column).includes(',') && !table.columns.includes(String(column))) {
-    const message = `${option('column')} takes one column; to hash several, use ${option('hash-columns')} ${column}; ${table.summary}`;
+    const message = `${option('column')} takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}; ${table.summary}`;
     throw new ZkraftError('file_invalid', message, { field: 'column' });
   }
   const selectors = (chosen ?? [1]).map(String);
@@ -209,7 +210,8 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
     exported: options.leavesOnly ? {} : exported,
     warning: [
       table.first === undefined && `${file.name} has no entries`,
-      ignored && `every value will be 1; to use the column ${ignored}, ${pass} ${option('value-column')} ${ignored}`,
+      ignored &&
+        `every value will be 1; to use the column ${ignored}, ${pass} ${withColumn('value-column', ignored, option)}`,
       mayCountRows && `column 1 is read as the keys; if it numbers the rows, ${pass} ${option('key-column')} 2`,
     ].find((text) => typeof text === 'string'),
     skipped: table.skipped,

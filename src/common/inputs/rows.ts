@@ -7,6 +7,7 @@
 
 import { ZkraftError } from '../core/errors.ts';
 import { plural } from '../core/plural.ts';
+import { shellFlag } from '../core/shell-word.ts';
 import { parseDelimited } from './delimited.ts';
 import { foldName, type Head, type HeaderOptions, isNumber, readHead } from './header.ts';
 import {
@@ -91,6 +92,10 @@ interface Layout extends Omit<Unwrapped, 'values'>, Pick<Head, 'names' | 'skippe
   readonly format: RowFormat;
   readonly parse: Parser;
 }
+
+/** Returns an option with a column as its value, as the user gives it in a shell or in a form. `option` names the option. */
+export const withColumn = (flag: string, column: string, option: (flag: string) => string): string =>
+  option(flag) === `--${flag}` ? shellFlag(flag, column) : `${option(flag)} ${column}`;
 
 /** Returns the name of a column for an error message. */
 export const columnLabel = ({ columns }: Pick<RowTable, 'columns'>, selector: string): string =>

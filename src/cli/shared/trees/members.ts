@@ -236,10 +236,11 @@ export async function warnOfRemaining(tree: Tree, updates: readonly Update[], co
     const former = [...old].filter(([, leaf]) => remaining.has(leaf)).map(([index]) => index);
     const indices = [...remaining.values()].flat();
     const removal = indices.length <= LISTED_MAX ? `--index ${indices.join(',')}` : '--leaf LEAF';
-    terminal.warn(
+    terminal.warn([
       `what was at ${indicesText(former)} is still a member, because the tree also has it at ${indicesText(indices)}. ` +
-        `To remove it there too, run:\n  zkraft trees remove ${tree.name ?? tree.tree_id} ${removal}`,
-    );
+        'To remove it there too, run:',
+      `  zkraft trees remove ${tree.name ?? tree.tree_id} ${removal}`,
+    ]);
   } catch (error) {
     // The change has succeeded, so the command must not fail.
     const { code, problem } = ZkraftError.from(error);
