@@ -177,6 +177,8 @@ describe('a saved list', () => {
       ['List\na,b\n7,1\n8,1', { column: 1 }, `${header(2)}, and line 1 as a title`],
       ['a,note\n7\n8,x\n', { column: 'a' }, header(1), true],
       ['rank,a\n#1,7\n# a comment, too\n#2,8', { column: 'a' }, header(1), true],
+      ['#1,7\n#2,8', { column: 2 }, undefined],
+      ['a;b,7\nc;d,8', { column: 2 }, undefined],
       ['#####\n# Team\n#####\n7\n#VIP\n#9\n8', {}, undefined],
       ['{"members":["7","8"]}', { column: 1 }, undefined],
     ] as [string, LeafOptions, string | undefined, boolean?][]) {

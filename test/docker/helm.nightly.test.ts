@@ -237,7 +237,7 @@ describe('the Helm chart under a kubelet', { skip: WITHOUT_CLUSTER || withoutSan
     await logs.closed;
     // To the leader, an aborted proof looks like a task that was never begun, so ask the workers.
     assert.deepEqual(logs.stdout.match(/.*returning unfinished tasks.*/g), null);
-    assert.equal(logs.stdout.match(/"unreported":0,.*"worker stopped"/g)?.length, 3);
+    assert.equal(logs.stdout.match(/"unreported":0,.*"worker stopped"/g)?.length, 3, logs.stdout + logs.stderr);
     await step('no worker was left');
     const paused = await completed();
     await kubectl(`annotate scaledobject worker-cpu ${PAUSE}-`);

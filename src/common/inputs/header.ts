@@ -54,8 +54,9 @@ const cellsOf = async ({ text }: Candidate, delimiter: string): Promise<string[]
 export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boolean): Promise<Head> {
   const candidates = await readCandidates(file);
   const named = await findByNames(candidates, options);
+  // If every line begins with #, that may be the rank of each row.
   const records = candidates.filter(({ text }) => !isComment(text.trim()));
-  const delimiter = named?.delimiter ?? findDelimiter(records);
+  const delimiter = named?.delimiter ?? findDelimiter(records.length > 0 ? records : candidates);
   const header = named ?? (await findByContent(candidates, delimiter, options));
   if (header === undefined) {
     const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
@@ -155,8 +156,13 @@ function findDelimiter(
   const texts = records.map(({ text }) => unquote(text));
   function score(delimiter: string): number {
     const widths = texts.map((text) => text.split(delimiter).length);
-    const width = widths[first] ?? 1;
-    return width === 1 ? 0 : widths.slice(Math.max(0, first - 1)).filter((other) => other === width).length;
+    const cells = texts[first]?.split(delimiter) ?? [];
+    if (cells.length < 2) return 0;
+    // Among delimiters that fit equally well, prefer one that separates a number.
+    const hasNumber = cells.some((cell) => /^\s*((0|\\)x[0-9a-f]+|\d[\d.,]*)\s*$/i.test(cell));
+    return (
+      2 * widths.slice(Math.max(0, first - 1)).filter((width) => width === cells.length).length + Number(hasNumber)
+    );
   }
   const scores = DELIMITERS.map(score);
   const best = Math.max(...scores);
