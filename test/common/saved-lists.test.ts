@@ -192,6 +192,7 @@ describe('a saved list', () => {
     for (const [content, options, message] of [
       ['\u200b987\n1', {}, /line 1: the value has the invisible character U\+200B at position 1/],
       ["'987\n1", {}, /line 1: the value begins with an apostrophe/],
+      ['ann', {}, /line 1: the value is text/],
       ['V987\n1', {}, /line 1: the value is text/],
       ['ann987.eth\n1', {}, /line 1: the value is an ENS name/],
       ['1\n#N/A\n987', {}, /line 2: the value is the error of a spreadsheet formula/],

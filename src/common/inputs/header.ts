@@ -58,8 +58,9 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   const records = candidates.filter(({ text }) => !isComment(text.trim()));
   const delimiter = named?.delimiter ?? findDelimiter(records.length > 0 ? records : candidates);
   const header = named ?? (await findByContent(candidates, delimiter, options));
-  if (header === undefined) {
-    const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
+  const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
+  // The only line of a plain list is its only member, unless it has the selected name.
+  if (header === undefined || (isList && records.length === 1 && !named)) {
     return { delimiter: isList ? undefined : (delimiter ?? ','), isTable: delimiter !== undefined, linesBefore: 0 };
   }
   const isTable = header.cells.length > 1;
