@@ -832,7 +832,8 @@ const proveFiles: Step = async (tab, { client, depth }) => {
   await tab.choose('Kind', 'Fixed depth');
   await tab.drop('payout.csv (', 'payout.csv', list);
   await page.getByLabel('Line of the header').fill('3');
-  await tab.see('line 3 names no column');
+  await tab.choose('Leaf', 'Column 1');
+  await tab.see('line 3 names none of the chosen columns');
   await page.getByLabel('Line of the header').fill('2');
   await tab.choose('Leaf', 'Poseidon hash of columns');
   await tab.choose('Hash input 1', 'Column wallet');

@@ -12,7 +12,15 @@ import { rowFileOf } from '../files.ts';
 import { formatCount } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
-import { type Choices, ColumnSelect, FORM_WORDING, findAll, LeafColumns, useColumns } from './columns.tsx';
+import {
+  type Choices,
+  ColumnSelect,
+  FORM_WORDING,
+  findAll,
+  headerAdvice,
+  LeafColumns,
+  useColumns,
+} from './columns.tsx';
 import { hashedColumnsOf, hashHint, rowHint } from './members.tsx';
 import { PUBLIC_KEY_NOTE, RootField } from './path.tsx';
 import { FileError } from './stored-rows.tsx';
@@ -129,6 +137,8 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
     if (file === undefined) throw new ZkraftError('invalid_request', 'choose a file of items');
     if (layout.error) throw layout.error;
     if (isSparse && choices.column === undefined) throw new ZkraftError('usage', 'choose a column as the "Key"');
+    const advice = table && headerAdvice(table, choices.hashColumns ?? [choices.column], choices);
+    if (advice) throw new ZkraftError('usage', advice);
     const externalHash = hasExternalHashes ? undefined : externalHashOf(field);
     const items = await readBatchItems(rowFileOf(file), ITEMS_MAX, { ...choices, externalHash, wording: FORM_WORDING });
     // The reader calls the value of a chosen column a leaf.

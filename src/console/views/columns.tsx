@@ -1,6 +1,6 @@
 /** The fields that show the columns of a file and choose among them, for imports and for batches. */
 import { useState } from 'react';
-import { POSEIDON_INPUTS_MAX, ZkraftError } from '../../common/core/index.ts';
+import { POSEIDON_INPUTS_MAX } from '../../common/core/index.ts';
 import type { Wording } from '../../common/inputs/core.ts';
 import type { EntryOptions, LeafOptions } from '../../common/inputs/leaf-text.ts';
 import { columnLabel, type RowOptions, type RowTable } from '../../common/inputs/rows.ts';
@@ -57,13 +57,6 @@ export interface Layout extends LeafTable {
 async function layoutOf(file: File, isSparse: boolean, options: RowOptions): Promise<Layout> {
   const found = await (isSparse ? readEntryTable : readLeafTable)(rowFileOf(file), options);
   const { table } = found;
-  const { headerLine } = options;
-  const hasName = table.columns.some((column) => !/^\d+$/.test(columnLabel(table, column)));
-  // The choice may have been made for another file, and would then drop a member.
-  if (headerLine !== undefined && table.skipped && !hasName) {
-    const remedy = 'correct or clear "Line of the header"';
-    throw new ZkraftError('file_invalid', `${file.name}, line ${headerLine} names no column`, { remedy });
-  }
   const rows: NonNullable<typeof table.first>[] = [];
   for await (const batch of table.batches()) {
     rows.push(...batch.slice(0, SAMPLE.rows - rows.length));
@@ -118,6 +111,22 @@ export function useColumns(file: File | undefined, isSparse: boolean, usualNames
     </>
   );
   return { layout, chosen, choose, fields };
+}
+
+/**
+ * Returns what the user must do if the chosen header names none of the chosen columns. That line is probably a member,
+ * for example because the choice was made for another file.
+ */
+export function headerAdvice(
+  table: RowTable,
+  selectors: readonly Selector[],
+  { headerLine }: Choices,
+): string | undefined {
+  const used = table.columns.length === 1 ? [1] : selectors.filter((selector) => selector !== undefined);
+  const isUnnamed = (selector: Selector) =>
+    /^\d+$/.test(columnLabel(table, table.columns[Number(selector) - 1] ?? String(selector)));
+  if (headerLine === undefined || !table.skipped || used.length === 0 || !used.every(isUnnamed)) return undefined;
+  return `correct or clear "Line of the header", because line ${headerLine} names none of the chosen columns`;
 }
 
 /** Returns the columns of a table that have these names, if it has them all. */

@@ -12,6 +12,7 @@ import {
   EntryColumns,
   FORM_WORDING,
   findAll,
+  headerAdvice,
   type Layout,
   LeafColumns,
   OrderColumn,
@@ -24,7 +25,6 @@ export const FILE_FORMATS = "One value per line, CSV, JSON, JSON Lines or a tree
 const ENTRY_FORMATS = 'One key per line, or keys and values in CSV, JSON or JSON Lines.';
 /** The `field` of an error that the user may overrule. */
 const DOUBT = 'doubt';
-const ACCEPT_LABEL = 'I have checked this. Import the file as it is';
 
 /** Returns the choices that apply until the user makes others. `known` names the columns that the tree's rows had. */
 function defaultsOf({ table, exported }: Layout, isSparse: boolean, tree?: Tree, known?: readonly string[]): Choices {
@@ -78,7 +78,8 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   const { table, exported } = layout.data ?? {};
   const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
   const options = { ...choices, wording: FORM_WORDING };
-  const missing = table && missingChoice(table, choices, isSparse);
+  const used = isSparse ? [choices.keyColumn, choices.valueColumn] : (choices.hashColumns ?? [choices.column]);
+  const missing = table && (missingChoice(table, choices, isSparse) ?? headerAdvice(table, used, choices));
   const names = isSparse ? undefined : hashedNames(table, choices);
   const stored = useFileReading(table && !missing ? file : undefined, [choices, isSparse, start], (source, signal) => {
     const stoppable = { ...options, onRead: () => signal.throwIfAborted() };
@@ -89,7 +90,7 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   function onWarning(message: string): void {
     const problem = message.replace(/\.$/, '');
     if (accepted.includes(problem)) return;
-    throw new ZkraftError('file_invalid', problem, { field: DOUBT, remedy: 'correct it, or tick the box below' });
+    throw new ZkraftError('file_invalid', problem, { field: DOUBT, remedy: 'if it is right, tick the box below' });
   }
   const footer = ({ field, problem }: ZkraftError) =>
     field === DOUBT && (
@@ -101,7 +102,7 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
             setAccepted(target.checked ? [...accepted, problem] : accepted.filter((other) => other !== problem))
           }
         />
-        {ACCEPT_LABEL}
+        I have checked this; import it
       </label>
     );
 
