@@ -194,7 +194,7 @@ describe('readDeclarations', () => {
 
   it('readDeclarations returns a bounded list, and rejects other files without quoting them', async () => {
     assert.equal((await declarationsOf(lines(9_000, (i) => `s${i}`))).length, DECLARATIONS_MAX);
-    for (const text of ['{"secret": "987"}', '9'.repeat(200_000), '1,1,0,main.a\n987,2,0,main.b\n']) {
+    for (const text of ['', '{"secret": "987"}', '9'.repeat(200_000), '1,1,0,main.a\n987,2,0,main.b\n']) {
       await assert.rejects(declarationsOf(text), {
         code: 'file_invalid',
         message: /^line [12] of the sym file(?!.*987)/,

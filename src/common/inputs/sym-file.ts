@@ -65,6 +65,7 @@ export async function readDeclarations(file: SymFile, onChunk: () => void, check
       previous = name;
     }
   }
+  if (signals === 0) throw malformed(1);
   return declarations;
 }
 

@@ -13,6 +13,15 @@ type Signal = NonNullable<Circuit['inputs']>[number];
 /** Number of values above which a circuit's input is entered only as JSON. */
 const VALUES_MAX = 4_096;
 
+/** The limit of `--input`. No network accepts a witness of this size. */
+const FILE_MIB_MAX = 64;
+
+async function readWhole(file: File): Promise<Uint8Array> {
+  if (file.size > FILE_MIB_MAX * 2 ** 20)
+    throw new Error(`${file.name} is larger than the limit of ${FILE_MIB_MAX} MiB.`);
+  return await readFile(file);
+}
+
 const sizesOf = ({ length, dimensions }: Signal): readonly number[] => dimensions ?? (length > 1 ? [length] : []);
 
 export const declarationOf = (signal: Signal): string =>
@@ -44,7 +53,7 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
     const input: CircuitInput | CircuitInput[] =
       format === 'fields'
         ? Object.fromEntries(entries)
-        : parseJson(file ? decodeText(await readFile(file)) : (field('input') ?? ''), file?.name ?? 'input');
+        : parseJson(file ? decodeText(await readWhole(file)) : (field('input') ?? ''), file?.name ?? 'input');
     const request = {
       circuit_id: circuitId,
       circuit_version: circuitVersion,
@@ -106,7 +115,7 @@ export function WitnessForm({ circuit_id: circuitId, circuit_version: circuitVer
 
   async function submit({ client, signal }: ActionContext) {
     if (file === undefined) throw new Error('Choose a .wtns file.');
-    const witness = await readFile(file);
+    const witness = await readWhole(file);
     const request = { circuit_id: circuitId, circuit_version: circuitVersion, witness };
     return taskPath((await client.submitProof(request, { signal })).task_id);
   }

@@ -268,7 +268,7 @@ export class SavedProofs {
       const info = await readOptional(join(directory, `${PROOF_INFO}.json`));
       const json = { proof, public_signals: signals, named_public_signals: info.named_public_signals };
       yield { json, place: directory, circuitId: info.circuit_id, fraction: 0 };
-    } else if (/\.(jsonl|ndjson)$/.test(path)) yield* this.#resultsInLines(path);
+    } else if (/\.(jsonl|ndjson)$/i.test(path)) yield* this.#resultsInLines(path);
     else yield* resultsInDocument(path);
   }
 
