@@ -108,7 +108,7 @@ describe('the lists of a stored tree', () => {
     await client.createTree({ name: 'map', kind: 'sparse' });
     await run(update('key,value\n1,5', 'map'));
     assert.equal(await rootOf('map'), (await SparseMerkleTree.build({ entries: [{ key: 1n, value: 5n }] })).root);
-    await assertRefused('trees remove map --key -', /standard input, line 3: .*formula/, '# old\r1\r#N/A');
+    await assertRefused('trees remove map --key -', /standard input, line 4: .*formula/, '\n# old\r1\r#N/A');
   });
 
   it('a list beyond the limit of a change is refused before any request', async () => {

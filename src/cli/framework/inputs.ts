@@ -147,8 +147,16 @@ export async function readStdinLine(noun: string, signal: AbortSignal): Promise<
   return '';
 }
 
-/** Returns standard input, without surrounding white space. Reads only one line of a terminal, unless `isWhole` is set. */
-export async function readStdin(noun: string, { terminal, signal }: InputContext, isWhole = false): Promise<string> {
+/** Like `readStdinText`, without surrounding white space. */
+export const readStdin = async (...args: Parameters<typeof readStdinText>): Promise<string> =>
+  (await readStdinText(...args)).trim();
+
+/** Returns standard input. Reads only one line of a terminal, unless `isWhole` is set. */
+export async function readStdinText(
+  noun: string,
+  { terminal, signal }: InputContext,
+  isWhole = false,
+): Promise<string> {
   const { stdin } = process;
   if (stdin.isTTY) terminal.note(`Enter the ${noun}:`);
   signal.addEventListener('abort', () => stdin.destroy(signal.reason));
@@ -158,7 +166,7 @@ export async function readStdin(noun: string, { terminal, signal }: InputContext
     if (text.length > STDIN_CHARS_MAX) throw stdinTooLong(noun);
     if (stdin.isTTY && !isWhole) break;
   }
-  return text.trim();
+  return text;
 }
 
 /** Parses one tree depth: from 2 to 254 if `kind` is sparse, and otherwise from 1 to 32. */

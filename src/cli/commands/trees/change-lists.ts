@@ -15,7 +15,7 @@ import {
   withAddressCheck,
   ZkraftError,
 } from '../../../common/index.ts';
-import { readStdin } from '../../framework/inputs.ts';
+import { readStdinText } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import type { Update } from '../../shared/trees/members.ts';
 
@@ -49,7 +49,7 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
 
 /** Reads one key per line from standard input. If commas separated keys, the values of an export would be deleted as keys. */
 export async function readKeyList(context: CommandContext): Promise<bigint[]> {
-  const bytes = Buffer.from(await readStdin('keys', context));
+  const bytes = Buffer.from(await readStdinText('keys', context));
   async function* chunks(): AsyncGenerator<Uint8Array, void> {
     yield bytes;
   }
