@@ -93,7 +93,7 @@ describe('the lists of a stored tree', () => {
     await run(`trees import u --depth 8 --leaves ${file('u.txt', '1\n2\n3')}`);
     const update = (content: string, tree = 'u') => `trees update ${tree} --updates ${file('updates', content)}`;
     await run(update('Changes\r\nLeaf;note;leaf_index\r\n7;$1;0\r\n'));
-    await run(update('{"leaf_index":1,"leaf":"8"}\n{"leaf_index":2,"leaf":90071992547409930}'));
+    await run(update('{"leaf_index":1.0,"leaf":"8"}\n{"leaf_index":2,"leaf":90071992547409930}'));
     await run(`${update('[]')} --cursor c`);
     const { root } = await MerkleTree.build({ leaves: [7n, 8n, 90071992547409930n], depth: 8, threads: 0 });
     assert.equal(await rootOf('u'), root);

@@ -36,9 +36,11 @@ export function itemHeaderOf({ column, hashColumns, isForLeaves }: ItemOptions =
 
 const invalid = (field: string, problem: string) => new ZkraftError('invalid_input', `${field} ${problem}`, { field });
 
+/** Parses an index or a version. Python and pandas can write `7.0`. */
 export function parseIntegerCell(value: unknown, name: string): number {
-  if (typeof value === 'string' && /^\d{1,15}$/.test(value)) return Number(value);
-  throw invalid(name, 'must be a non-negative decimal integer of at most 15 digits');
+  if (typeof value === 'string' && /^\d{1,15}(\.0)?$/.test(value)) return Number(value);
+  const message = `${name} must be a non-negative decimal integer of at most 15 digits`;
+  throw new ZkraftError('invalid_input', message, { field: name, remedy: 'correct it' });
 }
 
 /** Returns the values of a cell that holds a row: a JSON array or, as CSV has no arrays, text such as `[1, 2]` or `1;2`. */

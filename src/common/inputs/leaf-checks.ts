@@ -140,7 +140,7 @@ export function checkExportedShape({ name, exported }: Source, shape: Shape, wor
       field: isSparse ? 'entries' : 'leaves',
       remedy,
     });
-  if (exported.fault !== undefined) throw refusal(exported.fault, ignoringStated(wording));
+  if (exported.fault !== undefined) throw refusal(exported.fault, `correct it, or ${ignoringStated(wording)}`);
   if (!shapesDiffer(exported, shape)) return;
   const remedy = `use a tree with ${shapeFlags(exported, wording)}, or ${ignoringStated(wording)}`;
   throw refusal('is the export of a tree of another shape', remedy);

@@ -109,9 +109,11 @@ function objectsAroundList(object: JsonObject, level = 1): JsonObject[] {
 
 const isAddressMap = (object: JsonObject): boolean => /^0x/i.test(Object.keys(object)[0] ?? '');
 
-/** Returns the value of a decimal or 0x number of at most 256 bits. */
+/** Returns the value of a decimal or 0x number of at most 256 bits. Python can write a small one as `16.0`. */
 function numberIn(value: unknown): bigint | undefined {
-  const text = String(numeralOf(value)).trim();
+  const text = String(numeralOf(value))
+    .trim()
+    .replace(/^(\d{1,3})\.0$/, '$1');
   return /^(\d{1,77}|0x[0-9a-f]{1,64})$/i.test(text) ? BigInt(text) : undefined;
 }
 

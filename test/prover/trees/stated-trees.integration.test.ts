@@ -44,7 +44,7 @@ describe('a file of leaves', () => {
       [{ id: '1', treeDepth: 16, fingerprint: ROOT, fingerprintDuration: 3600, members }],
       [{ id: '1', merkleTree, members }],
       [{ data: { group: { id: '1', merkleTree, members: rows } } }, { column: 'identityCommitment' }],
-      [{ tree_depth: '16', zero_value: `0x${ZERO.toString(16)}`, data: { members } }],
+      [{ tree_depth: '16.0', zero_value: `0x${ZERO.toString(16)}`, data: { members } }],
       [{ levels: 16, zeroElement: ZERO, elements: members }],
       [{ _id: 1, merkleTree: { _depth: 16, _arity: 2, _zeroes: [ZERO], _nodes: levels, _root: ROOT } }],
     ] as const) {
