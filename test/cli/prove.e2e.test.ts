@@ -300,7 +300,7 @@ describe('zkraft prove --items', () => {
     const args = jobArgs('values', []);
     files.file('values.csv', 'leaf,external_hash\n33,1\n987654,2\n');
     const { stdout } = await callCli(args);
-    assert.match(stdout, /line 3\): items\[1\]\.leaf is not in --leaves/);
+    assert.match(stdout, /line 3: items\[1\]\.leaf is not in --leaves/);
     assert.doesNotMatch(stdout, /987654/);
     files.file('values.csv', 'leaf,external_hash\n33,1\n22,2\n');
     assert.equal((await callCli(args)).json().proved, 2);

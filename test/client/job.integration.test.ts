@@ -241,7 +241,7 @@ test('a job checks the template and every row first, and names the row and the c
     [{ ...TEMPLATE, paths: '$row.a' }, csv, /template\.paths must be an object/],
     [TEMPLATE, `${csv}t,0,`, /line 3002: column a is missing or empty/],
     [TEMPLATE, `${csv}t,0,${2n ** 254n}`, /line 3002: column a is not below r/],
-    [TEMPLATE, `${csv}t,1.5,1`, /line 3002: column i must be a non-negative decimal integer/],
+    [TEMPLATE, `${csv}t,1.5,1`, /line 3002: column i has a decimal point/],
     [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":[1e30]}`, /line 2: column a is not a field element/],
     [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /line 2: column a is empty/],
     [TEMPLATE, [{ tree: 't', i: 0, a: 2 ** 53 }], /^rows\[0\]\.a is a number but not a safe integer/],
