@@ -221,7 +221,8 @@ describe('stored trees', () => {
       (request) => request.startsWith('POST') && file('edited.txt', '3\n'),
     );
     await assert.rejects(modified, /changed while it was being read/);
-    for (const name of ['small', 'modified']) assert.equal((await client.getTree(name)).version, 0);
+    assert.equal((await client.getTree('small')).version, 0);
+    await assert.rejects(client.getTree('modified'), { code: 'tree_not_found' });
   });
 
   it('an import orders rows by their index column, and refuses to ignore one', async () => {
