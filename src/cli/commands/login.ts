@@ -122,6 +122,8 @@ async function promptForApiKey(signal: AbortSignal): Promise<string> {
 
 async function readApiKey(signal: AbortSignal): Promise<string> {
   const value = await (process.stdin.isTTY ? promptForApiKey(signal) : readStdinLine('API key', signal));
+  if (value.includes('\uFFFD'))
+    throw usageError('the API key holds a character that is not valid UTF-8', undefined, 'copy the key again');
   if (value.trim() !== '') return value.trim();
   const message = 'this gateway requires an API key';
   const remedy = 'set ZKRAFT_API_KEY, or write the key to standard input';
