@@ -141,10 +141,7 @@ describe('the members of a stored tree', () => {
       `trees update list --updates ${file('updates.json', JSON.stringify(pairs.map(([at, leaf]) => ({ leaf_index: at, leaf: String(leaf) }))))}`;
     assert.match(await refusal('duplicate_leaf', `trees append list --leaf ${SECRET}`), /index 0.*index 4/);
     assert.match(await refusal('duplicate_leaf', `trees update list --index 1 --leaf ${SECRET}`), /index 0.*index 1/);
-    assert.match(
-      await refusal('duplicate_leaf', updates([0, 8], [1, 8])),
-      /element 1.*element 0.*index 0.*index 1/,
-    );
+    assert.match(await refusal('duplicate_leaf', updates([0, 8], [1, 8])), /element 1.*element 0.*index 0.*index 1/);
     await refusal('duplicate_leaf', updates([0, 8], [1, 3]));
     await refusal('file_invalid', `trees update list --updates ${file('no-index.json', '[{"leaf":"2"}]')}`);
     assert.equal((await client.getTree('list')).version, 1);

@@ -9,7 +9,7 @@ const escapeUnit = (unit: string): string =>
 
 /**
  * Returns `text` as one line, with a JSON escape for each character that could control a terminal, start a line or hide
- * text. A line of JSON therefore keeps its value. Call this only where text leaves the process.
+ * text. A line of JSON therefore keeps its value. Call this only where text is written out.
  */
 export const printable = (text: string): string =>
   text.replace(UNPRINTABLE, (character) => character.split('').map(escapeUnit).join(''));
