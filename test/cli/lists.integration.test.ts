@@ -40,6 +40,7 @@ describe('the lists of a stored tree', () => {
     const leaves = ['1', '2', '3'];
     const { root } = await MerkleTree.build({ leaves, depth: 16, zeroValue: 9n, threads: 0 });
     const stated = file('stated.json', { depth: 16, zeroValue: 9, root: String(root), leaves });
+    await assertRefused(`trees import a --leaves ${stated}`, /to create it, add --depth 16 --zero-value 9 /);
     await assertRefused(`trees import a --depth 16 --leaves ${stated}`, /use a tree with --depth 16 --zero-value 9,/);
     await assertRefused(
       `submit --leaves ${file('zero.json', { zeroValue: 9, leaves })} --index 0`,
@@ -103,9 +104,10 @@ describe('the lists of a stored tree', () => {
     );
     await assertRefused(update('leaf_index,leaf\n0,4\n3,5'), /line 3: column leaf_index is out of range/);
     await assertRefused(update('leaf_index,leaf\n0,4\n1,4'), /line 3 repeats .*line 2/);
-    for (const content of ['0,4', '']) await assertRefused(update(content), /CSV needs a header/);
+    for (const content of ['0,4', '']) await assertRefused(update(content), /name its columns/);
 
     await client.createTree({ name: 'map', kind: 'sparse' });
+    await assertRefused(update('key,value\n1,5\n0x1,6', 'map'), /line 3 has the same key as .*line 2/);
     await run(update('key,value\n1,5', 'map'));
     assert.equal(await rootOf('map'), (await SparseMerkleTree.build({ entries: [{ key: 1n, value: 5n }] })).root);
     await assertRefused('trees remove map --key -', /standard input, line 4: .*formula/, '\n# old\r1\r#N/A');

@@ -96,7 +96,7 @@ it('a variable with a path that begins with ~ is refused, with the reason', asyn
   }
 });
 
-it('no error quotes a value into which YAML has folded the next line', async (t) => {
+it('no error quotes a value that a secret follows by mistake', async (t) => {
   const { dir } = await useRemoteGateway(t);
   for (const [command, section, line, field] of [
     ['worker --print-config', 'tls', 'ca_file: ca.crt', 'tls.ca_file'],
@@ -106,7 +106,7 @@ it('no error quotes a value into which YAML has folded the next line', async (t)
     // The invalid URL ends the command even if its log can be opened.
     ['coordinator --database-url mysql:', 'logging', 'output: settings.yaml/log', 'logging.output'],
   ] as const) {
-    writeFileSync(join(dir, 'settings.yaml'), `${section}:\n  ${line}\n    hunter2\n`);
+    writeFileSync(join(dir, 'settings.yaml'), `${section}:\n  ${line} hunter2\n`);
     const { code, stderr } = await zkraft(`${command} --config settings.yaml`.split(' '), {}, dir);
     assert.ok(stderr.includes(field) && !stderr.includes('hunter2'), stderr);
     assert.equal(code, 2);

@@ -107,10 +107,10 @@ describe('readRows', () => {
       [
         'a,b\n987,987',
         'c',
-        /--column selects a column that the file does not have \(c\); f looks like CSV with the columns a, b$/,
+        /--column selects a column that the file does not have \(c\); f looks like CSV with the columns a, b; select/,
       ],
-      ['secret,987\n', 'c', /CSV with 2 unnamed columns, numbered from 1 to 2$/],
-      ['secret?,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\)$/],
+      ['secret,987\n', 'c', /CSV with 2 unnamed columns, numbered from 1 to 2; /],
+      ['secret!,abcdef987x\n', 'c', /columns \(number 1\), \(number 2\); /],
       ['secret,\nbob,987', 'c', /2 unnamed columns/],
       ['a,a\n987,987', 'a', /occurs more than once/],
       [

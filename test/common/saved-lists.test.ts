@@ -86,6 +86,8 @@ const forms = fc.record({
   titles: fc.subarray([...TITLES, ...NAMED_TITLES, 'sep='], { maxLength: 2 }),
   delimiter: fc.constantFrom(',', ';', '\t', ', '),
   quotesAll: fc.boolean(),
+  /** Whether rows omit an empty note at their end, and every note is text. */
+  isRagged: fc.boolean(),
   ends: fc.array(fc.constantFrom('\n', '\r\n', '\r'), { minLength: 1, maxLength: 2 }),
   hasLastEnd: fc.boolean(),
   fillers: fc.array(fc.tuple(fc.nat(), fc.constantFrom('', '  ', 'separators', '# a comment')), { maxLength: 3 }),
@@ -108,16 +110,18 @@ function save(form: Form) {
   const isByName = form.isByName && header !== undefined;
   const quote = (cell: string) =>
     form.quotesAll || /["\r\n,;\t]/.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell;
-  const join = (cells: readonly string[]) => layout.map((column) => quote(cells[column] as string)).join(delimiter);
+  const isRagged = form.isRagged && isByName && form.hasLastEnd && layout.at(-1) === 2;
+  const join = (cells: readonly string[], columns: readonly number[] = layout) =>
+    columns.map((column) => quote(cells[column] as string)).join(delimiter);
   const titles = form.titles.filter((title) => isByName || (header && layout.length > 1 && !/,|5"|0x/.test(title)));
   const lines = titles.map((title) => (title === 'sep=' ? title + delimiter : title));
   if (header) lines.push(join(header));
   const rows = members.map(({ values, note }, i) => {
-    const cells = [...values, note];
+    const cells = [...values, isRagged && i % 2 === 0 ? '' : isRagged ? 'ann' : note];
     const at = used[(damage?.cell ?? 0) % used.length] as number;
     const isDamaged = damage !== null && damage.row % members.length === i;
     if (isDamaged) cells[at] = damage.apply(cells[at] as string);
-    return { text: join(cells), isDamaged };
+    return { text: join(cells, isRagged && i % 2 === 0 ? layout.slice(0, -1) : layout), isDamaged };
   });
   const all = [...lines.map((text) => ({ text, isDamaged: false })), ...rows];
   for (const [at, filler] of form.fillers) {
@@ -177,6 +181,7 @@ describe('a saved list', () => {
       ['List\na,b\n7,1\n8,1', { column: 1 }, `${header(2)}, and line 1 as a title`],
       ['a,note\n7\n8,x\n', { column: 'a' }, header(1), true],
       ['rank,a\n#1,7\n# a comment, too\n#2,8', { column: 'a' }, header(1), true],
+      ['[List]\n# columns: b, a\nb,a\n1,7\n1,8', { column: 'a' }, `${header(3)}, and line 1 as a title`],
       ['#1,7\n#2,8', { column: 2 }, undefined],
       ['a;b,7\nc;d,8', { column: 2 }, undefined],
       ['#####\n# Team\n#####\n7\n#VIP\n#9\n8', {}, undefined],
@@ -193,7 +198,7 @@ describe('a saved list', () => {
       ['\u200b987\n1', {}, /line 1: the value has the invisible character U\+200B at position 1/],
       ["'987\n1", {}, /line 1: the value begins with an apostrophe/],
       ['ann', {}, /line 1: the value is text/],
-      ['V987\n1', {}, /line 1: the value is text/],
+      ['V987\n1', {}, /line 1: the value is text.* select its columns by name/],
       ['ann987.eth\n1', {}, /line 1: the value is an ENS name/],
       ['1\n#N/A\n987', {}, /line 2: the value is the error of a spreadsheet formula/],
       ['1\n######\n987', {}, /only # in line 2/],
@@ -205,7 +210,20 @@ describe('a saved list', () => {
       ['987,1\na,b\n2,3', { hashColumns: ['a', 'b'] }, /values in line 1, above its header in line 2/],
       ['a,b,note\n1,1,987,\n', { column: 'b' }, /line 2 has 4 columns, but the header in line 1 has 3/],
       ['amount\n1,987\n2,987', { column: 1 }, /line 2 has 2 columns/],
-      ['a,b,note\n1,5\n2,1,987\n', { column: 'b' }, /a comma in line 3 may be a thousands separator/],
+      [
+        'a,b,note\n1,5\n2,1,987\n',
+        { column: 'b' },
+        /lacks columns in line 2, so its numbers may be in the wrong columns/,
+      ],
+      ['name,id,b,note\nAcme, Inc,7,987\nBob,8,60\n', { column: 'b' }, /lacks columns in line 3, .*see line 2/],
+      ['name,a\nann,1\n# bob,987\n', { column: 'a' }, /line 3, which may be a comment or a row/],
+      ['0x987,\na,b\n2,3', { hashColumns: ['a', 'b'] }, /values in line 1, above its header/],
+      ['0x987\nname,a\nbob,3', { column: 'a' }, /values in line 1, above its header/],
+      ['name;a\n"Ann;987\nBob;2\nCy 27";3\n', { column: 'a' }, /quote in line 2/],
+      ['#1 0x987\n0x2', {}, /line 1: /],
+      ['1\n987 # ann\n$987\n987 €', {}, /line 2: .*has a comment.*\n.*line 3: .*currency.*\n.*line 4: .*currency/],
+      ['Err:502\n987', {}, /line 1: the value is the error of a spreadsheet/],
+      [`${'Zq7'.repeat(14)}\n987`, {}, /line 1: the value is text/],
       ['a,b,note\n1,5,x\n2,987', { column: 'b' }, /ends inside line 3/],
       ['a,b\n1,"x\n987,"y"\n3,z', { column: 'a' }, /quote in line 2/],
       ['987 1\n2 3', { hashColumns: [1, 2] }, /instead of spaces/],
@@ -237,6 +255,17 @@ describe('a saved list', () => {
   it('has items under a title, with names in any case', async () => {
     const items = await readBatchItems(memoryFile('Batch,2026\nLeaf;External_Hash;2026\n7;5;x\n'), 10);
     assert.deepEqual(items, [{ leaf: 7n, external_hash: 5n }]);
+  });
+
+  it('selects items as its options say, and never overlooks their external hashes', async () => {
+    for (const [content, options, item] of [
+      ['a,Leaf_Index\n7,1', { column: 'a', isForLeaves: true }, { leaf: 7n, external_hash: 0n }],
+      ['7,key\n8,car', { column: 1, isForLeaves: true }, { leaf: 7n, external_hash: 0n }],
+      ['a," external_hash\u200b"\n7,5', { column: 'a' }, { leaf: 7n, external_hash: 5n }],
+      ['row,leaf_index,external_hash\n"A, left",7,5', {}, { leaf_index: 7, external_hash: 5n }],
+    ] as const) {
+      assert.deepEqual((await readBatchItems(memoryFile(content), 10, options))[0], item, content);
+    }
   });
 
   it('and a pasted row are split in the same way', async () => {

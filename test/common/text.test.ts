@@ -57,6 +57,10 @@ test('readTextFile accepts a file at the limit, and refuses a larger one or an e
   for (const file of [fileOf(`${text}a`), '/dev/zero']) assert.throws(() => readTextFile(file), /limit of 1 MiB/);
 });
 
+test('readTextFile names the encoding as the remedy for UTF-16 without a byte order mark', () => {
+  assert.throws(() => readTextFile(fileOf(Buffer.from('a: 1', 'utf16le'))), /save it as UTF-8/);
+});
+
 test('readJsonFile reads each encoding, ignores padding, and quotes nothing', () => {
   for (const bytes of formsOf('{"a":["1"]}\r\n\0\0')) assert.deepEqual(readJsonFile(fileOf(bytes)), { a: ['1'] });
   assert.throws(() => readJsonFile(fileOf('{"a":hunter2}')), { name: 'SyntaxError', message: /^(?!.*hunter)/ });

@@ -115,8 +115,8 @@ test('an unusable TLS parameter or path is refused with the reason, and without 
   }
 });
 
-test('a connection error does not quote the host of a settings file, into which YAML may have folded a line', async () => {
-  const config = loadConfig({ file: 'zkraft.yaml', text: 'database:\n  host: db\n    password:hunter2\n' });
+test('a connection error does not quote the host of a settings file, which a mistake can join to a secret', async () => {
+  const config = loadConfig({ file: 'zkraft.yaml', text: 'database:\n  host: db password:hunter2\n' });
   await assert.rejects(withDatabaseAddress(config, Promise.reject(new ZkraftError('database_unavailable', 'failed'))), {
     message: /^failed \(connecting to database\.host of the file zkraft\.yaml;/,
   });

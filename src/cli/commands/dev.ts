@@ -64,7 +64,7 @@ export const dev = defineService(
       })
       .option('depths', {
         type: 'string',
-        describe: 'Prepare Merkle keys at startup, and only for these comma-separated depths, or none',
+        describe: 'Prepare keys of fixed trees at startup, and only for these comma-separated depths, or none',
         defaultDescription: 'any depth, on first use',
       })
       .option('json', {

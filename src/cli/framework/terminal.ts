@@ -38,19 +38,24 @@ const MEASURE_MS_MIN = 1_000;
 const LINE_INTERVAL_MS_MIN = 5_000;
 const LINE_INTERVAL_MS_MAX = 30_000;
 
-/** The progress bars and status lines on the screen, which all instances of `Terminal` share. */
-const shown = new Set<Pick<Progress, 'stop'>>();
+type Bars = Set<Pick<Progress, 'stop'>>;
+
+/** The progress bars and status lines on each screen, which all instances of `Terminal` that write to it share. */
+const barsByStream = new WeakMap<object, Bars>();
 
 export class Terminal {
   readonly json: boolean;
   readonly #streams: Streams;
   #resultStream: keyof Streams = 'stdout';
   #hasPipedEvents = false;
+  readonly #bars: Bars;
   #isDelivered = Promise.resolve(true);
 
   constructor(json: boolean, streams: Streams = process) {
     this.json = json;
     this.#streams = streams;
+    this.#bars = barsByStream.get(streams.stderr) ?? new Set();
+    barsByStream.set(streams.stderr, this.#bars);
   }
 
   /** Prints the command's result: `value` as JSON if `--json` is set, and `lines` otherwise. */
@@ -148,12 +153,12 @@ export class Terminal {
       count: (done, total, unit, perSecond) =>
         show(done / total, meter.describeCount(done, total, unit, performance.now(), perSecond)),
       stop: () => {
-        if (!shown.has(progress)) return;
-        shown.delete(progress);
+        if (!this.#bars.has(progress)) return;
+        this.#bars.delete(progress);
         bars.stop();
       },
     };
-    shown.add(progress);
+    this.#bars.add(progress);
     return progress;
   }
 
@@ -211,21 +216,21 @@ export class Terminal {
           parts.map((part, i) => printable(i === 0 ? part : `| ${part}`)),
           columns,
         );
-        if (shown.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
+        if (this.#bars.has(line)) stream.write(ERASE_LINE + text.slice(0, columns));
       },
       stop: (): void => {
-        if (!shown.has(line)) return;
-        shown.delete(line);
+        if (!this.#bars.has(line)) return;
+        this.#bars.delete(line);
         stream.write(ERASE_LINE);
       },
     };
-    shown.add(line);
+    this.#bars.add(line);
     return line;
   }
 
   /** Erases all progress bars and status lines. */
   stopProgress(): void {
-    for (const bar of shown) bar.stop();
+    for (const bar of this.#bars) bar.stop();
   }
 
   #write(stream: keyof Streams, lines: Lines): void {
@@ -233,7 +238,7 @@ export class Terminal {
   }
 
   #send(stream: keyof Streams, content: string | Uint8Array): void {
-    if (shown.size > 0) this.#streams.stderr.write(ERASE_LINE);
+    if (this.#bars.size > 0) this.#streams.stderr.write(ERASE_LINE);
     const { stdout, stderr } = this.#streams;
     if (stream === 'stderr') stderr.write(content);
     else this.#isDelivered = new Promise((resolve) => stdout.write(content, (error) => resolve(!error)));

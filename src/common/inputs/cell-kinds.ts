@@ -4,13 +4,18 @@
 const FORMULA_ERROR =
   /^#([Nn]\/[Aa]\b.*|[¡¿]?\p{Lu}\S*[!?]|\p{Lu}+\/\p{Lu}+|NV|YOK|HIÁNYZIK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA|ERROR|Error)$/u;
 
-export const isFormulaError = (cell: string): boolean => FORMULA_ERROR.test(cell);
+/** LibreOffice has numbered errors too, and Google Sheets exports a formula that has not finished. */
+export const isFormulaError = (cell: string): boolean =>
+  FORMULA_ERROR.test(cell) || /^(Err:\d{3}|Loading(\.{3}|…))$/.test(cell);
+
+/** Whether a cell is a decimal or hexadecimal number, perhaps with stray characters around it. */
+export const isNumeral = (cell: string): boolean => /^\W*([0\\]x[0-9a-f]+|\d[\d.,]*)\W*$/i.test(cell);
 
 /** Whether a cell is how spreadsheets, databases and programs write a missing value. */
 export const isMissing = (cell: string): boolean =>
   /^(|-|n\/?a|null|nan|none|undefined|\\n)$/i.test(cell) || isFormulaError(cell);
 
-export const isEnsName = (cell: string): boolean => /^\S+\.eth$/i.test(cell);
+export const isEnsName = (cell: string): boolean => /^[^\s@]+\.(eth|lens|xyz|com|org)$/i.test(cell);
 
 /**
  * Whether a cell identifies a member instead of naming a column: it is a number or an address, also a malformed one, an ENS
@@ -19,7 +24,7 @@ export const isEnsName = (cell: string): boolean => /^\S+\.eth$/i.test(cell);
 export const isValueLike = (cell: string): boolean =>
   /^(0x|\\+x|[0-9a-f]{8,}$|[-+$]?\d[\d.,_ e+-]*$)/i.test(cell) ||
   (/\p{Nd}/u.test(cell) && !/\p{L}/u.test(cell)) ||
-  (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-f]{32}|.@[^@.]+\.\w/i.test(cell)) ||
+  (!/\s/.test(cell) && /0x[0-9a-f]{8}|[0-9a-z]{32}|.@[^@.]+\.\w/i.test(cell)) ||
   isEnsName(cell);
 
 /** Whether a line has only separators, empty quotes and white space. */
@@ -30,7 +35,8 @@ export const isEmptyLine = (line: string): boolean => /^[\s,;]*$/.test(line.repl
  * needs a space after its `#`, and no value after the delimiter.
  */
 export function isComment(line: string, delimiter?: string): boolean {
-  if (!line.startsWith('#')) return false;
+  // A numbered list has lines such as `#1 0xab`.
+  if (!line.startsWith('#') || /^#\d+\W+0x/i.test(line)) return false;
   if (isFormulaError((/^[^,;\t]*/.exec(line) as string[])[0] as string)) return false;
   const [, ...others] = delimiter === undefined ? [] : line.split(delimiter);
   const isValue = (cell: string): boolean => isValueLike(cell.replaceAll('"', '').trim());

@@ -6,13 +6,17 @@ type Fault = readonly [matches: (text: string) => boolean, problem: string, reme
 
 const has = (pattern: RegExp) => (text: string) => pattern.test(text);
 const FILL = 'write the value, or delete the row';
+export const TEXT_REMEDY =
+  'correct it or delete the row; to use text in a leaf, hash it first (docs/guides/trees.md#use-text-in-a-leaf)';
 const RETYPE = 'type the value again';
 
 /** The first fault that matches is the cause. */
 const FAULTS: readonly Fault[] = [
   [(text) => text === '', 'is empty', FILL],
+  [has(/^\d+(\ufffd\d{3})+$/), 'has a thousands separator', 'write it as an integer'],
   [has(/\ufffd/), 'has a byte that is not UTF-8', `${RETYPE}, and save the file as UTF-8`],
   [has(/\0/), 'has a NUL character', 'remove it, or save the file as UTF-8 if it is in UTF-16 or UTF-32'],
+  [has(/^\s|\s$/), 'has white space around it', 'remove that'],
   [isFormulaError, 'is the error of a spreadsheet formula', 'correct the formula, or delete the row'],
   [isMissing, 'marks a missing value', FILL],
   [
@@ -31,6 +35,8 @@ const FAULTS: readonly Fault[] = [
     'write it as an integer, such as an amount in the smallest unit of the token',
   ],
   [has(/^(?=.*[a-f])[0-9a-f]{40,64}$/i), 'looks hexadecimal but lacks 0x', 'put 0x before it'],
+  [has(/^(\p{Sc}\s*[\d.,]+|[\d.,]+\s*(\p{Sc}|%|\p{Lu}{3,5}))$/u), 'has a currency or a unit', 'write only the integer'],
+  [has(/^\/\/|^#|[\s,;](#|\/\/)/), 'has a comment', 'put the comment on a line of its own, after #'],
   [has(/^['"`‘’“”]+(0x|\d)/), 'begins with an apostrophe or a quote', 'remove it'],
   [
     has(/^(0x[0-9a-f]+|\d+)[\s,;|]+\S/i),
@@ -43,11 +49,7 @@ const FAULTS: readonly Fault[] = [
     'has a letter or a digit that is not ASCII',
     RETYPE,
   ],
-  [
-    (text) => /\p{L}/u.test(text) && !/^(0x|\$)/i.test(text),
-    'is text, not a number',
-    'correct it; if the line is the header, select the columns by name; to use text in a leaf, hash it first (docs/guides/trees.md#use-text-in-a-leaf)',
-  ],
+  [(text) => /\p{L}/u.test(text) && !/^(0x|\$)/i.test(text), 'is text, not a number', TEXT_REMEDY],
 ];
 
 /** Returns the error for a `value` that a check has refused with `thrown`. `subject` names the cell. */

@@ -1,5 +1,5 @@
 /** Parses the rows of CSV and of plain lists. header.ts decides where they start and what separates their cells. */
-import { isComment, isEmptyLine } from './cell-kinds.ts';
+import { isComment, isEmptyLine, isNumeral } from './cell-kinds.ts';
 import { invalid, linesOf, type OnRead, type ParsedRow, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** In order of preference. A comma comes last, because it also occurs inside numbers. */
@@ -51,14 +51,28 @@ export interface Dialect {
   readonly isTable: boolean;
   /** The number of lines that the titles and the header take. */
   readonly linesBefore: number;
-  /** The cells of the header. */
-  readonly names?: readonly string[];
+  /** For each cell of the header, whether the caller is known to read its column. */
+  readonly isUsed?: readonly boolean[];
+}
+
+/** The text of a row, and the line on which it starts. */
+interface Unsplit {
+  value: string;
+  readonly line: number;
+  readonly hasLines?: boolean;
+}
+
+/** Whether two lines of a record each look like a whole row, as they do when two stray quotes have joined some rows. */
+function hidesRow(text: string, cells: readonly string[], delimiter: string): boolean {
+  const isRow = (parts: readonly string[]): boolean =>
+    parts.length === cells.length && parts.some((part, i) => isNumeral(part) && isNumeral(cells[i] as string));
+  return text.split(/[\r\n]+/).filter((line) => isRow(line.split(delimiter))).length > 1;
 }
 
 /** Yields the rows of a file. Throws `file_invalid` for broken quotes, and for a line that may or may not be a row. */
 export async function* parseDelimited(
   file: RowFile,
-  { delimiter, isTable, linesBefore, names }: Dialect,
+  { delimiter, isTable, linesBefore, isUsed }: Dialect,
   onRead?: OnRead,
 ): AsyncGenerator<ParsedRow[], void> {
   const brokenQuotes = (line: number) =>
@@ -68,11 +82,11 @@ export async function* parseDelimited(
       'remove it, or put the whole cell in quotes and double each quote inside it',
     );
   const bars = new BarCheck(file);
-  const shortRows = names && new ShortRowCheck(file, names.length);
+  const shortRows = isUsed && new ShortRowCheck(file, isUsed);
   let line = 0;
-  let open: { value: string; line: number } | undefined;
+  let open: Unsplit | undefined;
   for await (const lines of linesOf(file, onRead)) {
-    const records: { value: string; line: number }[] = [];
+    const records: Unsplit[] = [];
     for (const text of lines) {
       line += 1;
       if (line <= linesBefore) continue;
@@ -90,9 +104,13 @@ export async function* parseDelimited(
         bars.addComment(trimmed, line);
         continue;
       }
+      if (isTable && trimmed.startsWith('# ')) {
+        const remedy = 'delete it if it is a comment, and otherwise put its first cell in quotes';
+        throw invalid(file, `has values after a # in line ${line}, which may be a comment or a row`, remedy);
+      }
       bars.addRow();
       if (delimiter === undefined) records.push({ value: trimmed, line });
-      else if (hasOddQuotes(text)) open = { value: text, line };
+      else if (hasOddQuotes(text)) open = { value: text, line, hasLines: true };
       else records.push({ value: text, line });
     }
     if (delimiter === undefined) {
@@ -104,10 +122,12 @@ export async function* parseDelimited(
       delimiter,
     );
     const rows = records.map(({ line }, i) => ({ value: cells[i], line }));
-    const broken = cells.indexOf(undefined);
+    const broken = records.findIndex(
+      (record, i) => !cells[i] || (record.hasLines && hidesRow(record.value, cells[i], delimiter)),
+    );
     yield broken < 0 ? rows : rows.slice(0, broken);
     if (broken >= 0) throw brokenQuotes((rows[broken] as { line: number }).line);
-    for (const [i, record] of records.entries()) shortRows?.add(record, (cells[i] as string[]).length, delimiter);
+    for (const [i, record] of records.entries()) shortRows?.add(record, cells[i] as string[]);
   }
   if (open) throw brokenQuotes(open.line);
   bars.addRow();
@@ -140,31 +160,38 @@ class BarCheck {
 }
 
 /**
- * A row may omit cells at its end. The number of cells then no longer reveals `1,000` or a truncated file, so this check
- * refuses the rows that could be either.
+ * A row may omit cells at its end. The number of cells then no longer reveals a stray separator, as in `1,000`, which moves
+ * a number into an unused column. So a file may have short rows or numbers in unused columns, but not both.
  */
 class ShortRowCheck {
   readonly #file: RowFile;
-  readonly #width: number;
-  #fewest = Number.POSITIVE_INFINITY;
-  /** Of the rows that may have a thousands separator, the one with the most cells. */
-  #suspect = { line: 0, cells: 0 };
+  readonly #isUsed: readonly boolean[];
+  #shortLine: number | undefined;
+  #numberLine: number | undefined;
 
-  constructor(file: RowFile, width: number) {
+  constructor(file: RowFile, isUsed: readonly boolean[]) {
     this.#file = file;
-    this.#width = width;
+    this.#isUsed = isUsed;
   }
 
-  add({ value, line }: { value: string; line: number }, cells: number, delimiter: string): void {
+  add({ value, line }: Unsplit, cells: readonly string[]): void {
     const remedy = 'give every row as many separators as the header has';
-    if (cells < this.#width && !/[\r\n]$/.test(value)) {
-      throw invalid(this.#file, `ends inside line ${line}, which lacks columns`, `if the file is complete, ${remedy}`);
+    // A row with too many cells, or without a used one, gets its own error.
+    if (cells.length > this.#isUsed.length || this.#isUsed.includes(true, cells.length)) return;
+    if (cells.length < this.#isUsed.length) {
+      this.#shortLine ??= line;
+      if (!/[\r\n]$/.test(value)) {
+        throw invalid(
+          this.#file,
+          `ends inside line ${line}, which lacks columns`,
+          `if the file is complete, ${remedy}`,
+        );
+      }
     }
-    this.#fewest = Math.min(this.#fewest, cells);
-    const isWider = delimiter === ',' && cells > this.#suspect.cells && cells <= this.#width;
-    if (isWider && /(^|,) *\d{1,3},\d{3}(\.\d+)?\s*(,|$)/.test(value)) this.#suspect = { line, cells };
-    if (this.#suspect.cells <= this.#fewest) return;
-    const problem = `has rows that lack columns, so a comma in line ${this.#suspect.line} may be a thousands separator`;
-    throw invalid(this.#file, problem, `write numbers without separators, and ${remedy}`);
+    if (this.#numberLine === undefined && cells.some((cell, i) => !this.#isUsed[i] && isNumeral(cell)))
+      this.#numberLine = line;
+    if (this.#shortLine === undefined || this.#numberLine === undefined) return;
+    const problem = `lacks columns in line ${this.#shortLine}, so its numbers may be in the wrong columns (see line ${this.#numberLine})`;
+    throw invalid(this.#file, problem, remedy);
   }
 }

@@ -4,7 +4,7 @@
  * If the caller names columns, the header is the first line that has them all. Otherwise a line is a header only if it
  * cannot be a row. A doubtful line is read as a row, so that its values are checked and an error names it.
  */
-import { isComment, isEmptyLine, isMissing, isValueLike } from './cell-kinds.ts';
+import { isComment, isEmptyLine, isEnsName, isFormulaError, isMissing, isNumeral, isValueLike } from './cell-kinds.ts';
 import { DELIMITERS, type Dialect, hasOddQuotes, splitRecords } from './delimited.ts';
 import type { Skipped } from './leaf-checks.ts';
 import { invalid, linesOf, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
@@ -22,6 +22,7 @@ export interface HeaderOptions {
 }
 
 export interface Head extends Dialect {
+  readonly names?: readonly string[];
   readonly skipped?: Skipped;
 }
 
@@ -70,10 +71,11 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   const used = usedColumns(header.cells, options);
   for (const title of titles) {
     const cells = await cellsOf(title, header.delimiter);
-    if (!used.every((at) => /^\W*(0x[0-9a-f]+|\d+)\W*$/i.test(cells[at] ?? ''))) continue;
+    if (!mayBeRow(cells, used)) continue;
     const problem = `has values in line ${title.line}, above its header in line ${header.line}`;
     throw invalid(file, problem, 'move that line below the header if it is a row, and otherwise delete it');
   }
+  const isUsed = new Set(used);
   const lines = titles.map(({ line }) => line);
   const asTitles = lines.length > 1 ? `, and lines ${lines.join(', ')} as titles` : `, and line ${lines} as a title`;
   const report = `${file.name}: line ${header.line} was read as the header${lines.length > 0 ? asTitles : ''}`;
@@ -82,8 +84,16 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
     isTable,
     linesBefore: header.lastLine,
     names: header.cells,
+    isUsed: header.cells.map((_, at) => isUsed.has(at)),
     skipped: { report, headerLine: header.line, isCertain: named !== undefined && lines.length === 0 },
   };
+}
+
+/** Whether a line above the header identifies a member, or has numbers in all used columns. A title can have a number too. */
+function mayBeRow(cells: readonly string[], used: readonly number[]): boolean {
+  const isMember = (cell = ''): boolean =>
+    (isNumeral(cell) && /x/i.test(cell)) || isEnsName(cell) || isFormulaError(cell);
+  return [0, ...used].some((at) => isMember(cells[at])) || used.every((at) => isNumeral(cells[at] ?? ''));
 }
 
 /** Returns the first records that are not empty. A line whose quote is not closed soon, as in a title, stands alone. */
@@ -127,7 +137,9 @@ async function findByNames(
   }
   const names = selectors.filter((selector) => !isNumber(selector)).map((name) => foldName(String(name)));
   const anyOf = selectors.length > 0 ? names : usualNames.filter((name) => !isNumber(name)).map(foldName);
-  for (const candidate of candidates) {
+  // A header can begin with #, but a comment can list the names too.
+  const rank = ({ text }: Candidate): number => Number(isComment(text.trim()));
+  for (const candidate of [...candidates].sort((a, b) => rank(a) - rank(b))) {
     const folded = foldName(candidate.text.replaceAll('""', '"'));
     if (!anyOf.some((name) => folded.includes(name))) continue;
     const matches: Header[] = [];
@@ -160,7 +172,7 @@ function findDelimiter(
     const cells = texts[first]?.split(delimiter) ?? [];
     if (cells.length < 2) return 0;
     // Among delimiters that fit equally well, prefer one that separates a number.
-    const hasNumber = cells.some((cell) => /^\s*((0|\\)x[0-9a-f]+|\d[\d.,]*)\s*$/i.test(cell));
+    const hasNumber = cells.some(isNumeral);
     return (
       2 * widths.slice(Math.max(0, first - 1)).filter((width) => width === cells.length).length + Number(hasNumber)
     );
@@ -205,7 +217,7 @@ function canBeHeader(cells: readonly string[], next: readonly string[], used: re
   const from = cells[0] === '' && isAboveValue.includes(true, 1) ? 1 : 0;
   if (from === 1 && cells.slice(1).every((cell, i) => cell === String(i))) return true;
   const isOfRow = (cell: string, i: number): boolean =>
-    isValueLike(cell) || (i >= from && isAboveValue[i] === true && isMissing(cell));
+    isValueLike(cell) || (i >= from && isAboveValue[i] === true && isMissing(cell.replaceAll(/\p{Cf}/gu, '')));
   if (cells.length === 0 || cells.some(isOfRow)) return false;
   // If only one column is used, no second value would reveal a row.
   const [at = 0, ...others] = used;

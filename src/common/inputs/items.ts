@@ -2,7 +2,9 @@
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
+import { isNumeral } from './cell-kinds.ts';
 import { explainCell } from './cell-values.ts';
+import { foldName, isNumber } from './header.ts';
 import { FLAG_WORDING, type Wording } from './leaf-checks.ts';
 import { convertRows, type Row, type RowFile, type RowOptions, type RowTable, readRows, withColumn } from './rows.ts';
 
@@ -31,6 +33,8 @@ export function itemHeaderOf({ column, hashColumns, isForLeaves }: ItemOptions =
   const selectors = hashColumns ?? (column === undefined ? [] : [column]);
   const usualNames = ['leaf', 'leaf_index', 'key', 'row'];
   if (!isForLeaves) return { selectors, usualNames };
+  // Numbers can select from a file without a header, in which any cell may be one of these words.
+  if (selectors.length > 0 && selectors.every(isNumber)) return { selectors: [] };
   return { selectors: [], usualNames: [...usualNames, ...selectors.map(String)] };
 }
 
@@ -47,7 +51,8 @@ export function parseIntegerCell(value: unknown, name: string): number {
 function valuesIn(cell: unknown): unknown {
   if (typeof cell !== 'string' || !/^\[.*\]$|[,;]/.test(cell)) return cell;
   const texts = cell.replace(/^\[(.*)\]$/, '$1').split(cell.includes(';') ? ';' : ',');
-  return texts.map((text) => text.trim().replace(/^"(.*)"$/, '$1'));
+  const values = texts.map((text) => text.trim().replace(/^"(.*)"$/, '$1'));
+  return values.every(isNumeral) ? values : cell;
 }
 
 export function parseRowCell(cell: unknown, name: string): bigint[] {
@@ -80,7 +85,7 @@ export function columnOf<T>(
 
 /** Returns the converter of rows to items. It selects by `key` if that is a column, unless `leaf_index` or `options` select. */
 export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row) => Item {
-  const own = ownColumns(table, ['key', 'leaf_index', 'leaf']);
+  const own = ownColumns(table, ['key', 'leaf_index', 'leaf'], options);
   const isByKey = own.includes('key') && !own.includes('leaf_index') && !hasColumns(options);
   if (!isByKey) return bindLeafItems(table, options);
   const key = columnOf(table, 'key', 'an item', parseElement);
@@ -88,10 +93,10 @@ export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row
   return (row) => ({ key: key(row), external_hash: externalHash(row) });
 }
 
-/** Returns those of the `names` that are columns. Another case counts only if no name is a column as it is. */
-function ownColumns(table: RowTable, names: readonly string[]): string[] {
+/** Returns those of the `names` that are columns. Another case counts only if nothing else selects the members. */
+function ownColumns(table: RowTable, names: readonly string[], options: ItemOptions): string[] {
   const exact = names.filter((name) => table.columns.includes(name));
-  return exact.length > 0 ? exact : names.filter((name) => table.find(name) !== undefined);
+  return exact.length > 0 || hasColumns(options) ? exact : names.filter((name) => table.find(name) !== undefined);
 }
 
 const hasColumns = ({ column, hashColumns }: MemberColumns): boolean => (column ?? hashColumns) !== undefined;
@@ -104,7 +109,7 @@ export function bindLeafItems(table: RowTable, options: ItemOptions = {}): (row:
     first !== undefined &&
     table.find('row') !== undefined &&
     Array.isArray(valuesIn(table.column('row', 'an item')(first)));
-  const own = ownColumns(table, ['leaf', 'leaf_index', ...(hasRow ? ['row'] : [])]);
+  const own = ownColumns(table, ['leaf', 'leaf_index', ...(hasRow ? ['row'] : [])], options);
   const usesOptions = hasColumns(options) && !(options.isForLeaves && own.length > 0);
   const select = usesOptions ? bindMemberColumns(table, options) : bindOwnColumn(table, own, options);
   const externalHash = externalHashOf(table, options.externalHash, usesOptions);
@@ -156,10 +161,13 @@ function bindOwnColumn(
   });
 }
 
+/** Whether the items have a column of external hashes. A misspelt one counts, because the proofs would otherwise be bound to 0. */
+export const hasExternalHashes = (table: RowTable): boolean =>
+  table.find('external_hash') !== undefined || table.columns.some((name) => /^external.?hash$/.test(foldName(name)));
+
 /** Returns the reader of each item's external hash. `shared` stands for the column, and so does 0 if that `isOptional`. */
 function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional = false): (row: Row) => bigint {
-  // A misspelt column is an error, because its proofs would otherwise be bound to 0.
-  const hasColumn = table.columns.some((name) => /^external.?hash$/i.test(name));
+  const hasColumn = hasExternalHashes(table);
   if (hasColumn && shared !== undefined) {
     const remedy = 'omit --external-hash';
     throw new ZkraftError('usage', 'each item has its own external hash', { field: 'external-hash', remedy });

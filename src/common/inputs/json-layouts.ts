@@ -12,7 +12,7 @@ import { ADDRESS } from './json-rows.ts';
 import { invalid, isPrintable, isRecord, listNames, type RowFile } from './row-source.ts';
 
 /** Number of levels of nested objects that are searched for columns and for a wrapped array. */
-const NESTING_MAX = 4;
+export const NESTING_MAX = 4;
 /** An address, perhaps a damaged one, or a hash. */
 export const HEXADECIMAL = /^0x|[0-9a-f]{40}/i;
 

@@ -7,7 +7,7 @@ import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
-import { explainCell } from './cell-values.ts';
+import { explainCell, TEXT_REMEDY } from './cell-values.ts';
 import { FLAG_WORDING, type OpenLeaves, type Wording } from './leaf-checks.ts';
 import { indexIn, LeafSorter, OrderGuard } from './leaf-order.ts';
 import {
@@ -252,10 +252,15 @@ function elementReader(
       return parseElement(value, subject);
     } catch (thrown) {
       const { problem, remedy } = explainCell(thrown, value, subject);
+      const mayBeHeader = remedy === TEXT_REMEDY && row.number === 0 && ['csv', 'lines'].includes(table.format);
+      const orHeader =
+        mayBeHeader && !table.skipped?.isCertain
+          ? 'if this line is the header, select its columns by name; otherwise '
+          : '';
       const orOne = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', `${table.locate(row)}: ${problem}`, {
         field: part ? `entries[${row.number}].${part}` : `leaves[${row.number}]`,
-        remedy: `${remedy}${orOne}`,
+        remedy: `${orHeader}${remedy}${orOne}`,
       });
     }
   };

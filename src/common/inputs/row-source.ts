@@ -52,7 +52,7 @@ export const invalid = (file: RowFile, problem: string, remedy?: string): Zkraft
 
 /** Whether a header cell or a JSON key may appear in an error. Some files have addresses or other data there. */
 export const isPrintable = (name: string): boolean =>
-  /^[\p{L}_#][\p{L}\p{N}_ .()#/-]{0,39}$/u.test(name) && !/[0-9a-f]{8}|\d{5}/i.test(name);
+  /^[\p{L}_#][\p{L}\p{N}\p{Sc}_ .()#/%?-]{0,39}$/u.test(name) && !/[0-9a-f]{8}|\d{5}/i.test(name);
 
 export function listNames(names: readonly string[]): string {
   const listed = names.slice(0, NAMES_LISTED_MAX).map((name, i) => (isPrintable(name) ? name : `(number ${i + 1})`));

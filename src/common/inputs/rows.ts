@@ -141,7 +141,10 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     const at = isPosition ? Number(selector) - 1 : positionOf(String(selector));
     if (at === undefined || at === REPEATED) {
       const problem = at === REPEATED ? 'occurs more than once' : 'the file does not have';
-      throw fail(`${user} selects a column that ${problem} (${selector}); ${summary}`, adviceOnColumns(value));
+      throw fail(
+        `${user} selects a column that ${problem} (${selector}); ${summary}`,
+        adviceOnColumns(value, String(selector)),
+      );
     }
     if (isPosition && shape === 'object') {
       const remedy = `if it is one row, select its columns by name; if it is a map, ${convertMap()}`;
@@ -235,13 +238,15 @@ function positionsOf(names: readonly string[] = []): Map<string, number> {
   return positions;
 }
 
-/** Returns the remedy for a missing column, if the header or the first row shows the cause. */
-function adviceOnColumns(first: unknown): string | undefined {
+/** Returns the remedy for a missing column, from the header or the first row. */
+function adviceOnColumns(first: unknown, selector: string): string {
   const cells = [first].flat().filter((cell) => typeof cell === 'string');
-  if (cells.some((cell) => cell.includes('\ufffd')))
+  if (/\P{ASCII}/u.test(selector) && cells.some((cell) => cell.includes('\ufffd')))
     return 'save the file as UTF-8, or select the column by its number';
   const isJoined = cells.length === 1 && /[ |]/.test(cells[0] as string);
-  return isJoined ? 'separate columns with commas, semicolons or tabs, instead of spaces or bars' : undefined;
+  return isJoined
+    ? 'separate columns with commas, semicolons or tabs, instead of spaces or bars'
+    : 'select one of these by its name or its number';
 }
 
 async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
@@ -276,7 +281,8 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
 /** Returns the format of a file that starts with `head`, if it is one of the JSON formats. */
 function jsonFormatOf({ path }: RowFile, head: string): RowFormat | undefined {
   if (/\.(jsonl|ndjson)$/i.test(path)) return 'jsonl';
-  if (!/^\s*[{[]/.test(head)) return undefined;
+  // A title or a name in brackets begins with a letter.
+  if (!/^\s*(\{|\[(?!\p{L}))/u.test(head)) return undefined;
   const [firstLine = '', ...others] = head.trim().split(/[\r\n]+/, 2);
   return others.length > 0 && parseExactly(firstLine) ? 'jsonl' : 'json';
 }

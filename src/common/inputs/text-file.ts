@@ -13,7 +13,7 @@ export const SMALL_TEXT_BYTES_MAX = MIB;
 export const LARGE_TEXT_BYTES_MAX = 64 * MIB;
 
 /**
- * Returns the text of a file, a pipe or a device. Throws the system error, or a RangeError beyond `bytesMax`. The message of
+ * Returns the text of a file, a pipe or a device. Throws the system error, or a RangeError beyond `bytesMax` or for a NUL. The message of
  * the RangeError continues "FILE cannot be read:", and omits the path, which a mistake can make a secret.
  */
 export function readTextFile(path: string, bytesMax = SMALL_TEXT_BYTES_MAX): string {
@@ -25,7 +25,7 @@ export function readTextFile(path: string, bytesMax = SMALL_TEXT_BYTES_MAX): str
     for (let total = 0; Math.max(size, total) <= bytesMax; ) {
       const block = Buffer.allocUnsafe(BLOCK_BYTES);
       const count = readSync(descriptor, block);
-      if (count === 0) return decodeText(Buffer.concat(blocks));
+      if (count === 0) return checkNoNul(decodeText(Buffer.concat(blocks)));
       // Copy a short read, so that a slow pipe does not keep a whole block for each byte.
       blocks.push(count < BLOCK_BYTES ? Buffer.from(block.subarray(0, count)) : block);
       total += count;
@@ -34,6 +34,12 @@ export function readTextFile(path: string, bytesMax = SMALL_TEXT_BYTES_MAX): str
   } finally {
     closeSync(descriptor);
   }
+}
+
+/** UTF-32, and UTF-16 without a byte order mark, would otherwise be reported as a syntax error. NUL may pad the end. */
+function checkNoNul(text: string): string {
+  if (/\0[^\0]/.test(text)) throw new RangeError('it holds NUL characters; if it is text, save it as UTF-8');
+  return text;
 }
 
 /** Returns the text of a small file, or undefined if `readTextFile` throws. */

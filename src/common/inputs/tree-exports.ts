@@ -4,6 +4,7 @@ import { fromBytesBE, toBytesBE } from '../core/element-bytes.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { R } from '../core/field.ts';
 import { MERKLE_DEPTH_MAX } from '../core/merkle.ts';
+import { NESTING_MAX } from './json-layouts.ts';
 import type { OpenLeaves, StatedTree } from './leaf-checks.ts';
 import {
   isOpenZeppelinDump,
@@ -18,8 +19,6 @@ import {
 import { SPARSE_DEPTH_MAX } from './sorted-entries.ts';
 
 const LEVELS_MAX = MERKLE_DEPTH_MAX + 1;
-/** Number of levels of nested objects that are searched. The reader of rows finds no list below them. */
-const NESTING_MAX = 4;
 const SEMAPHORE_3_DEPTH_MIN = 16;
 /** The names under which files state each property, in lower case and without `_` and `-`. `height` may be a block's. */
 const SPELLINGS = {

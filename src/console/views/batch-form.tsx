@@ -3,7 +3,7 @@ import { type ReactNode, useState } from 'react';
 import { type MerkleBatchRequest, type Tree, ZkraftError } from '../../client/index.ts';
 import { parseElement } from '../../common/core/index.ts';
 import { parseIndices } from '../../common/inputs/core.ts';
-import { itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
+import { hasExternalHashes, itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
 import { entryColumnsOf } from '../../common/inputs/leaf-text.ts';
 import { parsePastedRow, parsePastedValue } from '../../common/inputs/pasted-rows.ts';
 import type { RowTable } from '../../common/inputs/rows.ts';
@@ -131,7 +131,7 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
   const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, itemHeaderOf().usualNames);
   const table = layout.data?.table;
   const choices = { ...(table && canRead && memberColumnsOf(table, tree)), ...chosen };
-  const hasExternalHashes = table?.columns.some((name) => /^external.?hash$/i.test(name));
+  const hasHashes = table && hasExternalHashes(table);
 
   async function select(field: FieldValue) {
     if (file === undefined) throw new ZkraftError('invalid_request', 'choose a file of items');
@@ -139,7 +139,7 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
     if (isSparse && choices.column === undefined) throw new ZkraftError('usage', 'choose a column as the "Key"');
     const advice = table && headerAdvice(table, choices.hashColumns ?? [choices.column], choices);
     if (advice) throw new ZkraftError('usage', advice);
-    const externalHash = hasExternalHashes ? undefined : externalHashOf(field);
+    const externalHash = hasHashes ? undefined : externalHashOf(field);
     const items = await readBatchItems(rowFileOf(file), ITEMS_MAX, { ...choices, externalHash, wording: FORM_WORDING });
     // The reader calls the value of a chosen column a leaf.
     return {
@@ -178,7 +178,7 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
           hint={hashHint(tree, hashedColumnsOf(tree.tree_id))}
         />
       )}
-      {table && !hasExternalHashes && <ExternalHashField />}
+      {table && !hasHashes && <ExternalHashField />}
     </>
   );
   return { label: 'File of items', fields, isWaiting: layout.isPending, select };

@@ -31,10 +31,18 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
   if (has('key', 'value')) {
     const key = cellOf(table, 'key', 'invalid_entry', parseElement);
     const value = cellOf(table, 'value', 'invalid_entry', parseElement);
-    return await readChange(file, table, (row) => ({ key: key(row), value: value(row) }));
+    const rowOfKey = new Map<string, Row>();
+    return await readChange(file, table, (row) => {
+      const entry = { key: key(row), value: value(row) };
+      const first = rowOfKey.get(entry.key.toString(16)) ?? row;
+      rowOfKey.set(entry.key.toString(16), first);
+      if (first.number === row.number) return entry;
+      const message = `${table.locate(row)} has the same key as ${table.locate(first)}`;
+      throw new ZkraftError('invalid_entry', message, { field: 'key', remedy: 'keep one row for each key' });
+    });
   }
   if (!has('leaf_index', 'leaf')) {
-    const remedy = 'give it the columns leaf_index and leaf or, for a sparse tree, key and value; CSV needs a header';
+    const remedy = 'name its columns leaf_index and leaf or, for a sparse tree, key and value';
     const problem = table.first === undefined ? `${file.name} has no rows` : table.summary;
     throw new ZkraftError('file_invalid', problem, { field: 'updates', remedy });
   }

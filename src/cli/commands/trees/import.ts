@@ -1,6 +1,13 @@
 /** `zkraft trees import`: stores a file of leaves or entries in a tree. The parsers of such files are in src/common/inputs. */
 import type { ImportOptions, SyncChanges, SyncResult, Tree } from '../../../client/index.ts';
-import { FLAG_WORDING, shellWord, type Wording, ZkraftError } from '../../../common/index.ts';
+import {
+  FLAG_WORDING,
+  type LeafReader,
+  shapeFlags,
+  shellWord,
+  type Wording,
+  ZkraftError,
+} from '../../../common/index.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../../shared/trees/leaf-files.ts';
@@ -93,11 +100,11 @@ export const importFile = gatewayCommand(
             appendLeavesMax,
             allowDuplicates: argv['allow-duplicates'],
           });
-    const { tree, ...counts } = await importing.catch((error) => {
+    const { tree, ...counts } = await importing.catch(async (error) => {
       if (signal.aborted)
         throw new ZkraftError('cancelled', 'interrupted', { remedy: 'run the same command to resume the import' });
       if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
-      const flags = unit === 'entries' ? '--kind sparse --depth N' : '--depth N or --kind lean';
+      const flags = unit === 'entries' ? '--kind sparse --depth N' : await flagsFor(leafFileOf(argv, terminal));
       throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
     });
     const action = 'written' in counts ? 'Entries set' : 'Leaves appended';
@@ -161,4 +168,11 @@ function syncAdvice(tree: Tree, sync: SyncResult): string[] {
         ]),
     `To undo the sync: zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${sync.previous_version}`,
   ];
+}
+
+/** Returns the flags that create a tree for a file: the shape that it states, or else the choices. */
+async function flagsFor(file: LeafReader): Promise<string> {
+  const stated = (await file.open().catch(() => undefined))?.exported;
+  const isComplete = stated?.kind === 'lean' || (stated?.kind === 'fixed' && stated.depth !== undefined);
+  return isComplete ? shapeFlags(stated) : '--depth N or --kind lean';
 }

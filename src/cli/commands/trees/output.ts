@@ -36,10 +36,11 @@ export const printTree = (terminal: Terminal, tree: Tree): void => terminal.resu
 
 /** Warns if the leaves or entries of a tree cannot be proved, because the network has no keys for its depth. */
 export async function warnOfMissingKeys(
-  { kind, depth }: Tree,
+  { kind, depth, zero_value: zeroValue }: Tree,
   { client, terminal, signal }: GatewayContext,
 ): Promise<void> {
-  if (kind === 'lean') return;
+  // No keys would help a tree that the built-in circuits do not accept.
+  if (kind === 'lean' || BigInt(zeroValue) !== 0n) return;
   const isSparse = kind === 'sparse';
   const family = isSparse ? 'merkle-sparse' : 'merkle';
   const flag = isSparse ? '--circuit merkle-sparse-' : '--depth ';
