@@ -86,6 +86,12 @@ describe('readRows', () => {
     }
   });
 
+  it('takes the names of columns from a first comment that fits the rows', async () => {
+    const columnsOf = async (content: string) => (await readRows(memoryFile(content), { selectors: [1] })).columns;
+    assert.deepEqual(await columnsOf('# a,b\n1,2'), ['# a', 'b']);
+    assert.deepEqual(await columnsOf('# a\n1,2'), ['1', '2']);
+  });
+
   it("reads PostgreSQL's bytea and ethers' BigNumber as 0x strings", async () => {
     const row = '[{"a":"\\\\x0b","b":{"type":"BigNumber","hex":"0x0c"}}]';
     assert.deepEqual(await read(row, ['a', 'b']), [['0x0b', '0x0c']]);

@@ -62,7 +62,13 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
   // The only line of a plain list is its only member, unless it has the selected name.
   if (header === undefined || (isList && records.length === 1 && !named)) {
-    return { delimiter: isList ? undefined : (delimiter ?? ','), isTable: delimiter !== undefined, linesBefore: 0 };
+    const dialect = {
+      delimiter: isList ? undefined : (delimiter ?? ','),
+      isTable: delimiter !== undefined,
+      linesBefore: 0,
+    };
+    if (isList || options.selectors === undefined) return dialect;
+    return { ...dialect, names: await namesInComment(candidates, dialect.delimiter as string) };
   }
   const isTable = header.cells.length > 1;
   const titles = candidates.filter(
@@ -87,6 +93,13 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
     isUsed: header.cells.map((_, at) => isUsed.has(at)),
     skipped: { report, headerLine: header.line, isCertain: named !== undefined && lines.length === 0 },
   };
+}
+
+/** Returns the cells of a first line such as `# a,b`, which numpy writes. A stored job's digest covers these names. */
+async function namesInComment([first, next]: readonly Candidate[], delimiter: string): Promise<string[] | undefined> {
+  if (first === undefined || next === undefined || !isComment(first.text.trim(), delimiter)) return undefined;
+  const names = await cellsOf(first, delimiter);
+  return names.length === (await cellsOf(next, delimiter)).length && !names.some(isValueLike) ? names : undefined;
 }
 
 /** Whether a line above the header identifies a member, or has numbers in all used columns. A title can have a number too. */

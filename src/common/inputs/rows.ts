@@ -159,10 +159,10 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     if (!Array.isArray(value)) return (row) => numeralOf(path.reduce(member, row.value));
     return (row) => {
       const cells = Array.isArray(row.value) ? row.value : [];
-      if (cells.length === width || (header && cells.length < width)) {
+      if (cells.length === width || (skipped && cells.length < width)) {
         return numeralOf(format === 'csv' ? cells[at]?.trim() : cells[at]);
       }
-      const other = header ? `the header in line ${skipped?.headerLine}` : `the first row (${locate(first as Row)})`;
+      const other = skipped ? `the header in line ${skipped.headerLine}` : `the first row (${locate(first as Row)})`;
       const remedy =
         'give every row the same columns; write numbers without separators, and text with a separator in quotes';
       throw fail(`${locate(row)} has ${plural(cells.length, 'column')}, but ${other} has ${width}`, remedy);
