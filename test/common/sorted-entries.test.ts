@@ -60,6 +60,7 @@ describe('openEntries', () => {
   for (const [title, source, values] of [
     ['an export', file('2,20\n3,30\n'), [20n, 30n]],
     ['columns named key and value', file('Value,note,Key\r\n30,x,3\r\n20,y,0x2'), [20n, 30n]],
+    ['rows that omit an unused cell', file('key,value,note\n2,20\n3,30,x\n'), [20n, 30n]],
     ['JSON objects', file('[{"key":3,"value":"30"},{"key":2,"value":20}]'), [20n, 30n]],
     ['a map of addresses', file(`{"0x${'3'.padStart(40, '0')}":30,"0x${'2'.padStart(40, '0')}":"20"}`), [20n, 30n]],
     ['JSON pairs', file('[[3,30],[2,20]]'), [20n, 30n]],

@@ -31,7 +31,7 @@ export interface ItemOptions extends MemberColumns {
 /** Returns the options with which `readRows` finds the header of a file of items. */
 export function itemHeaderOf({ column, hashColumns, isForLeaves }: ItemOptions = {}): RowOptions {
   const selectors = hashColumns ?? (column === undefined ? [] : [column]);
-  const usualNames = ['leaf', 'leaf_index', 'key', 'row'];
+  const usualNames = ['leaf', 'leaf_index', 'key', 'row', 'external_hash'];
   if (!isForLeaves) return { selectors, usualNames };
   // Numbers can select from a file without a header, in which any cell may be one of these words.
   if (selectors.length > 0 && selectors.every(isNumber)) return { selectors: [] };

@@ -189,7 +189,12 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const selectColumns = `select the keys with ${option('key-column')}, and the values with ${option('value-column')} unless every value is 1`;
   const hasColumns = (keyColumn ?? valueColumn) !== undefined;
   const selectors = hasColumns ? [keyColumn, valueColumn].filter((column) => column !== undefined) : undefined;
-  const { table: found, exported } = await readEntryTable(file, { format, headerLine, selectors, usualNames: ['key'] });
+  const { table: found, exported } = await readEntryTable(file, {
+    format,
+    headerLine,
+    selectors,
+    usualNames: ['key', 'value'],
+  });
   const table = withAddressCheck(found, options.onWarning);
   const [keys, values] = hasColumns ? [keyColumn, valueColumn] : entryColumnsOf(table);
   const invalid = (remedy: string) => new ZkraftError('file_invalid', table.summary, { field: 'key-column', remedy });
