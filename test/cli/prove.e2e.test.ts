@@ -325,7 +325,8 @@ describe('zkraft prove --items', () => {
   it('a job that did not record the column of its leaves resumes with it', async () => {
     const args = jobArgs('unrecorded', [1], files.file('wallets.csv', '11\n22\n'));
     assert.equal((await callCli(args)).json().proved_now, 1);
-    assert.equal((await callCli([...args, '--column', '1'])).json().proved_now, 0);
+    const resumed = await callCli([...args, '--column', '1']);
+    assert.equal(resumed.json().proved_now, 0, resumed.stdout);
   });
 
   it('zkraft prove --items writes nothing if the last item is out of range or selects a removed leaf', async () => {

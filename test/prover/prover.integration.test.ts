@@ -352,12 +352,12 @@ describe('invalid circuit files', () => {
     altered[zkey.length - 2000] = (altered[zkey.length - 2000] as number) ^ 1;
     for (const [files, code] of [
       [{ zkey, wasm: wasm.subarray(0, wasm.length >> 1) }, 'circuit_wasm_invalid'],
-      [{ zkey, wasm: zkey }, 'circuit_wasm_invalid'],
       [{ zkey: altered, wasm }, 'key_refused'],
     ] as const) {
       const circuit = await circuitFromFiles({ ...files, circuitId: small.circuitId });
       await assert.rejects(prover.proveMerkle(circuit, statement), isCodedError(code));
     }
+    await assert.rejects(circuitFromFiles({ zkey, wasm: zkey }), isCodedError('circuit_wasm_invalid'));
   });
 });
 

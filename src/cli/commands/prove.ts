@@ -60,7 +60,7 @@ import { plainPath } from '../shared/keys/key-files.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
 import { localArtifacts, proverConfig } from '../shared/proofs/local-prover.ts';
 import { PROOF_INFO } from '../shared/proofs/saved-proofs.ts';
-import { entryFlags, leafFlags, memberColumnsOf } from '../shared/trees/leaf-files.ts';
+import { entryFlags, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { buildSparseTree, leafFinder, provableTree } from '../shared/trees/local-trees.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
@@ -398,10 +398,12 @@ async function readLocalItems(argv: Args, file: string, context: CommandContext)
   const { checkLeafIndex, checkProvableLeaf, hashRows } = await import('../../prover/internal.ts');
   const { checkRows } = await import('../../client/job/rows.ts');
   const externalHash = argv['external-hash'] === undefined ? undefined : externalHashOf(argv);
-  const options = { ...memberColumnsOf(argv), externalHash, isForLeaves: true };
-  const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, options), {
-    header: itemHeaderOf(options),
-    onSkipped: (report) => terminal.note(report),
+  // The job's directory records these options.
+  const options = { ...memberColumnsOf(argv), externalHash };
+  const itemOptions = { ...options, isForLeaves: true };
+  const rows = await checkRows(file, 'items', (table) => bindLeafItems(table, itemOptions), {
+    header: itemHeaderOf(itemOptions),
+    onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     signal,
     onWarning: (message) => terminal.warn(message),
   });

@@ -25,7 +25,7 @@ import { readWitnessFile } from '../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
 import { ProofCollector } from '../shared/proofs/proof-collector.ts';
-import { leafFileOf, leafFlags, memberColumnsOf } from '../shared/trees/leaf-files.ts';
+import { leafFileOf, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { provableTree } from '../shared/trees/local-trees.ts';
 import { withMember } from '../shared/trees/members.ts';
 
@@ -278,7 +278,7 @@ async function submitJob(
   const running = run({
     signal,
     onWarning: (message) => terminal.warn(message),
-    onSkipped: (report) => terminal.note(report),
+    onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     onRowFailed: failedRowPrinter(terminal, rows ?? items ?? ''),
     onProgress: (job) => {
       proved = job.proved;

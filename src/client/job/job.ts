@@ -96,10 +96,10 @@ export interface JobOptions {
   /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
   readonly onWarning?: (message: string) => void;
   /**
-   * Receives a sentence that names the lines of a file which were read as a header or a title. By default it is a warning,
-   * unless there is only a header, which has the names of the columns that the job uses.
+   * Receives a sentence that names the lines of a file which were read as a header or a title. `isCertain` says that there is
+   * only a header, which has the names of the columns that the job uses. Default: a warning, unless `isCertain`.
    */
-  readonly onSkipped?: (report: string) => void;
+  readonly onSkipped?: (report: string, isCertain: boolean) => void;
 }
 
 export interface JobSummary {

@@ -50,7 +50,7 @@ interface CheckOptions {
   readonly header?: RowOptions;
   readonly signal?: AbortSignal;
   readonly onWarning?: OnWarning;
-  readonly onSkipped?: (report: string) => void;
+  readonly onSkipped?: (report: string, isCertain: boolean) => void;
 }
 
 /** Returns a copy of a JSON value, in which null replaces whatever is below `levels`. */
@@ -73,7 +73,7 @@ export async function checkRows<Item>(
 ): Promise<Rows<Item>> {
   const file = typeof source === 'string' ? await openRowFile(source, field) : fileOf(source, field, header);
   const table = withAddressCheck(await readRows(file, header), onWarning);
-  if (table.skipped && onSkipped) onSkipped(table.skipped.report);
+  if (table.skipped && onSkipped) onSkipped(table.skipped.report, table.skipped.isCertain);
   else if (table.skipped?.isCertain === false) onWarning(table.skipped.report);
   const badFile = (problem: string, remedy?: string) =>
     new ZkraftError('file_invalid', `${file.name} ${problem}`, { field, remedy });

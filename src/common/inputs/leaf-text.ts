@@ -168,8 +168,9 @@ function checkOptions(
   if (field !== undefined) throw new ZkraftError('usage', `${option(field)} ${problem}`, { field });
 }
 
-export interface EntryOptions
-  extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'headerLine' | 'leavesOnly'> {
+export interface EntryOptions extends Pick<LeafOptions, 'format' | 'onRead' | 'onWarning' | 'leavesOnly'> {
+  /** @internal */
+  readonly headerLine?: number | undefined;
   /**
    * The column that holds the keys. Optional for a single column, for columns named `key` and `value`, for a JSON map
    * from addresses to numbers, and for two columns without a header, as in the export of a tree. In the last three cases,

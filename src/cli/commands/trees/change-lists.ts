@@ -17,6 +17,7 @@ import {
 } from '../../../common/index.ts';
 import { readStdinText } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
+import { reportSkipped } from '../../shared/trees/leaf-files.ts';
 import type { Update } from '../../shared/trees/members.ts';
 
 /** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`. */
@@ -24,7 +25,7 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
   const file = await openRowFile(path, 'updates', `--updates ${path}`);
   const found = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
   const table = withAddressCheck(found, (message) => terminal.warn(message));
-  if (table.skipped) terminal.note(table.skipped.report);
+  if (table.skipped) reportSkipped(terminal, table.skipped);
   // A program that has no updates writes an empty array, whereas one that has failed leaves an empty file.
   if (table.first === undefined && table.format === 'json' && table.columns.length === 0) return [];
   const has = (...names: string[]): boolean => names.every((name) => table.find(name) !== undefined);
