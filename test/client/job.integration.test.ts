@@ -245,7 +245,7 @@ test('a job checks the template and every row first, and names the row and the c
     [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":[1e30]}`, /line 2: column a is not a field element/],
     [TEMPLATE, `${GOOD_LINE}{"tree":"t","i":0,"a":null}`, /line 2: column a is empty/],
     [TEMPLATE, [{ tree: 't', i: 0, a: 2 ** 53 }], /^rows\[0\]\.a is a number but not a safe integer/],
-    [TEMPLATE, 'tree,i,b\nt,0,1', /^input\.a .*\(a\).*the columns tree, i, b$/],
+    [TEMPLATE, 'tree,i,b\nt,0,1', /^input\.a .*\(a\).*the columns tree, i, b; select/],
     [{ input: {}, expected_public_signals: ['$row.root'] }, '{"root":null}', /column root is empty/],
     [TEMPLATE, 'tree,i,a\n', /has no rows/],
     [TEMPLATE, trees, /^rows\[16\]: .*more than 16 trees/],

@@ -114,7 +114,8 @@ export interface Request {
   readonly accept?: readonly number[];
   /** Callback invoked before each retry. The previous attempt may have taken effect. */
   readonly onRetry?: () => void;
-  readonly onFailure?: CallOptions['onFailure'];
+  /** Callback invoked with the error of each attempt that will be retried. */
+  readonly onFailure?: ((error: ZkraftError) => void) | undefined;
 }
 
 export interface GatewayResponse {
@@ -146,11 +147,14 @@ export function checkShape<T>(body: unknown, shape: Shape<NoInfer<T>>): T {
 }
 
 /** Returns the request fields that correspond to a call's options. */
-export const callOptions = ({ signal, retriesMax, onFailure }: CallOptions): CallOptions => ({
-  ...(signal === undefined ? {} : { signal }),
-  ...(retriesMax === undefined ? {} : { retriesMax }),
-  ...(onFailure === undefined ? {} : { onFailure }),
-});
+export function callOptions(options: CallOptions): CallOptions {
+  const { signal, retriesMax, onFailure } = options;
+  return {
+    ...(signal === undefined ? {} : { signal }),
+    ...(retriesMax === undefined ? {} : { retriesMax }),
+    ...(onFailure === undefined ? {} : { onFailure }),
+  };
+}
 
 export const hexOf = (bytes: Uint8Array): string =>
   Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
