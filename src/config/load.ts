@@ -302,7 +302,7 @@ function makeConfig(
         latest,
       ),
     sourceOf: (key) => origins.get(key) ?? 'default',
-    toYaml: () => yaml().stringify(nested()),
+    toYaml: () => yaml().stringify(nested(), { lineWidth: 0 }),
     toJSON: nested,
   };
 }

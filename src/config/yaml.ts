@@ -1,13 +1,11 @@
 /** Parses the YAML of settings files. They hold secrets, so an error gives a place and never the parser's own message. */
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Document, LineCounter } from 'yaml';
 import { ZkraftError } from '../common/index.ts';
 
 /** Bounds the expansion of aliases, with which a small file could otherwise fill the memory. */
 const ALIASES_MAX = 100;
-
-/** The YAML package, with which `cluster init` and `cluster up` write settings, folds only lines that are longer than this. */
-const FOLDED_CHARS_MIN = 78;
 
 /** Loads the YAML package on first use, because most commands run without a settings file. */
 export const yaml = (): typeof import('yaml') => createRequire(import.meta.url)('yaml');
@@ -73,23 +71,19 @@ function findDuplicateKey(document: Document): { code: string; pos: readonly [nu
 }
 
 /**
- * Returns the number of a line that YAML joins to the unquoted value above it, although it is not the rest of a long value.
- * Such a line is a wrongly indented setting, perhaps a secret, and later errors would quote it as part of a path or a name.
+ * Returns the number of a line that YAML joins to the unquoted value above it. Such a line is a wrongly indented setting,
+ * perhaps a secret, and later errors would quote it as part of a path or a name. The exception is the rest of a path that
+ * exists, because the stored settings of a cluster can hold long paths that are folded at their spaces.
  */
 function findJoinedLine(document: Document, text: string, lineCounter: LineCounter): number | undefined {
-  const lines = text.split('\n');
   let found: number | undefined;
   yaml().visit(document, {
-    Scalar(_, { type, range }) {
+    Scalar(_, { type, range, value }) {
       const [start = 0, end = 0] = range ?? [];
-      const rest = type === 'PLAIN' ? text.slice(start, end).split('\n').slice(1) : [];
-      if (rest.length === 0) return undefined;
-      const first = lineCounter.linePos(start).line;
-      const isFolded = (line: string, i: number): boolean =>
-        !line.includes(':') && `${lines[first + i - 1]} ${line.trim().split(' ')[0]}`.length > FOLDED_CHARS_MIN;
-      const at = rest.findIndex((line, i) => !isFolded(line, i));
-      if (at < 0) return undefined;
-      found = first + at + 1;
+      if (type !== 'PLAIN' || !text.slice(start, end).includes('\n')) return undefined;
+      const [throughLastSpace = ''] = /^.* [^/\\]*/.exec(String(value)) ?? [];
+      if (existsSync(throughLastSpace)) return undefined;
+      found = lineCounter.linePos(start).line + 1;
       return yaml().visit.BREAK;
     },
   });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { inspect } from 'node:util';
@@ -218,6 +218,8 @@ describe('loadConfig', () => {
       ['server:\n  host: 127.0.0.1 password:hunter2', /server\.host: the value .* white space/],
       ['data:\n  dir: /x\n    hunter2', /line 3 continues/],
       [`data:\r\n  dir: /x\r\n    token:${'hunter2'.repeat(12)}`, /line 3 continues/],
+      [`data:\n  dir: ${process.cwd()}\n    ${'hunter2'.repeat(12)}`, /line 3 continues/],
+      [`data:\n  dir: ${process.cwd()}/x\n    ${'hunter2/'.repeat(12)}`, /line 3 continues/],
       ['zkp:\n  command:\n    - prover\n      password=hunter2', /line 4 continues/],
       ['worker: { token:hunter2 }', /worker has a key that is not the name of a setting/],
       ['database: { password: a,hunter }', /database has a key/],
@@ -231,9 +233,11 @@ describe('loadConfig', () => {
     assert.equal(warning.mock.callCount(), 0);
   });
 
-  it('a long path that the YAML package has folded is read whole', () => {
+  it('a long path that the YAML package has folded is read whole, if its folded part exists', () => {
     for (let length = 1; length < 100; length++) {
-      const dir = `/${'a'.repeat(length)}/My Files/Application Support/${'b'.repeat(100 - length)} c/zkraft data`;
+      const parent = `${directory}/${'a'.repeat(length)}/My Files/Application Support/${'b'.repeat(100 - length)} c`;
+      mkdirSync(parent, { recursive: true });
+      const dir = `${parent}/not-yet-created`;
       const text = stringify({ data: { dir } });
       assert.ok(text.split('\n').length > 3);
       assert.equal(loadConfig({ file: 'f', text }).get('data.dir'), dir);

@@ -8,7 +8,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { stringify } from 'yaml';
+import { parse, stringify } from 'yaml';
 import {
   formatMs,
   hideFromGit,
@@ -19,7 +19,7 @@ import {
   serviceExitOf,
   ZkraftError,
 } from '../../common/index.ts';
-import { loadConfig, parseYaml, settingVariables } from '../../config/index.ts';
+import { loadConfig, settingVariables } from '../../config/index.ts';
 import { CLUSTER_DIR_VARIABLE, ServiceStack, waitForWorkers } from '../../launch/lifecycle.ts';
 import { checkDataFormat, checkDirectoryUnused, createDataDirectory, startDatabase } from '../data-directory.ts';
 import { ensureOwnKey } from '../local-access.ts';
@@ -101,7 +101,7 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
     await ensureCertificates(dir, plan, new Date());
     for (const { name, settings } of plan) {
       await hideFromGit(settingsFile(dir, name));
-      await replaceFile(settingsFile(dir, name), stringify(settings));
+      await replaceFile(settingsFile(dir, name), stringify(settings, { lineWidth: 0 }));
     }
     const onProgress = (fraction: number, stage: string): void => step(0.02 + 0.78 * fraction, stage);
     const { postgres, store, failed } = await startDatabase(services, { ...options, dir, onProgress });
@@ -287,8 +287,8 @@ function checkRaftPortsUnchanged(dir: string, plan: readonly PlannedProcess[]): 
   for (const { name, settings, kind } of plan) {
     if (kind !== 'coordinator' || !existsSync(join(dir, name, 'raft')) || !existsSync(settingsFile(dir, name)))
       continue;
-    const file = settingsFile(dir, name);
-    const before = parseYaml(readFileSync(file, 'utf8'), file) as typeof settings;
+    // These settings can name paths that no longer exist, which `parseYaml` would refuse if they are folded.
+    const before: typeof settings = parse(readFileSync(settingsFile(dir, name), 'utf8'));
     const portOf = (values: typeof settings): unknown =>
       (values.coordinator as { raft?: { raft_port?: unknown } } | undefined)?.raft?.raft_port;
     if (portOf(before) === portOf(settings)) continue;
