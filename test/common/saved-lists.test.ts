@@ -19,7 +19,7 @@ import { scaled } from '../support/scale.ts';
 
 const DEPTH = 3;
 
-async function read(content: string | Uint8Array, options: LeafOptions = {}, name = 'f', chunkBytes?: number) {
+async function read(content: string | Uint8Array, options: LeafOptions = {}, name = 'f.csv', chunkBytes?: number) {
   const opened = await openLeaves(memoryFile(content, name, chunkBytes), options, 0, hashRowsInBigInt);
   const leaves: bigint[] = [];
   for await (const batch of opened.batches()) leaves.push(...batch);
@@ -35,6 +35,7 @@ const ENCODINGS = {
   latin1: (text: string) => Buffer.from(text.replaceAll(/[^\0-\xff]/gu, '?'), 'latin1'),
 };
 
+const WORDS = ['TBD', 'pending'];
 /** Each of these leaves text that is no number, in every encoding. */
 const DAMAGES: readonly ((value: string) => string)[] = [
   ...['\u200b', '\u200e', "'", '~', 'é', '$', '-', '\x1b', 'O'].map((prefix) => (value: string) => prefix + value),
@@ -46,6 +47,7 @@ const DAMAGES: readonly ((value: string) => string)[] = [
   ),
   (value) => `${value.slice(0, 1)}\u200b${value.slice(1)}`,
   () => String(R),
+  ...WORDS.map((word) => () => word),
 ];
 const NOTES = [
   '',
@@ -145,6 +147,12 @@ describe('a saved list', () => {
   it("gives zk-kit's root in every form, or an error that names its damaged line", async () => {
     const property = fc.asyncProperty(forms, async (form) => {
       const { text, damagedLine, used, options } = save(form);
+      // In CSV with a single used column, a word in the first row gives the same bytes as a header.
+      const isCsv = form.name === 'f.csv' || form.layout.length > 1 || form.quotesAll;
+      const isInFirstRow = form.damage !== null && form.damage.row % form.members.length === 0;
+      fc.pre(
+        !(isCsv && used.length === 1 && !form.header && isInFirstRow && WORDS.includes(form.damage?.apply('') ?? '')),
+      );
       const reading = read(form.encoding(text), options, form.name, form.chunkBytes);
       const file = JSON.stringify({ text, options });
       if (damagedLine !== undefined) {
@@ -167,7 +175,7 @@ describe('a saved list', () => {
   });
 
   it('is read in these forms, and the lines above its rows are reported', async () => {
-    const header = (line: number) => `f: line ${line} was read as the header`;
+    const header = (line: number) => `f.csv: line ${line} was read as the header`;
     for (const [content, options, report, isCertain = false] of [
       ['address\n7\n8', {}, header(1)],
       [`V1\n0x${'7'.padStart(40, '0')}\n8`, {}, header(1)],
@@ -197,7 +205,6 @@ describe('a saved list', () => {
     for (const [content, options, message] of [
       ['\u200b987\n1', {}, /line 1: the value has the invisible character U\+200B at position 1/],
       ["'987\n1", {}, /line 1: the value begins with an apostrophe/],
-      ['ann', {}, /line 1: the value is text/],
       ['V987\n1', {}, /line 1: the value is text.* select its columns by name/],
       ['ann987.eth\n1', {}, /line 1: the value is an ENS name/],
       ['1\n#N/A\n987', {}, /line 2: the value is the error of a spreadsheet formula/],
@@ -229,6 +236,17 @@ describe('a saved list', () => {
       ['987 1\n2 3', { hashColumns: [1, 2] }, /instead of spaces/],
       ['1,987,3,4', {}, /only one row; .* each value on its own line/],
       ['[\n"1",\n"x987"\n]', {}, /line 3, element 1: the value is text/],
+      ['[\r"1",\r"x987"\r]', {}, /line 3, element 1: the value is text/],
+      [
+        '{"a": "],\\"",\r\n"data": {"rows": [\r\n{"a": 1},\r\n\r\n{"a":\r\n"x987"}]}}',
+        { column: 'a' },
+        /line 5, element 1/,
+      ],
+      [
+        `{\n"0x${'1'.repeat(40)}": [1],\n"0x${'2'.repeat(40)}": ["x987"]}`,
+        { hashColumns: [1, 2] },
+        /line 3, element 1/,
+      ],
       [`a,b\n1,2\n${','.repeat(2 ** 21)}`, { column: 'a' }, /more than 1048576 characters in line 3/],
       [`a,b\n1,"${'\n'.repeat(2 ** 20)}"`, { column: 'a' }, /quote in line 2/],
     ] as [string | Uint8Array, LeafOptions, RegExp][]) {
@@ -238,12 +256,28 @@ describe('a saved list', () => {
     }
   });
 
+  it('has no header if it is a plain list, unless its column is named', async () => {
+    for (const content of ['TBD\n7', 'TBD']) await assert.rejects(read(content, {}, 'f.txt'), /line 1: .* header/);
+    assert.deepEqual((await read('address\n7', { column: 'address' }, 'f.txt')).leaves, [7n]);
+  });
+
+  it('reports the members that are commented out', async () => {
+    for (const [name, content] of [
+      ['f.txt', '# 2 members\n7\n#0x1f\n8\n# 9'],
+      ['f.jsonl', '# 2 members\n7\n# {"a":1}\n8\n# 9'],
+    ] as const) {
+      const warnings: string[] = [];
+      assert.deepEqual((await read(content, { onWarning: (text) => warnings.push(text) }, name)).leaves, [7n, 8n]);
+      assert.deepEqual(warnings.join().match(/line \d/g), ['line 3', 'line 5']);
+    }
+  });
+
   it('reports its first five errors at once, and each remedy once', async () => {
     const bad = [2, 3, 1500, 2500, 2600, 2700];
     const content = Array.from({ length: 3000 }, (_, i) => (bad.includes(i + 1) ? '1.5' : i + 1)).join('\n');
     const error = await read(content).then(assert.fail.bind(null, 'accepted'), (thrown) => ZkraftError.from(thrown));
     assert.deepEqual([error.code, error.field], ['invalid_leaf', 'leaves[1]']);
-    assert.deepEqual(error.message.match(/(?<=^f, line )\d+/gm)?.map(Number), bad.slice(0, 5));
+    assert.deepEqual(error.message.match(/(?<=^f.csv, line )\d+/gm)?.map(Number), bad.slice(0, 5));
     assert.equal(error.message.split(error.remedy as string).length, 2);
   });
 

@@ -41,7 +41,7 @@ class Suspects {
 
 /**
  * Returns a view of a table that checks the columns which are selected through it. At the end of its first complete
- * pass, it calls `onWarning` at most once.
+ * pass, it reports them, and the comments that may be members, to `onWarning`.
  *
  * An address has 40 hexadecimal digits, so a value with a few more or fewer may be mistyped. Such values are reported
  * only in a column of addresses, which is one where at least half of the values have exactly 40 digits.
@@ -84,6 +84,13 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
         }
       }
       isChecked = true;
+      const [first, ...others] = table.commentedOut;
+      if (first !== undefined) {
+        const more = others.length > 0 ? `, and so were others, such as line ${others.join(', ')}` : '';
+        onWarning(
+          `${table.locate({ value: '', number: 0, line: first })} has a value after its #, and was skipped as a comment${more}`,
+        );
+      }
       const problems: string[] = [];
       for (const { name, values, addresses, lengths, checksums } of columns) {
         const isAddressColumn = 2 * addresses >= values;

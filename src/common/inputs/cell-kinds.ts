@@ -42,3 +42,6 @@ export function isComment(line: string, delimiter?: string): boolean {
   const isValue = (cell: string): boolean => isValueLike(cell.replaceAll('"', '').trim());
   return others.length === 0 || (line.startsWith('# ') && !others.some(isValue));
 }
+
+/** Whether a comment may be a member that was commented out: it has only a number, or it begins with a hexadecimal one. */
+export const startsWithValue = (comment: string): boolean => /^#+\s*"?(0x[0-9a-f]+|\d+"?\s*($|[,;\t#]))/i.test(comment);

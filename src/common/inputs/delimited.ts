@@ -1,5 +1,5 @@
 /** Parses the rows of CSV and of plain lists. header.ts decides where they start and what separates their cells. */
-import { isComment, isEmptyLine, isNumeral } from './cell-kinds.ts';
+import { isComment, isEmptyLine, isNumeral, startsWithValue } from './cell-kinds.ts';
 import { invalid, linesOf, type OnRead, type ParsedRow, ROW_CHARS_MAX, type RowFile } from './row-source.ts';
 
 /** In order of preference. A comma comes last, because it also occurs inside numbers. */
@@ -69,10 +69,14 @@ function hidesRow(text: string, cells: readonly string[], delimiter: string): bo
   return text.split(/[\r\n]+/).filter((line) => isRow(line.split(delimiter))).length > 1;
 }
 
-/** Yields the rows of a file. Throws `file_invalid` for broken quotes, and for a line that may or may not be a row. */
+/**
+ * Yields the rows of a file, and passes the line of each comment that begins with a value to `onCommentedOut`. Throws
+ * `file_invalid` for broken quotes, and for a line that may or may not be a row.
+ */
 export async function* parseDelimited(
   file: RowFile,
   { delimiter, isTable, linesBefore, isUsed }: Dialect,
+  onCommentedOut: (line: number) => void,
   onRead?: OnRead,
 ): AsyncGenerator<ParsedRow[], void> {
   const brokenQuotes = (line: number) =>
@@ -102,6 +106,7 @@ export async function* parseDelimited(
       if (isEmptyLine(trimmed)) continue;
       if (isComment(trimmed, isTable ? delimiter : undefined)) {
         bars.addComment(trimmed, line);
+        if (startsWithValue(trimmed)) onCommentedOut(line);
         continue;
       }
       if (isTable && trimmed.startsWith('# ')) {

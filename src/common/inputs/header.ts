@@ -1,8 +1,8 @@
 /**
  * Finds the header and the delimiter of CSV or a plain list, from its first lines.
  *
- * If the caller names columns, the header is the first line that has them all. Otherwise a line is a header only if it
- * cannot be a row. A doubtful line is read as a row, so that its values are checked and an error names it.
+ * If the caller names columns, the header is the first line that has them all. Otherwise a plain list has no header, and
+ * a line of CSV is one only if it cannot be a row. A doubtful line is read as a row, so that an error names it.
  */
 import { isComment, isEmptyLine, isEnsName, isFormulaError, isMissing, isNumeral, isValueLike } from './cell-kinds.ts';
 import { DELIMITERS, type Dialect, hasOddQuotes, splitRecords } from './delimited.ts';
@@ -58,10 +58,9 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
   // If every line begins with #, that may be the rank of each row.
   const records = candidates.filter(({ text }) => !isComment(text.trim()));
   const delimiter = named?.delimiter ?? findDelimiter(records.length > 0 ? records : candidates);
-  const header = named ?? (await findByContent(candidates, delimiter, options));
   const isList = delimiter === undefined && !isCsv && !records[0]?.text.includes('"');
-  // The only line of a plain list is its only member, unless it has the selected name.
-  if (header === undefined || (isList && records.length === 1 && !named)) {
+  const header = named ?? (isList ? undefined : await findByContent(candidates, delimiter, options));
+  if (header === undefined) {
     const dialect = {
       delimiter: isList ? undefined : (delimiter ?? ','),
       isTable: delimiter !== undefined,

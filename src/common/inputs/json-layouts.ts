@@ -19,6 +19,8 @@ export const HEXADECIMAL = /^0x|[0-9a-f]{40}/i;
 export interface Unwrapped {
   readonly description: string;
   readonly values: readonly unknown[];
+  /** The array or map in the file from whose members the values were made. Default: `values` itself. */
+  readonly container?: object;
   /** `map` if the values are the members of a map of addresses, and `object` if the only value is the whole file. */
   readonly shape?: 'map' | 'object' | undefined;
 }
@@ -100,7 +102,8 @@ export function unwrap(document: Record<string, unknown>, { selectors }: HeaderO
   if (isMap(document)) return unwrapMap(document, '', file);
   if (isOpenZeppelinDump(document)) {
     const description = 'the dump of an OpenZeppelin tree (a Keccak tree, whose root no Poseidon tree can match)';
-    return { description, values: (document.values as ({ value?: unknown } | null)[]).map((entry) => entry?.value) };
+    const container = document.values as ({ value?: unknown } | null)[];
+    return { description, values: container.map((entry) => entry?.value), container };
   }
   const members = membersOf(document, (object) => !isMap(object));
   for (const { path, value } of members) checkNeedsNoConversion(value, path, file);
@@ -152,7 +155,7 @@ function unwrapMap(map: Record<string, unknown>, name: string, file: RowFile): U
     const isFlat = isRecord(value) && !Object.keys(value).some((key) => key === 'address' || isNumber(key));
     return isFlat ? { address, ...value } : { address, value };
   });
-  return { description: `a JSON map of addresses${place}`, values, shape: 'map' };
+  return { description: `a JSON map of addresses${place}`, values, container: map, shape: 'map' };
 }
 
 export const convertMap = (filter = ''): string =>

@@ -1,19 +1,24 @@
 /** Parses JSON and JSON Lines without losing the digits of numbers. Only a top-level object is read into memory. */
-import { isComment, isEmptyLine } from './cell-kinds.ts';
+import { isComment, isEmptyLine, startsWithValue } from './cell-kinds.ts';
 import { invalid, isRecord, linesOf, type OnRead, type ParsedRow, type RowFile, textsOf } from './row-source.ts';
 
 /** Maximum length of JSON that is parsed at once: a top-level object, or one element of a top-level array. */
 const JSON_CHARS_MAX = 2 ** 28;
 export const ADDRESS = /^0x[0-9a-f]{40}$/i;
 
-/** Parses JSON Lines. Skips empty lines and comments. */
-export async function* parseJsonLines(file: RowFile, onRead?: OnRead): AsyncGenerator<ParsedRow[], void> {
+/** Parses JSON Lines. Skips empty lines and comments, and passes the line of a comment that may be a row to `onCommentedOut`. */
+export async function* parseJsonLines(
+  file: RowFile,
+  onCommentedOut: (line: number) => void,
+  onRead?: OnRead,
+): AsyncGenerator<ParsedRow[], void> {
   let line = 0;
   for await (const lines of linesOf(file, onRead)) {
     const rows: ParsedRow[] = [];
     for (const untrimmed of lines) {
       line += 1;
       const text = untrimmed.trim();
+      if (startsWithValue(text) || /^#\s*[[{]/.test(text)) onCommentedOut(line);
       if (isEmptyLine(text) || isComment(text)) continue;
       const value = parseExactly(text);
       if (value === undefined) {
@@ -32,7 +37,40 @@ export async function readDocument(file: RowFile): Promise<Record<string, unknow
   const document = parseExactly(text);
   if (!isRecord(document)) throw invalid(file, 'is not a valid JSON array or object; it may be truncated');
   checkKeysDiffer(text, file);
+  recordLines(text, document);
   return document;
+}
+
+const memberLines = new WeakMap<object, number[]>();
+
+/** Returns the line on which each member starts, for an array or a map that can be the list in a result of `readDocument`. */
+export const linesOfMembers = (container: object): readonly number[] | undefined => memberLines.get(container);
+
+/** Walks through a valid JSON text and its value together. It does not enter the rows of a list, other than the first. */
+function recordLines(text: string, document: object): void {
+  /** For each open array or object, its value and lines if they are recorded, and the key of its current member. */
+  const open: { value?: Record<string, object>; lines?: number[]; key?: string }[] = [];
+  let line = 1;
+  for (const [token, string] of text.matchAll(/("[^"\\]*(?:\\.[^"\\]*)*")|[[{,]\s*|[\]}]|\s+/g)) {
+    const parent = open.at(-1);
+    if (string !== undefined) {
+      if (parent?.value && !Array.isArray(parent.value)) parent.key ??= JSON.parse(string);
+      continue;
+    }
+    line += token.match(/\r\n?|\n/g)?.length ?? 0;
+    if (token === ']' || token === '}') open.pop();
+    if (token[0] === ',' && parent?.lines) {
+      parent.lines.push(line);
+      parent.key = undefined;
+    }
+    if (token[0] !== '[' && token[0] !== '{') continue;
+    const key = Array.isArray(parent?.value) && parent.lines?.length === 1 ? '0' : parent?.key;
+    const isEntered = key !== undefined && !ADDRESS.test(key);
+    const value = (parent ? isEntered && parent.value?.[key] : document) as Record<string, object> | false;
+    const lines = [line];
+    if (value) memberLines.set(value, lines);
+    open.push(value ? { value, lines } : {});
+  }
 }
 
 /** Throws if an object of a valid JSON text repeats a key, because `JSON.parse` would keep only the last value. */
@@ -74,12 +112,14 @@ export async function* parseArray(file: RowFile, onRead?: OnRead): AsyncGenerato
   let inString = false;
   let isEscaped = false;
   let line = 1;
+  let previous = '';
   let isBeforeElement = false;
   for await (const text of textsOf(file, onRead)) {
     let cut = -1;
     for (let i = 0; i < text.length; i++) {
       const c = text[i] as string;
-      if (c === '\n') line += 1;
+      if (c === '\r' || (c === '\n' && previous !== '\r')) line += 1;
+      previous = c;
       if (isBeforeElement && c > ' ') {
         lines.push(line);
         isBeforeElement = false;

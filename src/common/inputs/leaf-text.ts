@@ -211,6 +211,7 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
   const ignored =
     values === undefined && table.columns.find((name) => /^value$/i.test(name) && name !== table.find(String(keys)));
   const mayCountRows = !hasColumns && values === '2' && /^[01],/.test(String(table.first?.value));
+  const elementLines: (number | undefined)[] = [];
   return {
     name: file.name,
     exported: options.leavesOnly ? {} : exported,
@@ -221,9 +222,18 @@ export async function openEntries(file: RowFile, options: EntryOptions = {}): Pr
       mayCountRows && `column 1 is read as the keys; if it numbers the rows, ${pass} ${option('key-column')} 2`,
     ].find((text) => typeof text === 'string'),
     skipped: table.skipped,
-    locate: (place) => table.locate({ value: undefined, number: place, line: table.first?.line && place }),
+    locate: (place) =>
+      table.locate({
+        value: undefined,
+        number: place,
+        line: table.first?.line && place,
+        elementLine: elementLines[place],
+      }),
     async *batches() {
-      const entryOf = (row: Row) => ({ key: keyOf(row), value: valueIn(row), place: row.line ?? row.number });
+      function entryOf(row: Row) {
+        if (row.line === undefined) elementLines[row.number] = row.elementLine;
+        return { key: keyOf(row), value: valueIn(row), place: row.line ?? row.number };
+      }
       for await (const { values } of convertRows(table, entryOf, options.onRead)) yield values;
     },
   };

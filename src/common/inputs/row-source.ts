@@ -37,7 +37,7 @@ export interface ParsedRow {
   readonly value: unknown;
   /** The line on which the row starts, from 1. Undefined in a JSON array, whose elements can share a line. */
   readonly line?: number | undefined;
-  /** The line on which an element of a top-level JSON array starts. */
+  /** The line on which an element of a JSON array, or a member of a map, starts. */
   readonly elementLine?: number | undefined;
 }
 

@@ -21,7 +21,7 @@ import {
   type Unwrapped,
   unwrap,
 } from './json-layouts.ts';
-import { parseArray, parseExactly, parseJsonLines, readDocument } from './json-rows.ts';
+import { linesOfMembers, parseArray, parseExactly, parseJsonLines, readDocument } from './json-rows.ts';
 import type { Skipped } from './leaf-checks.ts';
 import {
   invalid,
@@ -73,6 +73,8 @@ export interface RowTable extends Pick<Unwrapped, 'shape'> {
   /** The first row, unless the file has none. */
   readonly first: Row | undefined;
   readonly skipped: Skipped | undefined;
+  /** The lines of the first comments that may be members, among the lines that have been read. */
+  readonly commentedOut: ReadonlySet<number>;
   /** Returns the element of `columns` that has this name, exactly or else in another case. */
   find(name: string): string | undefined;
   /**
@@ -88,7 +90,7 @@ export interface RowTable extends Pick<Unwrapped, 'shape'> {
   addLaterErrors(error: ZkraftError, row: Row, check: (row: Row) => unknown, onRead?: OnRead): Promise<ZkraftError>;
 }
 
-interface Layout extends Omit<Unwrapped, 'values'>, Pick<Head, 'names' | 'skipped'> {
+interface Layout extends Omit<Unwrapped, 'values' | 'container'>, Pick<Head, 'names' | 'skipped'> {
   readonly format: RowFormat;
   readonly parse: Parser;
 }
@@ -103,7 +105,11 @@ export const columnLabel = ({ columns }: Pick<RowTable, 'columns'>, selector: st
 
 /** Detects the format and the columns of a file. Keeps no file open. Throws like `RowTable.batches`. */
 export async function readRows(file: RowFile, options: RowOptions = {}): Promise<RowTable> {
-  const { format, description, shape, parse, names: header, skipped } = await detect(file, options);
+  const commentedOut = new Set<number>();
+  function onCommentedOut(line: number): void {
+    if (commentedOut.size < ERRORS_MAX) commentedOut.add(line);
+  }
+  const { format, description, shape, parse, names: header, skipped } = await detect(file, options, onCommentedOut);
   const start: ParsedRow[] = [];
   for await (const batch of parse()) {
     start.push(...batch.slice(0, 2));
@@ -209,7 +215,20 @@ export async function readRows(file: RowFile, options: RowOptions = {}): Promise
     return at === REPEATED ? name : at === undefined ? undefined : columns[at];
   }
   const first = start[0] && { ...start[0], number: 0 };
-  return { format, shape, summary, columns, first, skipped, find, column, locate, batches, addLaterErrors };
+  return {
+    format,
+    shape,
+    summary,
+    columns,
+    first,
+    skipped,
+    commentedOut,
+    find,
+    column,
+    locate,
+    batches,
+    addLaterErrors,
+  };
 }
 
 /** Yields the rows of a table with their converted values. If `convert` throws, throws the errors of the first bad rows. */
@@ -249,7 +268,7 @@ function adviceOnColumns(first: unknown, selector: string): string {
     : 'select one of these by its name or its number';
 }
 
-async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
+async function detect(file: RowFile, options: RowOptions, onCommentedOut: (line: number) => void): Promise<Layout> {
   if (options.rows) return inMemory(options.rows);
   let head = '';
   for await (const text of textsOf(file)) {
@@ -258,7 +277,8 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
   }
   if (startsJsonInString(head)) throw treeInString(file, []);
   const format = options.format ?? jsonFormatOf(file, head);
-  if (format === 'jsonl') return { format, description: 'JSON Lines', parse: (onRead) => parseJsonLines(file, onRead) };
+  if (format === 'jsonl')
+    return { format, description: 'JSON Lines', parse: (onRead) => parseJsonLines(file, onCommentedOut, onRead) };
   if (format === 'json') {
     if (/^\s*\[/.test(head))
       return { format, description: 'a JSON array', parse: (onRead) => parseArray(file, onRead) };
@@ -274,7 +294,7 @@ async function detect(file: RowFile, options: RowOptions): Promise<Layout> {
     ...found,
     format: found.delimiter ? 'csv' : 'lines',
     description: descriptions[found.delimiter as ','] ?? 'a list with one value per line',
-    parse: (onRead) => parseDelimited(file, found, onRead),
+    parse: (onRead) => parseDelimited(file, found, onCommentedOut, onRead),
   };
 }
 
@@ -287,10 +307,11 @@ function jsonFormatOf({ path }: RowFile, head: string): RowFormat | undefined {
   return others.length > 0 && parseExactly(firstLine) ? 'jsonl' : 'json';
 }
 
-function inMemory({ values, ...layout }: Unwrapped): Layout {
+function inMemory({ values, container = values, ...layout }: Unwrapped): Layout {
+  const lines = linesOfMembers(container);
   async function* parse(): AsyncGenerator<ParsedRow[], void> {
     for (let at = 0; at < values.length; at += BATCH_ROWS) {
-      yield values.slice(at, at + BATCH_ROWS).map((value) => ({ value }));
+      yield values.slice(at, at + BATCH_ROWS).map((value, i) => ({ value, elementLine: lines?.[at + i] }));
     }
   }
   return { format: 'json', parse, ...layout };
