@@ -128,6 +128,7 @@ export const appendQuery = Type.Object(
   },
   closed,
 );
+export const deleteQuery = Type.Object({ expected_version: optionalDigits(EXPECTED_VERSION) }, closed);
 export const pathQuery = Type.Object(
   { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot },
   closed,

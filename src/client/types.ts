@@ -663,7 +663,7 @@ export interface TreeClient {
   /** Lists one page of the caller's trees. */
   trees(options?: PageQuery & CallOptions): Promise<TreePage>;
   /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
-  deleteTree(tree: string, options?: CallOptions): Promise<void>;
+  deleteTree(tree: string, options?: CallOptions & Pick<ChangeOptions, 'expected_version'>): Promise<void>;
   /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. Rejects with `invalid_leaf` or `tree_full`. */
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
   /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. */

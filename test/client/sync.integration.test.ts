@@ -281,6 +281,18 @@ describe('importing a changed list', () => {
     assert.equal((await client.getTree('found')).size, 0);
   });
 
+  it('a refused import keeps its new tree if another client has just filled it', async () => {
+    const racing = createClient({
+      url: fixture.gateway.url,
+      async fetch(url, init) {
+        if (init?.method === 'DELETE') await client.changeEntries('raced', { set: [{ key: 5n, value: 1n }] });
+        return await fetch(url, init);
+      },
+    });
+    await assert.rejects(racing.importEntries({ name: 'raced' }, [{ key: 1n }], { resulting_root: 7n }));
+    assert.equal((await client.getTree('raced')).size, 1);
+  });
+
   it('an import reports each failed attempt that it repeats', async () => {
     let failures = 2;
     const flaky = createClient({

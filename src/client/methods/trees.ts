@@ -86,7 +86,12 @@ export function createTreeClient(transport: Transport): TreeClient {
     setTreeCircuits: async (tree, circuitVersions, options = {}) =>
       await change({ method: 'PATCH', path: pathOf(tree), body: { circuit_versions: circuitVersions } }, options),
     trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
-    deleteTree: async (tree, options = {}) => await transport.delete(pathOf(tree), 'tree_not_found', options),
+    deleteTree: async (tree, options = {}) =>
+      await transport.delete(
+        withQuery(pathOf(tree), { expected_version: options.expected_version }),
+        'tree_not_found',
+        options,
+      ),
     appendLeaves: async (tree, leaves, options = {}) => {
       if (leaves.length === 0 && (options.cursor ?? options.row_length) === undefined) {
         const message = 'leaves is empty';

@@ -126,7 +126,8 @@ async function leavingNoEmptyTree<Result>(
     // After an interruption, a change may still arrive. After a conflict, another client is using the tree.
     const isRefused = !retryable && !options.signal?.aborted && code !== 'tree_version_conflict';
     const current = isRefused && created && (await client.getTree(created.tree_id, call).catch(() => undefined));
-    if (current && current.size === 0) await client.deleteTree(current.tree_id, call).catch(() => {});
+    if (current && current.size === 0)
+      await client.deleteTree(current.tree_id, { ...call, expected_version: current.version }).catch(() => {});
     throw thrown;
   }
 }

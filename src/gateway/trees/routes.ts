@@ -488,13 +488,17 @@ function addWriteRoutes(
           'Deletes the encryption key of the tree and erases the private inputs of its tasks. Proofs remain available, and earlier backups still contain the tree.',
         tags,
         params: schemas.params,
-        querystring: noQuery,
-        response: { 200: schemas.deleteResponse, ...errors('tree_not_found', 'tree_busy', 'tree_in_use') },
+        querystring: schemas.deleteQuery,
+        response: {
+          200: schemas.deleteResponse,
+          ...errors('tree_not_found', 'tree_busy', 'tree_in_use', 'tree_version_conflict'),
+        },
       },
     },
     async (request) => {
       const id = await trees.idOf(request.owner, request.params.id);
-      await write(request, 'deletions', id, () => trees.delete(callerOf(request), id));
+      const expectedVersion = numberOf(request.query.expected_version);
+      await write(request, 'deletions', id, () => trees.delete(callerOf(request), id, expectedVersion));
       request.log.info({ tree_id: id, owner: request.owner }, 'tree deleted');
       return successBody(request, { tree_id: id });
     },

@@ -367,11 +367,12 @@ export class TreeStore {
 
   /**
    * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
-   * tree has unfinished tasks.
+   * tree has unfinished tasks, and with `tree_version_conflict` unless it is at `expectedVersion`.
    */
-  async delete(caller: TreeCaller, id: string): Promise<void> {
+  async delete(caller: TreeCaller, id: string, expectedVersion?: number): Promise<void> {
     await this.#writer.transaction('deleting a tree', async (run) => {
       await lockTree(run, caller.owner, id);
+      checkVersion(Number((await findTree(run, caller.owner, id)).newest_version), expectedVersion);
       const tasks = await run(sql`SELECT FROM task_trees WHERE tree_id = ${id} AND retained_version >= 0 LIMIT 1`);
       if (tasks.length > 0) {
         throw new ZkraftError('tree_in_use', 'the tree has unfinished tasks', {
@@ -798,6 +799,18 @@ function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest
 const checkComplete = ({ id, name, version, syncBase }: StoredTree): void =>
   checkSynced({ tree_id: id, name, version, sync_base: syncBase });
 
+function checkVersion(version: number, expected: number | undefined): void {
+  if (expected === undefined || expected === version) return;
+  throw new ZkraftError(
+    'tree_version_conflict',
+    `expected_version is ${expected}, but the tree is at version ${version}`,
+    {
+      field: 'expected_version',
+      remedy: 'read the tree again before changing it',
+    },
+  );
+}
+
 function checkChange(tree: StoredTree, change: ChangeRequest): void {
   if (change.type !== 'rollback') checkTreeKind(tree.shape, change.type === 'entries' ? 'entries' : 'leaves', 'tree');
   if (change.type === 'rollback' && tree.provesTransitions) {
@@ -816,13 +829,7 @@ function checkChange(tree: StoredTree, change: ChangeRequest): void {
   }
   // The rest of the sync would overwrite any other change.
   if (change.type !== 'rollback' && change.syncing === undefined) checkComplete(tree);
-  if (change.expectedVersion !== undefined && change.expectedVersion !== tree.version) {
-    throw new ZkraftError(
-      'tree_version_conflict',
-      `expected_version is ${change.expectedVersion}, but the tree is at version ${tree.version}`,
-      { field: 'expected_version', remedy: 'read the tree again before changing it' },
-    );
-  }
+  checkVersion(tree.version, change.expectedVersion);
   if (change.expectedRoot !== undefined && change.expectedRoot !== tree.root) {
     // Quote neither root, because the root of a lean tree with one leaf is that leaf.
     throw new ZkraftError(
