@@ -198,6 +198,9 @@ const errorDetails = Type.Partial(
     given: Type.Integer({ description: 'number of values that the field has' }),
     position: Type.Integer({ description: 'position of the public signal, from 0' }),
     rate: Type.Number({ description: 'requests per second that the rate limit allows, if that limit was reached' }),
+    leaf_indices: Type.Array(Type.Integer(), {
+      description: 'with the leaves scope, two positions of a duplicate; the change or the sync writes the second',
+    }),
     conflict: Type.String({ description: 'the other field with which the field disagrees' }),
     rejected_items: Type.Array(Type.Object({ position: Type.Integer(), code: Type.String() }), {
       description: 'every rejected item of a batch, by ascending position from 0; the error is that of the first one',

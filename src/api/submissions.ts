@@ -4,7 +4,7 @@ import { CIRCUIT_ID } from '../prover/internal.ts';
 import type { CircuitInput } from '../prover/types.ts';
 import { BATCH_SIZE_MAX } from '../store/index.ts';
 import { closed, ELEMENT, guard, metadata, VERSION_PREFIX } from './common.ts';
-import { key, leaf, row, params as treeParams } from './trees.ts';
+import { key, leaf, row, selectedTag, params as treeParams } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
 
 /** Body fields that a submission of any task kind accepts. */
@@ -97,6 +97,7 @@ export const merkleBody = (leavesMax: number, defaultDepth: number) =>
         }),
       ),
       root: guard(rootSchema),
+      tree_tag: selectedTag,
       path: Type.Optional(
         Type.Object(
           {
@@ -192,6 +193,7 @@ const pathSelector = Type.Object(
       version('a retained version; by default, the version that is current when the gateway resolves the request'),
     ),
     root: guard(rootSchema),
+    tree_tag: selectedTag,
     leaf_index: Type.Optional(leafIndexSchema),
     leaf: Type.Optional(leafValueSchema),
     row: Type.Optional(row),
@@ -284,7 +286,8 @@ export const transitionBody = Type.Object(
   {
     tree_id: treeParams.properties.id,
     from_version: version('the retained version at whose root the chain starts'),
-    to_version: version('a later version, at whose root the chain ends'),
+    to_version: guard(version('a later version, at whose root the chain ends, unless tree_tag selects it')),
+    tree_tag: selectedTag,
     ...submitFields,
     circuit_version: guard(
       Type.String({

@@ -44,7 +44,9 @@ const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
 const SYNCING =
   'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or a change with this field';
-const ROW_LENGTH = `declares that the leaves are hashes of rows of this many values, 1 to ${POSEIDON_INPUTS_MAX}; unless syncing is set, the change is rejected if the tree has another row_length`;
+const ROW_LENGTH = `declares that the leaves are hashes of rows of this many values, 1 to ${POSEIDON_INPUTS_MAX}; a tree with a row_length accepts no leaf but the zero value without it, and only an update or a truncation with syncing can replace that length`;
+const ALLOW_DUPLICATES =
+  'whether the result may have a leaf at more positions than before (default false); for a sync, the last change decides';
 const LEAF_INDEX = {
   'x-error-code': 'invalid_leaf_index',
   description: 'a zero-based leaf index, less than the size of the tree',
@@ -94,10 +96,14 @@ const changeOptions = {
   ),
   syncing: guard(Type.Boolean({ description: SYNCING })),
   row_length: rowLength(ROW_LENGTH),
+  allow_duplicates: Type.Optional(Type.Boolean({ description: ALLOW_DUPLICATES })),
 };
 const SELECTED_VERSION = 'a retained version number (default: the current version)';
 const selectedVersion = optionalDigits(SELECTED_VERSION);
 const selectedRoot = optionalRoot('selects the newest retained version with this root, in place of version');
+export const selectedTag = guard(
+  Type.String({ pattern: NAME, description: 'a tag of the tree, which selects the version that it names' }),
+);
 const limit = pageLimit('entries', 20);
 
 export const params = Type.Object({
@@ -112,9 +118,18 @@ export const versionParams = Type.Object({
   version: digits({ description: 'a retained version number' }),
 });
 
+export const tagParams = Type.Object({
+  ...params.properties,
+  tag: Type.String({
+    pattern: NAME,
+    description: 'a tag: 1 to 64 letters, digits, dots, underscores or hyphens, starting with a letter or digit',
+  }),
+});
+
 export const writeHeaders = idempotencyHeaders('changes nothing and returns the original version, with X-Cache: HIT');
 
 export const treesQuery = Type.Object({ limit, cursor: pageCursor() }, { title: 'PageQuery', ...closed });
+export const treeQuery = Type.Object({ tag: selectedTag }, closed);
 export const versionsQuery = Type.Object(
   { limit, cursor: optionalDigits('the next_cursor value of the previous page; omit for the first page') },
   closed,
@@ -124,18 +139,20 @@ export const appendQuery = Type.Object(
     ...changeOptions,
     expected_version: optionalDigits(EXPECTED_VERSION),
     syncing: Type.Optional(Type.Enum(['true', 'false'], { description: SYNCING })),
+    allow_duplicates: Type.Optional(Type.Enum(['true', 'false'], { description: ALLOW_DUPLICATES })),
     row_length: Type.Optional(Type.String({ pattern: '^([1-9]|1[0-6])$', description: ROW_LENGTH })),
   },
   closed,
 );
 export const deleteQuery = Type.Object({ expected_version: optionalDigits(EXPECTED_VERSION) }, closed);
 export const pathQuery = Type.Object(
-  { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot },
+  { leaf_index: digits(LEAF_INDEX), version: selectedVersion, root: selectedRoot, tag: selectedTag },
   closed,
 );
 export const downloadQuery = Type.Object(
   {
     version: selectedVersion,
+    tag: selectedTag,
     start: optionalDigits('zero-based position of the first leaf or entry (default 0)'),
     count: optionalDigits('maximum number of leaves or entries (default: all)'),
   },
@@ -175,7 +192,7 @@ export const createBody = Type.Object(
         minimum: 1,
         maximum: 254,
         'x-error-code': 'invalid_depth',
-        description: `depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254 (default 64), whose keys must differ in their low depth - 1 bits`,
+        description: `depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254, whose keys must differ in their low depth - 1 bits; a sparse tree without it has depth 64, and accepts only keys below 2^63`,
       }),
     ),
     zero_value: Type.Optional(
@@ -230,7 +247,7 @@ export const appendJson = Type.Object(
 export const appendBody = {
   content: {
     'application/json': { schema: appendJson },
-    'text/plain': { schema: Type.String({ description: 'one leaf per line' }) },
+    'text/plain': { schema: Type.String({ description: 'one leaf per line, with at least one line break' }) },
   },
 };
 
@@ -252,6 +269,11 @@ export const updateBody = Type.Object(
       Type.Array(Type.Object({ leaf: Type.Optional(leaf), row: Type.Optional(row) }, { title: 'Member', ...closed }), {
         maxItems: UPDATES_MAX,
         description: `instead of updates, objects of the form {leaf} or {row}; each member is removed from all its positions, of which a request may have ${UPDATES_MAX}`,
+      }),
+    ),
+    report_replaced: Type.Optional(
+      Type.Boolean({
+        description: 'with updates and the leaves scope, whether the response has empty_indices and remaining_indices',
       }),
     ),
     ...changeOptions,
@@ -294,8 +316,23 @@ export const truncateBody = Type.Object(
 );
 
 export const rollbackBody = Type.Object(
-  { to_version: versionNumber('the number of the retained version to restore'), ...changeOptions },
+  {
+    to_version: guard(versionNumber('the number of the retained version to restore, unless tag selects it')),
+    tag: selectedTag,
+    restore_members: Type.Optional(
+      Type.Boolean({
+        description:
+          'must be true if the rollback would bring back a removed or replaced member, or change the entries of a sparse tree; an unfinished sync does not count',
+      }),
+    ),
+    ...changeOptions,
+  },
   { title: 'RollbackBody', ...closed, examples: [{ to_version: 1 }] },
+);
+
+export const tagBody = Type.Object(
+  { version: guard(versionNumber(SELECTED_VERSION)), root: selectedRoot },
+  { title: 'TagBody', ...closed, examples: [{ version: 1 }] },
 );
 
 export const lookupBody = Type.Object(
@@ -305,6 +342,7 @@ export const lookupBody = Type.Object(
     key: Type.Optional(key),
     version: guard(versionNumber(SELECTED_VERSION)),
     root: selectedRoot,
+    tag: selectedTag,
   },
   { ...closed, examples: [{ leaf: '33' }] },
 );
@@ -332,7 +370,7 @@ const state = {
   }),
   cursor: nullable('the cursor that the changes up to this version have set, or null if none has'),
   sync_base: Type.Optional(
-    Type.Integer({ description: 'only in an intermediate version of a sync: the last version before that sync' }),
+    Type.Integer({ description: 'only in an intermediate version of a sync or an import: the last version before it' }),
   ),
   transition_task_id: Type.Optional(
     Type.String({
@@ -357,12 +395,20 @@ const tree = {
   prove_transitions: Type.Boolean({ description: 'whether each change also submits its transition chain' }),
   circuit_versions: circuitVersions,
   ...state,
-  oldest_version: Type.Integer({ description: 'the oldest retained version' }),
+  tags: Type.Unsafe<Readonly<Record<string, number>>>({
+    type: 'object',
+    additionalProperties: Type.Integer(),
+    description: 'the version that each tag names',
+  }),
+  oldest_version: Type.Integer({
+    description: 'this version and all later ones are retained; an earlier one is retained only by a tag',
+  }),
   storage_bytes: Type.Integer({ description: 'bytes that the tree counts against server.storage_bytes_max' }),
   created_at: time('time at which the tree was created'),
 };
 const version = {
   ...state,
+  tags: Type.Unsafe<readonly string[]>(Type.Array(Type.String(), { description: 'the tags that name the version' })),
   created_at: time('time at which the version was created'),
   change: Type.Object(
     {
@@ -413,6 +459,10 @@ const positions = (description: string) =>
 export const updateResponse = successResponse('The tree at the version that the request created.', {
   ...tree,
   removed_indices: positions('only for a request with remove: the positions that it emptied, in ascending order'),
+  empty_indices: positions('with report_replaced: the cleared positions that held no member'),
+  remaining_indices: positions(
+    `with report_replaced: up to ${UPDATES_MAX} other positions at which the replaced members remain`,
+  ),
 });
 export const treesResponse = successResponse(
   'A page of trees.',
@@ -423,6 +473,7 @@ export const treesResponse = successResponse(
   { title: 'TreePage' },
 );
 export const deleteResponse = successResponse('The tree was deleted.', { tree_id: treeId });
+export const untagResponse = successResponse('The tag was deleted.', { tree_id: treeId });
 export const versionsResponse = successResponse(
   'A page of versions.',
   {

@@ -48,7 +48,7 @@ interface Comparison {
   id: string;
   /** Whether the live tree is in a state that the backup's tree has, or once had. */
   is_in_backup: boolean | null;
-  /** Whether a retained version of the live tree has the backup's root. */
+  /** Whether a version of the live tree has the backup's root, and is retained with all later ones. */
   has_base: boolean;
   /** Whether a version after that one does more than append leaves. */
   has_removals: boolean;
@@ -119,7 +119,7 @@ async function compareTrees(run: Run, dump: DumpSource): Promise<string[]> {
 
 /** Compares roots and not version numbers, because an earlier restore may have caused a number to be used again. */
 const compareVersions = (saved: readonly SavedTree[]) => sql<Comparison>`
-SELECT id, base IS NOT NULL AS has_base,
+SELECT id, coalesce(base >= oldest_version, false) AS has_base,
   (SELECT root_tag IN (tag::bytea, tag_at_live_version::bytea) FROM tree_versions
    WHERE tree_id = id AND version = t.version) AS is_in_backup,
   EXISTS (SELECT FROM tree_versions WHERE tree_id = id AND version > base AND CASE change_type

@@ -1200,6 +1200,8 @@ export interface PathSelector {
   version?: number;
   /** A root, which selects the newest retained version that has it, instead of version. */
   root?: FieldElement;
+  /** A tag of the tree, which selects the version that it names. */
+  tree_tag?: string;
   /** Zero-based index of the leaf to prove, less than the number of leaves. */
   leaf_index?: number;
   /**
@@ -1226,8 +1228,10 @@ export interface TransitionRequest {
   tree_id: string;
   /** The retained version at whose root the chain starts. */
   from_version: number;
-  /** A later version, at whose root the chain ends. */
-  to_version: number;
+  /** A later version, at whose root the chain ends, unless tree_tag selects it. */
+  to_version?: number;
+  /** A tag of the tree, which selects the version that it names. */
+  tree_tag?: string;
   /**
    * A version of a merkle-append or merkle-update circuit, or at least its first 4 digits, to use for all
    * links of that type; by default, each link uses the cheapest circuit that the tree allows.
@@ -1668,8 +1672,8 @@ export interface NewTree {
    */
   kind?: TreeKind;
   /**
-   * Depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254 (default 64), whose keys must
-   * differ in their low depth - 1 bits.
+   * Depth of a fixed tree, 1 to 32 (default 20), or of a sparse tree, 2 to 254, whose keys must differ in
+   * their low depth - 1 bits; a sparse tree without it has depth 64, and accepts only keys below 2^63.
    */
   depth?: number;
   /**
@@ -1724,10 +1728,16 @@ export interface ChangeEntriesBody {
    */
   syncing?: boolean;
   /**
-   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
-   * change is rejected if the tree has another row_length.
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
+   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
+   * replace that length.
    */
   row_length?: number;
+  /**
+   * Whether the result may have a leaf at more positions than before (default false); for a sync, the last
+   * change decides.
+   */
+  allow_duplicates?: boolean;
 }
 
 export interface SparseEntry {
@@ -1807,8 +1817,15 @@ export type SparsePath = LookupResultFields & {
 };
 
 export interface RollbackBody {
-  /** The number of the retained version to restore. */
-  to_version: number;
+  /** The number of the retained version to restore, unless tag selects it. */
+  to_version?: number;
+  /** A tag of the tree, which selects the version that it names. */
+  tag?: string;
+  /**
+   * Must be true if the rollback would bring back a removed or replaced member, or change the entries of a
+   * sparse tree; an unfinished sync does not count.
+   */
+  restore_members?: boolean;
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
   /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
@@ -1829,10 +1846,26 @@ export interface RollbackBody {
    */
   syncing?: boolean;
   /**
-   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
-   * change is rejected if the tree has another row_length.
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
+   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
+   * replace that length.
    */
   row_length?: number;
+  /**
+   * Whether the result may have a leaf at more positions than before (default false); for a sync, the last
+   * change decides.
+   */
+  allow_duplicates?: boolean;
+}
+
+export interface TagBody {
+  /** A retained version number (default: the current version). */
+  version?: number;
+  /**
+   * A root, as a decimal or 0x-prefixed string; selects the newest retained version with this root, in place
+   * of version.
+   */
+  root?: FieldElement;
 }
 
 export interface PageQuery {
@@ -1894,7 +1927,7 @@ export interface Tree {
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
-  /** Only in an intermediate version of a sync: the last version before that sync. */
+  /** Only in an intermediate version of a sync or an import: the last version before it. */
   sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
@@ -1903,7 +1936,9 @@ export interface Tree {
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
-  /** The oldest retained version. */
+  /** The version that each tag names. */
+  tags: {};
+  /** This version and all later ones are retained; an earlier one is retained only by a tag. */
   oldest_version: number;
   /** Bytes that the tree counts against server.storage_bytes_max. */
   storage_bytes: number;
@@ -1919,6 +1954,8 @@ export interface UpdateLeavesBody {
    * of which a request may have 4096.
    */
   remove?: readonly Member[];
+  /** With updates and the leaves scope, whether the response has empty_indices and remaining_indices. */
+  report_replaced?: boolean;
   /** A version number; the change is rejected with HTTP 409 unless the tree is at this version. */
   expected_version?: number;
   /** A root, as a decimal or 0x-prefixed string; the change fails with 409 unless the tree has it now. */
@@ -1939,10 +1976,16 @@ export interface UpdateLeavesBody {
    */
   syncing?: boolean;
   /**
-   * Declares that the leaves are hashes of rows of this many values, 1 to 16; unless syncing is set, the
-   * change is rejected if the tree has another row_length.
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16; a tree with a row_length
+   * accepts no leaf but the zero value without it, and only an update or a truncation with syncing can
+   * replace that length.
    */
   row_length?: number;
+  /**
+   * Whether the result may have a leaf at more positions than before (default false); for a sync, the last
+   * change decides.
+   */
+  allow_duplicates?: boolean;
 }
 
 export interface LeafUpdate {
@@ -1990,7 +2033,7 @@ export interface TreeVersionDetails {
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
-  /** Only in an intermediate version of a sync: the last version before that sync. */
+  /** Only in an intermediate version of a sync or an import: the last version before it. */
   sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
@@ -1999,6 +2042,8 @@ export interface TreeVersionDetails {
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
+  /** The tags that name the version. */
+  tags: readonly string[];
   /** Time at which the version was created (UTC). */
   created_at: string;
   /** The change that created a version. */
@@ -2125,7 +2170,7 @@ export interface TreeVersion {
   sequence: number;
   /** The cursor that the changes up to this version have set, or null if none has. */
   cursor: string | null;
-  /** Only in an intermediate version of a sync: the last version before that sync. */
+  /** Only in an intermediate version of a sync or an import: the last version before it. */
   sync_base?: number;
   /**
    * With prove_transitions, the chain that was submitted with this version; a version that changes no leaf
@@ -2134,6 +2179,8 @@ export interface TreeVersion {
   transition_task_id?: string;
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
+  /** The tags that name the version. */
+  tags: readonly string[];
   /** Time at which the version was created (UTC). */
   created_at: string;
   /** The change that created a version. */
@@ -2526,6 +2573,8 @@ export interface MerkleBody {
   version?: number;
   /** A root, which selects the newest retained version that has it, instead of version. */
   root?: FieldElement;
+  /** A tag of the tree, which selects the version that it names. */
+  tree_tag?: string;
   /**
    * A Merkle path to prove, instead of leaves and leaf_index; the output of zkraft trees path and of GET
    * /api/v1/trees/{id}/path is accepted unchanged.

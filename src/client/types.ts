@@ -88,15 +88,16 @@ type Choice<
 > = Required<Pick<Body, Needed>> &
   Pick<Body, Allowed> & { [Field in Exclude<Alternatives, Needed | Allowed>]?: undefined };
 
-type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'root' | 'path';
+type SourceField = 'leaves' | 'depth' | 'tree_id' | 'version' | 'root' | 'tree_tag' | 'path';
 type SelectionField = 'leaf_index' | 'leaf' | 'row' | 'leaf_indices' | 'key' | 'items' | 'external_hash';
 type MerkleOptions = Omit<MerkleBody, SourceField | SelectionField>;
 
-/** A tree that is sent with the request, or a stored tree. `root` selects the newest retained version with that root. */
+/** A tree that is sent with the request, or a stored tree. `root` selects the newest retained version with that root, and `tree_tag` the version that the tag names at submission. */
 export type TreeSource =
   | Choice<MerkleBody, SourceField, 'leaves', 'depth'>
   | Choice<MerkleBody, SourceField, 'tree_id', 'version'>
-  | Choice<MerkleBody, SourceField, 'tree_id', 'root'>;
+  | Choice<MerkleBody, SourceField, 'tree_id', 'root'>
+  | Choice<MerkleBody, SourceField, 'tree_id', 'tree_tag'>;
 
 /**
  * One proof of membership. `leaf` selects the first leaf with that value, and `row` the first that is the hash of that
@@ -112,6 +113,7 @@ export type MerkleTaskRequest = MerkleOptions &
     | Choice<MerkleBody, SourceField | SelectionField, 'path', 'external_hash'>
     | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'version' | 'external_hash'>
     | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'root' | 'external_hash'>
+    | Choice<MerkleBody, SourceField | SelectionField, 'tree_id' | 'key', 'tree_tag' | 'external_hash'>
   );
 
 /**
@@ -515,11 +517,23 @@ export interface ClientOptions {
  * The options of every change. It rejects with `tree_version_conflict` unless `expected_version` and `expected_root` hold
  * before it, and with `tree_root_mismatch` unless `resulting_root` holds after it.
  */
-export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates' | 'remove'>;
+export type ChangeOptions = WriteOptions & Omit<UpdateLeavesBody, 'updates' | 'remove' | 'report_replaced'>;
+
+export type UpdateOptions = ChangeOptions & Pick<UpdateLeavesBody, 'report_replaced'>;
+
+/** The tree after an update. The two lists are present only with `report_replaced` and the `leaves` scope. */
+export interface UpdatedTree extends Tree {
+  /** The cleared positions that held no member. */
+  readonly empty_indices?: readonly number[];
+  /** Up to 4096 other positions at which the replaced members remain. */
+  readonly remaining_indices?: readonly number[];
+}
 
 export interface VersionOptions extends CallOptions {
   /** The tree version to read, which must still be retained. Defaults to the current version. */
   readonly version?: number | undefined;
+  /** Selects the version that this tag names, in place of `version`. */
+  readonly tag?: string | undefined;
 }
 
 export interface PathOptions extends VersionOptions {
@@ -656,18 +670,28 @@ export interface EntryImportResult {
 export interface TreeClient {
   /** Creates an empty tree, by default a fixed tree of depth 20. Rejects with `tree_name_taken` or `invalid_depth`. */
   createTree(tree?: NewTree, options?: WriteOptions): Promise<Tree>;
-  /** Returns a tree's current size, version and root. */
-  getTree(tree: string, options?: CallOptions): Promise<Tree>;
+  /** Returns a tree's current size, version and root, or those of the version that `options.tag` names. */
+  getTree(tree: string, options?: Omit<VersionOptions, 'version'>): Promise<Tree>;
+  /**
+   * Names a version, by default the current one, and retains it for as long as it has the tag. Moves the tag if it exists,
+   * and returns the tree at the tagged version. A tree has at most 100 tags.
+   *
+   * @example
+   * const { root } = await client.tagTree('allocation', 'live');
+   */
+  tagTree(tree: string, tag: string, options?: Omit<PathOptions, 'tag'>): Promise<Tree>;
+  /** Deletes a tag. Rejects with `tree_version_not_found` if the tree has no such tag. */
+  untagTree(tree: string, tag: string, options?: CallOptions): Promise<void>;
   /** Sets the circuit versions that later transition chains may use. Null allows all default versions. */
   setTreeCircuits(tree: string, circuitVersions: readonly string[] | null, options?: CallOptions): Promise<Tree>;
   /** Lists one page of the caller's trees. */
   trees(options?: PageQuery & CallOptions): Promise<TreePage>;
   /** Deletes a tree and all its versions. Rejects with `tree_in_use` while the tree has unfinished tasks. */
   deleteTree(tree: string, options?: CallOptions & Pick<ChangeOptions, 'expected_version'>): Promise<void>;
-  /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. Rejects with `invalid_leaf` or `tree_full`. */
+  /** Appends 1 to 2^18 leaves, or none to change only `options.cursor`. Rejects with `invalid_leaf`, `duplicate_leaf` or `tree_full`. */
   appendLeaves(tree: string, leaves: readonly FieldElement[], options?: ChangeOptions): Promise<Tree>;
-  /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. */
-  updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: ChangeOptions): Promise<Tree>;
+  /** Applies 1 to 4096 updates in order, or none to change only `options.cursor`. Rejects with `duplicate_leaf`. */
+  updateLeaves(tree: string, updates: readonly LeafUpdate[], options?: UpdateOptions): Promise<UpdatedTree>;
   /**
    * Removes members, each named by its `leaf` or its `row`, from all their positions, which may be 4096 together. Requires
    * the `leaves` scope. Rejects with `leaf_not_found`, and changes nothing, if one of them is not a member.
@@ -684,7 +708,7 @@ export interface TreeClient {
    * Sets 1 to 4096 positions to the tree's zero value. All other leaves keep their indices. A member that is also at
    * another position stays in the tree, so revoke one with `removeMembers`.
    */
-  removeLeaves(tree: string, leafIndices: readonly number[], options?: ChangeOptions): Promise<Tree>;
+  removeLeaves(tree: string, leafIndices: readonly number[], options?: UpdateOptions): Promise<UpdatedTree>;
   /**
    * Drops the last `count` leaves, which reduces the size. Rejects with `invalid_request` if the tree has fewer leaves or
    * has `prove_transitions`.
@@ -702,9 +726,14 @@ export interface TreeClient {
   ): Promise<Tree>;
   /**
    * Creates a version with the leaves, size, root and, unless `options.cursor` is given, cursor of the retained version
-   * `toVersion`. Rejects with `tree_version_not_found`, or with `invalid_request` for a tree with `prove_transitions`.
+   * `to`. Rejects with `tree_version_not_found`, or with `invalid_request` for a tree with `prove_transitions`. Without
+   * `options.restore_members`, rejects with `rollback_restores_members` if it would bring back a member or change an entry.
    */
-  rollbackTree(tree: string, toVersion: number, options?: ChangeOptions): Promise<Tree>;
+  rollbackTree(
+    tree: string,
+    to: number | { readonly tag: string },
+    options?: ChangeOptions & { readonly restore_members?: boolean | undefined },
+  ): Promise<Tree>;
   /**
    * Stores the leaves from index `options.start` onwards as a series of appends, and retries each append for long
    * enough to tolerate a gateway restart. If the tree already has leaves at those indices, the client compares them

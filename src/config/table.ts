@@ -331,8 +331,8 @@ export const SETTINGS = {
 
   'trees.version_retention': setting(
     retention,
-    '24h',
-    'Minimum time for which a tree version is retained after the next version is created. The newest 100 versions, and those that unfinished tasks use, are always retained. Use the same value on every gateway.',
+    '720h',
+    'Time for which a tree version is retained after the next version is created. After the first 24 hours, it no longer counts against the storage quota, and the oldest versions go early once such versions take a quarter of that quota. Tagged versions, the newest 100, and those that unfinished tasks use are always retained. Use the same value on every gateway.',
   ),
 
   'circuits.allow_single_party_keys': setting(

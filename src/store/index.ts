@@ -143,6 +143,7 @@ export {
   type NewTree,
   type PathRequest,
   type StoredTree,
+  TAGS_MAX,
   type TreeCaller,
   type TreeHistory,
   type TreeQuota,

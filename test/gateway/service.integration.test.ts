@@ -491,9 +491,9 @@ describe('the OpenAPI document', () => {
     assert.ok(schemas.size > 30);
   });
 
-  test('the OpenAPI document is below 300 KB, and defines each named schema once', async () => {
+  test('the OpenAPI document is below 320 KB, and defines each named schema once', async () => {
     const text = await (await fetch(`${fixture.gateway.url}/openapi.json`)).text();
-    assert.ok(Buffer.byteLength(text) < 300_000, `${Buffer.byteLength(text)} bytes`);
+    assert.ok(Buffer.byteLength(text) < 320_000, `${Buffer.byteLength(text)} bytes`);
     assert.doesNotMatch(JSON.stringify([served.paths, served.components]), /"title":/);
     assert.doesNotMatch(JSON.stringify(served.paths), /"properties":/);
     const body = (path: string) => served.paths[path].post.responses[202].content['application/json'].schema;

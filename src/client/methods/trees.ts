@@ -30,18 +30,28 @@ const JSON_LEAVES_MAX = 1_024;
 const TREE: Shape<Tree> = { tree_id: 'string', size: 'number', version: 'number' };
 const PATH: Shape<Pick<LookupResult, 'root' | 'siblings'>> = { root: 'string', siblings: 'array' };
 
-const fieldsOf = ({ expected_version, expected_root, resulting_root, cursor, syncing, row_length }: ChangeOptions) => ({
+const fieldsOf = ({
   expected_version,
   expected_root,
   resulting_root,
   cursor,
   syncing,
   row_length,
+  allow_duplicates,
+}: ChangeOptions) => ({
+  expected_version,
+  expected_root,
+  resulting_root,
+  cursor,
+  syncing,
+  row_length,
+  allow_duplicates,
 });
-const selectorOf = ({ version, root }: PathOptions = {}) => ({ version, root });
+const selectorOf = ({ version, root, tag }: PathOptions = {}) => ({ version, root, tag });
 
 export function createTreeClient(transport: Transport): TreeClient {
   const pathOf = (tree: string, suffix = ''): string => `api/v1/trees/${pathSegment(tree, 'tree')}${suffix}`;
+  const tagPath = (tree: string, tag: string): string => pathOf(tree, `/tags/${pathSegment(tag, 'tag')}`);
   const change = async <Result extends Tree = Tree>(request: Request, options: WriteOptions | undefined) =>
     (await transport.call<Tree>({ ...request, headers: idempotencyHeader(options) }, options, TREE)) as Result;
   const appendLines = (tree: string, lines: readonly string[], options: ChangeOptions) => {
@@ -54,8 +64,11 @@ export function createTreeClient(transport: Transport): TreeClient {
     return (await transport.call({ method: 'POST', path: pathOf(tree, '/lookup'), body }, options, PATH)) as Path;
   };
   async function* download(tree: string, content: keyof typeof PAGE_LINES, options: LeavesOptions = {}) {
-    const { version, start = 0, count = Number.POSITIVE_INFINITY } = options;
+    const { version, tag, start = 0, count = Number.POSITIVE_INFINITY } = options;
     const pageLines = PAGE_LINES[content];
+    if (version !== undefined && tag !== undefined) {
+      throw new ZkraftError('invalid_request', 'tag cannot be combined with version', { field: 'tag' });
+    }
     // Pin the ID and the version, so that all pages describe the same state of the same tree.
     const current = await client.getTree(tree, options);
     let end = start + count;
@@ -82,7 +95,14 @@ export function createTreeClient(transport: Transport): TreeClient {
 
   const client: TreeClient = {
     createTree: (tree = {}, options) => change({ method: 'POST', path: 'api/v1/trees', body: tree }, options),
-    getTree: async (tree, options) => await transport.get(pathOf(tree), options, TREE),
+    getTree: async (tree, options) =>
+      await transport.get(withQuery(pathOf(tree), { tag: options?.tag }), options, TREE),
+    async tagTree(tree, tag, options = {}) {
+      const body = { version: options.version, root: options.root };
+      return await transport.call<Tree>({ method: 'PUT', path: tagPath(tree, tag), body }, options, TREE);
+    },
+    untagTree: async (tree, tag, options = {}) =>
+      await transport.delete(tagPath(tree, tag), 'tree_version_not_found', options),
     setTreeCircuits: async (tree, circuitVersions, options = {}) =>
       await change({ method: 'PATCH', path: pathOf(tree), body: { circuit_versions: circuitVersions } }, options),
     trees: (options) => transport.query('api/v1/trees', options, { trees: 'array' }),
@@ -104,7 +124,7 @@ export function createTreeClient(transport: Transport): TreeClient {
       return await change({ method: 'POST', path: pathOf(tree, '/leaves'), body }, options);
     },
     updateLeaves: async (tree, updates, options = {}) => {
-      const body = { updates, ...fieldsOf(options) };
+      const body = { updates, report_replaced: options.report_replaced, ...fieldsOf(options) };
       return await change({ method: 'PATCH', path: pathOf(tree, '/leaves'), body }, options);
     },
     removeMembers: async (tree, members, options = {}) => {
@@ -122,8 +142,9 @@ export function createTreeClient(transport: Transport): TreeClient {
     },
     truncateTree: async (tree, count, options = {}) =>
       await change({ method: 'POST', path: pathOf(tree, '/truncate'), body: { count, ...fieldsOf(options) } }, options),
-    rollbackTree: async (tree, toVersion, options = {}) => {
-      const body = { to_version: toVersion, ...fieldsOf(options) };
+    rollbackTree: async (tree, to, options = {}) => {
+      const target = typeof to === 'object' ? { tag: to.tag } : { to_version: to };
+      const body = { ...target, restore_members: options.restore_members, ...fieldsOf(options) };
       return await change({ method: 'POST', path: pathOf(tree, '/rollback'), body }, options);
     },
     importLeaves: (tree, leaves, options = {}) => importLeaves({ ...client, appendLines }, tree, leaves, options),

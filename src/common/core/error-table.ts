@@ -214,7 +214,7 @@ export const ERROR_TABLE = {
     'run zkraft trees ls to list the trees',
   ),
   tree_version_not_found: notFound(
-    'The version with this number or root does not exist yet or is no longer retained (see trees.version_retention).',
+    'The version with this number, root or tag does not exist yet or is no longer retained (see trees.version_retention).',
     'use a retained version, or the latest one',
   ),
   tree_version_conflict: row(
@@ -257,7 +257,7 @@ export const ERROR_TABLE = {
     'use a deeper tree, or divide the data among several trees',
   ),
   key_collision: wrongState(
-    'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both. Nothing was changed.',
+    'Two keys are equal in their low depth - 1 bits, so the sparse tree cannot hold both, or a tree of the default depth was given a longer key. Nothing was changed.',
     'use a deeper tree',
   ),
   chain_too_long: badInput(
@@ -277,8 +277,12 @@ export const ERROR_TABLE = {
     'wait for the tasks or cancel them before deleting the tree',
   ),
   duplicate_leaf: wrongState(
-    'An import, or zkraft trees append or update, would store a leaf that the tree or the source already has. The client makes this check; the gateway accepts duplicates.',
-    'leave out the repeated leaf or, to store it twice, pass --allow-duplicates',
+    'The change, the import or the sync would give a member another position in the tree. Nothing was changed.',
+    'leave out the repeated leaf or, to store it twice, set allow_duplicates (--allow-duplicates)',
+  ),
+  rollback_restores_members: wrongState(
+    'The rollback would bring back a removed or replaced member, or change the entries of a sparse tree. Nothing was changed.',
+    'if you want that, set restore_members (--yes)',
   ),
   leaf_not_found: notFound(
     'The selected version of the tree does not contain the leaf.',

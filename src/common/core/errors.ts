@@ -34,6 +34,8 @@ export interface ErrorDetails {
   readonly chain?: readonly TemplateLine[];
   /** The other field, or the kind of file (`r1cs`, `ptau`), with which `field` disagrees. */
   readonly conflict?: string;
+  /** `duplicate_leaf`, with the `leaves` scope: two positions of the leaf. The change or the sync writes the second. */
+  readonly leaf_indices?: readonly number[];
   /** `worker_quarantined`: the worker ID or the identity that an operator must release. */
   readonly worker?: string;
   /** `rate_limited`: the requests per second that the rate limit allows. Absent if another limit was reached. */
@@ -73,6 +75,7 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   refused_bytes: isCount,
   rate: (value) => typeof value === 'number' && value >= 0.01 && value <= 1e9,
   reason: (value) => REASONS.some((reason) => reason === value),
+  leaf_indices: (value) => Array.isArray(value) && value.length === 2 && value.every(isCount),
   instances: (value) => Array.isArray(value) && value.length <= 33 && value.every(isCount),
   chain: (value) => Array.isArray(value) && value.length <= 33 && value.every(isLine),
   rejected_items: (value) =>

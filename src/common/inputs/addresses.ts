@@ -2,6 +2,7 @@
  * Finds values that look like mistyped Ethereum addresses. Each is still a valid field element, and a column need not
  * hold addresses, so the result is a warning. It quotes no value.
  */
+import { hasWrongChecksum } from './checksum.ts';
 import { columnLabel, type Row, type RowTable } from './rows.ts';
 
 const ADDRESS_DIGITS = 40;
@@ -10,18 +11,6 @@ const NEAR_ADDRESS = /^0x[0-9a-fA-F]{36,44}$/;
 const ROWS_LISTED_MAX = 5;
 
 export type OnWarning = (message: string) => void;
-
-let sha3: typeof import('@noble/hashes/sha3') | undefined;
-
-/** Whether text is an address in mixed case whose EIP-55 checksum is wrong. An address in one case has no checksum. */
-export async function hasWrongChecksum(text: string): Promise<boolean> {
-  if (!/^0x(?=.*[a-f])(?=.*[A-F])[0-9a-fA-F]{40}$/.test(text)) return false;
-  sha3 ??= await import('@noble/hashes/sha3');
-  const digits = text.slice(2);
-  const hash = sha3.keccak_256(digits.toLowerCase());
-  const isCapital = (i: number): boolean => ((hash[i >> 1] as number) & (i % 2 === 0 ? 0x80 : 0x08)) !== 0;
-  return [...digits].some((digit, i) => digit > '9' && digit < 'a' !== isCapital(i));
-}
 
 /** The values of one column that have the same fault. */
 class Suspects {
@@ -78,7 +67,7 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
               if (typeof value !== 'string' || !NEAR_ADDRESS.test(value)) continue;
               if (value.length === 2 + ADDRESS_DIGITS) column.addresses += 1;
               else column.lengths.add(table, row);
-              if (await hasWrongChecksum(value)) column.checksums.add(table, row);
+              if (hasWrongChecksum(value)) column.checksums.add(table, row);
             }
           }
         }

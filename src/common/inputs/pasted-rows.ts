@@ -3,8 +3,9 @@ import type { ErrorCode } from '../core/error-table.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
-import { hasWrongChecksum, type OnWarning } from './addresses.ts';
+import type { OnWarning } from './addresses.ts';
 import { explainCell } from './cell-values.ts';
+import { hasWrongChecksum } from './checksum.ts';
 import { numeralOf, splitRow } from './rows.ts';
 
 /** Splits a line of a CSV file or a JSON array. Spaces separate values only if nothing else does. */
@@ -40,7 +41,7 @@ export async function parsePastedRow(text: string, name: string, onWarning?: OnW
   for (const [i, cell] of cells.entries()) {
     const subject = `value ${i + 1} of ${name}`;
     values.push(parseCell(cell, subject, 'invalid_leaf'));
-    if (onWarning && (await hasWrongChecksum(cell))) {
+    if (onWarning && hasWrongChecksum(cell)) {
       onWarning(`an address may be mistyped: ${subject} has a wrong EIP-55 checksum.`);
     }
   }

@@ -12,6 +12,7 @@ import {
   type ErrorCode,
   packElements,
   parseElement,
+  parseTreeValue,
   plural,
   sha256Hex,
   ZkraftError,
@@ -155,7 +156,7 @@ export class MerkleRequests {
     selection: Selection,
   ): Promise<Source> {
     const { owner, itemChecks } = submitter;
-    const leaves = texts.map((text, i) => parseElement(text, `leaves[${i}]`, 'invalid_leaf'));
+    const leaves = texts.map((text, i) => parseTreeValue(text, `leaves[${i}]`, 'invalid_leaf'));
     const findLeaf = await leafFinder(leaves, selection, this.#deps.hasher);
     const leafIndices = itemChecks.requireAll(await itemChecks.map(selection, findLeaf));
     const depth = depthFor(leaves.length, body.depth, this.#deps['zkp.merkle_tree_depth']);
@@ -258,7 +259,7 @@ function checkCombination(body: MerkleBody): void {
       ? 'send leaf, row or leaf_index for one leaf, key for one key of a sparse tree, or either leaf_indices or items for several'
       : 'a path already selects its leaf, so send only the path',
   );
-  for (const field of ['version', 'root'] as const) {
+  for (const field of ['version', 'root', 'tree_tag'] as const) {
     if (body[field] === undefined || body.tree_id !== undefined) continue;
     throw fieldError('invalid_request', field, `applies only to a stored tree: send tree_id, or omit ${field}`);
   }

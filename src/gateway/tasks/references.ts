@@ -7,7 +7,7 @@
  */
 import type { NamedPaths, PathSelector } from '../../api/submissions.ts';
 import type { UsedTree } from '../../api/tasks.ts';
-import { type ErrorCode, fromBytesBE, parseElement, sha256, ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, fromBytesBE, parseElement, parseTreeValue, sha256, ZkraftError } from '../../common/index.ts';
 import { type SparsePath, type TreeHasher, type TreePath, type TreeShape, zeroValueOf } from '../../prover/internal.ts';
 import type { CircuitInput } from '../../prover/types.ts';
 import {
@@ -210,8 +210,9 @@ export class RequestPaths {
       const tree = opened.get(current.id) ?? current;
       opened.set(selector.tree, tree);
       opened.set(tree.id, tree);
-      const { version = tree.version, root } = selector.at;
-      const at = root === undefined || (root === tree.root && tree.syncBase === undefined) ? { version } : { root };
+      const { version = tree.version, root, tag } = selector.at;
+      const isKnown = tag === undefined && (root === undefined || (root === tree.root && tree.syncBase === undefined));
+      const at = isKnown ? { version } : selector.at;
       const key = sourceKey(tree.id, at);
       const source = sources.get(key) ?? { tree, at, selectors: [] };
       sources.set(key, source);
@@ -256,7 +257,7 @@ export class RequestPaths {
     }
   }
 
-  /** Rejects the input of a path whose `tree_id`, `version` or `root` is at fault. */
+  /** Rejects the input of a path whose `tree_id`, `version`, `root` or `tree_tag` is at fault. */
   #rejectSource(selector: Selector, error: ZkraftError): void {
     const { itemChecks } = this.#submitter;
     if (itemChecks.isRejected(selector.position)) return;
@@ -373,7 +374,7 @@ export function readTarget(
   if (leafIndex !== undefined) return { leafIndex, field: childField(parent, 'leaf_index') };
   if (key === undefined) return readMember(part, parent);
   const field = childField(parent, 'key');
-  return { key: parseElement(key, field, 'invalid_entry'), field };
+  return { key: parseTreeValue(key, field, 'invalid_entry'), field };
 }
 
 /** Reads the member that a part of a request names. `parent` is as in `readTarget`. */
@@ -382,20 +383,22 @@ export function readMember({ leaf, row }: Pick<PathSelector, 'leaf' | 'row'>, pa
     throw fieldError('invalid_request', parent, 'must have exactly one of leaf and row');
   }
   const field = childField(parent, row === undefined ? 'leaf' : 'row');
-  if (row === undefined) return { leaf: parseElement(leaf, field, 'invalid_leaf'), field };
-  return { row: row.map((value, i) => parseElement(value, `${field}[${i}]`, 'invalid_leaf')), field };
+  if (row === undefined) return { leaf: parseTreeValue(leaf, field, 'invalid_leaf'), field };
+  return { row: row.map((value, i) => parseTreeValue(value, `${field}[${i}]`, 'invalid_leaf')), field };
 }
 
 /** Reads the tree version that a part of a request selects. `parent` is as in `readTarget`. */
 export function readVersion(
-  { version, root }: Pick<PathSelector, 'version' | 'root'>,
+  { version, root, tree_tag }: Pick<PathSelector, 'version' | 'root' | 'tree_tag'>,
   parent: string,
 ): VersionSelector {
-  if (root === undefined) return { version };
-  const field = childField(parent, 'root');
-  if (version !== undefined)
-    throw fieldError('invalid_request', field, 'and version were sent together; send at most one of them');
-  return { root: parseElement(root, field, 'invalid_request') };
+  const [first, second] = Object.entries({ version, root, tree_tag }).filter(([, value]) => value !== undefined);
+  if (first && second) {
+    const problem = `and ${first[0]} were sent together; send at most one of them`;
+    throw fieldError('invalid_request', childField(parent, second[0]), problem);
+  }
+  if (tree_tag !== undefined) return { tag: tree_tag, tagField: 'tree_tag' };
+  return root === undefined ? { version } : { root: parseElement(root, childField(parent, 'root'), 'invalid_request') };
 }
 
 /** Copies an item, with the result of `valueFor` in place of each string that begins with `$`. */
@@ -432,7 +435,8 @@ function replaceReferences(
 const orItemError = <T>(work: Promise<T>): Promise<T | ZkraftError> =>
   work.catch((thrown: unknown) => (isItemError(thrown) ? thrown : Promise.reject(thrown)));
 
-const sourceKey = (tree: string, { version, root }: VersionSelector): string => `${tree} ${version} ${root}`;
+const sourceKey = (tree: string, { version, root, tag }: VersionSelector): string =>
+  `${tree} ${version} ${root} ${tag}`;
 
 const describeTree = ({ id, name, version, root }: StoredTree): UsedTree => ({
   tree_id: id,

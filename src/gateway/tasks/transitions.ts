@@ -112,14 +112,18 @@ export class Transitions {
 
   /** Validates a body that matches `transitionBody`. */
   parse(body: TransitionBody, { owner, admission, socket }: Submitter): TaskRequest {
-    const { tree_id: reference, from_version: from, to_version: to, circuit_version: digest } = body;
-    if (to <= from) {
-      const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
-      const message = `to_version (${to}) must be greater than from_version (${from})`;
-      throw new ZkraftError('invalid_request', message, { field: 'to_version', remedy });
+    const { tree_id: reference, from_version: from, tree_tag: tag, circuit_version: digest } = body;
+    if ((body.to_version === undefined) === (tag === undefined)) {
+      throw new ZkraftError('invalid_request', 'send exactly one of to_version and tree_tag', { field: 'to_version' });
     }
     const resolve = async (): Promise<ResolvedRequest> => {
       const { trees } = this.#deps;
+      const to = body.to_version ?? (await trees.get(owner, reference, { tag, tagField: 'tree_tag' })).version;
+      if (to <= from) {
+        const remedy = to < from ? 'a chain leads only forwards, so swap the two' : 'there is no change to prove';
+        const message = `to_version (${to}) must be greater than from_version (${from})`;
+        throw new ZkraftError('invalid_request', message, { field: 'to_version', remedy });
+      }
       const current = await trees.get(owner, reference);
       provableDepth(current, 'tree_id');
       for (const [field, number] of Object.entries({ from_version: from, to_version: to })) {

@@ -18,19 +18,12 @@ import {
   checkTreeKind,
   type ErrorCode,
   parseElement,
+  parseTreeValue,
   UPDATES_MAX,
   unpackElements,
   ZkraftError,
 } from '../../common/index.ts';
-import {
-  depthOf,
-  pathToJson,
-  sparsePathToJson,
-  type TreeHasher,
-  type TreeShape,
-  treeShape,
-  zeroValueOf,
-} from '../../prover/internal.ts';
+import { sparsePathToJson, type TreeHasher, treeShape } from '../../prover/internal.ts';
 import {
   type ChangeOptions,
   type ChangeRequest,
@@ -38,16 +31,16 @@ import {
   changeCount,
   type ListedTree,
   type StoredTree,
+  TAGS_MAX,
   type TreeCaller,
   type TreeStore,
-  type TreeVersion,
-  type VersionedPath,
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
 import { readMember } from '../tasks/references.ts';
 import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
+import { describePath, describeTree, describeVersion } from './responses.ts';
 import { hashRowArray, readLeafArray, readLeafLines } from './uploads.ts';
 
 export interface TreeRouteDependencies {
@@ -156,6 +149,7 @@ function addWriteRoutes(
     reply: FastifyReply,
     reference: string,
     read: () => Promise<ChangeRequest>,
+    reportsReplaced = false,
   ) => {
     const caller = callerOf(request);
     const target = await trees.get(caller.owner, reference);
@@ -196,10 +190,16 @@ function addWriteRoutes(
         'tree changed',
       );
     }
+    // The change has succeeded, so the request must not fail.
+    const replaced =
+      reportsReplaced && 'updates' in change
+        ? await trees.replacements(caller.owner, tree, change.updates).catch(() => undefined)
+        : undefined;
     reply.header('x-cache', created ? 'MISS' : 'HIT');
     return successBody(request, {
       ...describeTree(request, tree),
       ...(removedIndices && { removed_indices: removedIndices }),
+      ...(replaced && { empty_indices: replaced.emptyIndices, remaining_indices: replaced.remainingIndices }),
     });
   };
 
@@ -247,7 +247,12 @@ function addWriteRoutes(
         provesTransitions,
         circuitVersions,
       });
-      const { tree, created } = await trees.create(callerOf(request), settings, treeLimits, hasher);
+      const { tree, created } = await trees.create(
+        callerOf(request),
+        { ...settings, hasDefaultDepth: kind === 'sparse' && request.body.depth === undefined },
+        treeLimits,
+        hasher,
+      );
       if (created) request.log.info({ tree_id: tree.id, owner: request.owner }, 'tree created');
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/trees/${tree.id}`);
       return reply.code(created ? 201 : 200).send(successBody(request, describeTree(request, tree)));
@@ -311,7 +316,10 @@ function addWriteRoutes(
           querystring: schemas.appendQuery,
           headers: schemas.writeHeaders,
           body: schemas.appendBody,
-          response: { 200: schemas.appendResponse, ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full') },
+          response: {
+            200: schemas.appendResponse,
+            ...errors(...CHANGE_ERRORS, 'invalid_leaves', 'tree_full', 'duplicate_leaf'),
+          },
         },
       },
       async (request, reply) => {
@@ -324,6 +332,7 @@ function addWriteRoutes(
             ...query,
             expected_version: numberOf(query.expected_version),
             syncing: query.syncing && query.syncing === 'true',
+            allow_duplicates: query.allow_duplicates && query.allow_duplicates === 'true',
             row_length: numberOf(query.row_length),
           });
           const append = (leaves: Uint8Array) => ({ type: 'append' as const, ...options, leaves });
@@ -363,7 +372,10 @@ function addWriteRoutes(
         querystring: noQuery,
         headers: schemas.writeHeaders,
         body: schemas.updateBody,
-        response: { 200: schemas.updateResponse, ...errors(...CHANGE_ERRORS, 'invalid_leaf_index', 'leaf_not_found') },
+        response: {
+          200: schemas.updateResponse,
+          ...errors(...CHANGE_ERRORS, 'invalid_leaf_index', 'leaf_not_found', 'duplicate_leaf'),
+        },
       },
     },
     async (request, reply) => {
@@ -377,14 +389,15 @@ function addWriteRoutes(
       const readUpdates = () =>
         updates.map((update, i) => ({
           leafIndex: update.leaf_index,
-          leaf: parseElement(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
+          leaf: parseTreeValue(update.leaf, `updates[${i}].leaf`, 'invalid_leaf'),
         }));
-      return await applyChange(request, reply, request.params.id, async () => {
+      const read = async (): Promise<ChangeRequest> => {
         const options = { type: 'update' as const, ...optionsOf(body) };
         if (remove === undefined) return { ...options, updates: readUpdates() };
         const readMembers = () => remove.map((member, i) => readMember(member, `remove[${i}]`));
         return { ...options, remove: await admission.parse(readMembers) };
-      });
+      };
+      return await applyChange(request, reply, request.params.id, read, body.report_replaced && request.mayReadLeaves);
     },
   );
 
@@ -412,7 +425,7 @@ function addWriteRoutes(
           const { rule, remedy } = schemas.ENTRIES_LIMIT;
           throw new ZkraftError('invalid_request', rule, { field: 'set', remedy });
         }
-        const parse = (text: string, field: string) => parseElement(text, field, 'invalid_entry');
+        const parse = (text: string, field: string) => parseTreeValue(text, field, 'invalid_entry');
         return {
           type: 'entries',
           ...optionsOf(request.body),
@@ -440,7 +453,7 @@ function addWriteRoutes(
         querystring: noQuery,
         headers: schemas.writeHeaders,
         body: schemas.truncateBody,
-        response: { 200: changed, ...errors(...CHANGE_ERRORS) },
+        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'duplicate_leaf') },
       },
     },
     (request, reply) =>
@@ -466,15 +479,73 @@ function addWriteRoutes(
         querystring: noQuery,
         headers: schemas.writeHeaders,
         body: schemas.rollbackBody,
-        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'tree_version_not_found') },
+        response: { 200: changed, ...errors(...CHANGE_ERRORS, 'tree_version_not_found', 'rollback_restores_members') },
       },
     },
     (request, reply) =>
-      applyChange(request, reply, request.params.id, async () => ({
-        type: 'rollback',
-        ...optionsOf(request.body),
-        toVersion: request.body.to_version,
-      })),
+      applyChange(request, reply, request.params.id, async () => {
+        const { to_version: toVersion, tag, restore_members: restores } = request.body;
+        const rollback = {
+          type: 'rollback' as const,
+          ...optionsOf(request.body),
+          restoreMembers: restores || undefined,
+        };
+        if (toVersion !== undefined && tag === undefined) return { ...rollback, toVersion };
+        if (toVersion === undefined && tag !== undefined) return { ...rollback, tag };
+        throw new ZkraftError('invalid_request', 'send exactly one of to_version and tag', { field: 'to_version' });
+      }),
+  );
+
+  api.put(
+    '/trees/:id/tags/:tag',
+    {
+      config: { scope: 'trees', addsToLogs: true },
+      schema: {
+        operationId: 'tagTree',
+        summary: 'Name a version of a tree, and retain it',
+        description: `Moves the tag if it exists. A tree has at most ${TAGS_MAX} tags. The body is optional.`,
+        tags,
+        params: schemas.tagParams,
+        querystring: noQuery,
+        body: schemas.tagBody,
+        response: {
+          200: schemas.treeResponse('The tree at the tagged version.'),
+          ...errors(...BODY_ERRORS, ...VERSION_ERRORS, 'tree_busy', 'tree_syncing', 'storage_quota_exceeded'),
+        },
+      },
+      async preValidation(request) {
+        request.body ??= {};
+      },
+    },
+    async (request) => {
+      const { owner, params, body } = request;
+      const id = await trees.idOf(owner, params.id);
+      const at = { version: body.version, root: parseRoot(body.root, 'root') };
+      const tree = await write(request, 'tree_writes', id, () => trees.tag(callerOf(request), id, params.tag, at));
+      return successBody(request, describeTree(request, tree));
+    },
+  );
+
+  api.delete(
+    '/trees/:id/tags/:tag',
+    {
+      config: { scope: 'trees' },
+      schema: {
+        operationId: 'untagTree',
+        summary: 'Delete a tag of a tree',
+        description:
+          'A version that loses its tag is retained for 24 more hours, or trees.version_retention if that is less.',
+        tags,
+        params: schemas.tagParams,
+        querystring: noQuery,
+        response: { 200: schemas.untagResponse, ...errors(...VERSION_ERRORS, 'tree_busy') },
+      },
+    },
+    async (request) => {
+      const id = await trees.idOf(request.owner, request.params.id);
+      await write(request, 'tree_writes', id, () => trees.untag(callerOf(request), id, request.params.tag));
+      return successBody(request, { tree_id: id });
+    },
   );
 
   api.delete(
@@ -539,11 +610,18 @@ function addMetadataRoutes(api: HttpServer, { trees }: TreeRouteDependencies): v
         summary: 'Get the current version, size and root of a tree',
         tags,
         params: schemas.params,
-        querystring: noQuery,
-        response: { 200: schemas.treeResponse('The tree at its current version.'), ...errors('tree_not_found') },
+        querystring: schemas.treeQuery,
+        response: {
+          200: schemas.treeResponse('The tree at its current version, or at that of the tag.'),
+          ...errors(...VERSION_ERRORS),
+        },
       },
     },
-    async (request) => successBody(request, describeTree(request, await trees.get(request.owner, request.params.id))),
+    async (request) =>
+      successBody(
+        request,
+        describeTree(request, await trees.get(request.owner, request.params.id, { tag: request.query.tag })),
+      ),
   );
 
   api.get(
@@ -612,7 +690,10 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
         },
       },
       async (request, reply) => {
-        const tree = await trees.get(request.owner, request.params.id, numberOf(request.query.version));
+        const tree = await trees.get(request.owner, request.params.id, {
+          version: numberOf(request.query.version),
+          tag: request.query.tag,
+        });
         checkTreeKind(tree.shape, contents, 'tree');
         const start = numberOf(request.query.start) ?? 0;
         // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
@@ -649,7 +730,7 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
     async (request) => {
       const { owner, params, query } = request;
       const selection = { leafIndex: Number(query.leaf_index), field: 'leaf_index' };
-      const at = { version: numberOf(query.version), root: parseRoot(query.root, 'root') };
+      const at = { version: numberOf(query.version), root: parseRoot(query.root, 'root'), tag: query.tag };
       return successBody(request, describePath(await trees.path(owner, params.id, at, selection, hasher)));
     },
   );
@@ -689,12 +770,12 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
           field: 'leaf',
         });
       }
-      const at = { version: body.version, root: parseRoot(body.root, 'root') };
+      const at = { version: body.version, root: parseRoot(body.root, 'root'), tag: body.tag };
       if (body.key === undefined) {
         const found = await trees.lookup(owner, params.id, at, readMember(body, ''), hasher);
         return successBody(request, { ...describePath(found), leaf_indices: found.leafIndices });
       }
-      const selection = { key: parseElement(body.key, 'key', 'invalid_entry'), field: 'key' };
+      const selection = { key: parseTreeValue(body.key, 'key', 'invalid_entry'), field: 'key' };
       const { treeId, version, path } = await trees.path(
         owner,
         params.id,
@@ -711,7 +792,8 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
 function callerOf(request: FastifyRequest): TreeCaller {
   checkIdempotencyKey(request);
   const idempotencyKey = request.headers['idempotency-key'] as string | undefined;
-  return { owner: request.owner, requestId: request.id, keyId: request.keyId, idempotencyKey };
+  const { owner, id: requestId, keyId, mayReadLeaves } = request;
+  return { owner, requestId, keyId, idempotencyKey, mayReadLeaves };
 }
 
 const numberOf = (digits: string | undefined): number | undefined =>
@@ -720,7 +802,11 @@ const numberOf = (digits: string | undefined): number | undefined =>
 const parseRoot = (root: string | undefined, field: string): bigint | undefined =>
   root === undefined ? undefined : parseElement(root, field, 'invalid_request');
 
-type OptionFields = Omit<Static<typeof schemas.rollbackBody>, 'to_version' | 'expected_version' | 'syncing'> & {
+type OptionFields = Omit<
+  Static<typeof schemas.rollbackBody>,
+  'to_version' | 'expected_version' | 'syncing' | 'allow_duplicates'
+> & {
+  readonly allow_duplicates?: boolean | undefined;
   readonly syncing?: boolean | undefined;
   readonly expected_version?: number | undefined;
 };
@@ -750,53 +836,6 @@ function optionsOf(body: OptionFields = {}, query: OptionFields = {}): ChangeOpt
     resultingRoot: root('resulting_root'),
     cursor,
     syncing: agreed('syncing', (fields) => fields.syncing),
+    allowDuplicates: agreed('allow_duplicates', (fields) => fields.allow_duplicates) || undefined,
   };
 }
-
-const describeShape = (shape: TreeShape) => ({ kind: shape.kind, zero_value: String(zeroValueOf(shape)) });
-
-function describeState(request: FastifyRequest, state: ListedTree | TreeVersion) {
-  const { shape, size, version, root, sequence, cursor, syncBase, transition } = state;
-  const isLeaf = shape.kind === 'lean' && size === 1;
-  return {
-    size,
-    ...(shape.kind !== 'sparse' && state.memberCount !== null && { member_count: state.memberCount }),
-    row_length: state.rowLength,
-    version,
-    root: root === null || (isLeaf && !request.mayReadLeaves) ? null : String(root),
-    sequence,
-    cursor,
-    ...(syncBase !== undefined && { sync_base: syncBase }),
-    ...(transition && { transition_task_id: transition.taskId, proved: transition.isProved }),
-  };
-}
-
-const describeTree = (request: FastifyRequest, tree: ListedTree) => ({
-  tree_id: tree.id,
-  name: tree.name,
-  ...describeShape(tree.shape),
-  depth: depthOf(tree),
-  public_leaves: tree.publicLeaves,
-  prove_transitions: tree.provesTransitions,
-  circuit_versions: tree.circuitVersions,
-  ...describeState(request, tree),
-  oldest_version: tree.oldestVersion,
-  storage_bytes: tree.storageBytes,
-  created_at: tree.createdAt.toISOString(),
-});
-
-const describeVersion = (request: FastifyRequest, version: TreeVersion) => ({
-  ...describeState(request, version),
-  created_at: version.createdAt.toISOString(),
-  change:
-    version.change.type === 'rollback'
-      ? { type: version.change.type, to_version: version.change.toVersion }
-      : version.change,
-});
-
-const describePath = ({ treeId, shape, version, path }: VersionedPath) => ({
-  tree_id: treeId,
-  version,
-  ...pathToJson(path),
-  ...describeShape(shape),
-});

@@ -4,7 +4,7 @@ import {
   APPEND_LEAVES_MAX,
   ELEMENT_BYTES,
   packElements,
-  parseElement,
+  parseTreeValue,
   splitLines,
   unpackElements,
   ZkraftError,
@@ -21,6 +21,9 @@ const LEAF_BYTES = 2 * ELEMENT_BYTES;
 /** Memory for the leaf of a row: packed, and in decimal as a string, in the response's text and in the socket's buffer. */
 const HASHED_LEAF_BYTES = ELEMENT_BYTES + 3 * 96;
 
+const KEEP_LINE_BREAKS =
+  'end each leaf with a line break. With curl, use --data-binary @FILE, because -d removes the line breaks';
+
 /** Validates and packs leaves, one slice in each of the client's turns. */
 async function packLeaves(
   { admission }: FastifyRequest,
@@ -31,7 +34,7 @@ async function packLeaves(
   const slices: Uint8Array[] = [];
   for (let at = 0; at < texts.length; at += SLICE_LEAVES) {
     const slice = texts.slice(at, at + SLICE_LEAVES);
-    const pack = () => packElements(slice.map((text, i) => parseElement(text, fieldOf(at + i), 'invalid_leaf')));
+    const pack = () => packElements(slice.map((text, i) => parseTreeValue(text, fieldOf(at + i), 'invalid_leaf')));
     slices.push(await admission.parse(pack));
   }
   return slices;
@@ -82,7 +85,7 @@ export async function readLeafLines(request: FastifyRequest): Promise<Uint8Array
   }
   function tooLong(line: number): ZkraftError {
     const message = `line ${line} has more than ${LINE_LENGTH_MAX} characters`;
-    return new ZkraftError('invalid_leaf', message, { field: `line ${line}`, remedy: 'send one leaf on each line' });
+    return new ZkraftError('invalid_leaf', message, { field: `line ${line}`, remedy: KEEP_LINE_BREAKS });
   }
   const slices: Uint8Array[] = [];
   let count = 0;
@@ -91,6 +94,11 @@ export async function readLeafLines(request: FastifyRequest): Promise<Uint8Array
       throw new ZkraftError('body_too_large', `an append may have at most ${APPEND_LEAVES_MAX} lines`, {
         remedy: 'split the leaves into several requests, as zkraft trees import does',
       });
+    }
+    // Only the last line can lack its line break.
+    if (count === 0 && /[^\r\n]$/.test(lines[0] ?? '')) {
+      const message = 'the body has no line break, so it may be several leaves that were joined';
+      throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy: KEEP_LINE_BREAKS });
     }
     const leaves = lines.map((line) => line.trim());
     slices.push(...(await packLeaves(request, leaves, (i) => `line ${count + i + 1}`)));

@@ -3,8 +3,6 @@
 import { randomUUID } from 'node:crypto';
 import {
   canonicalHash,
-  checkRowLength,
-  checkSynced,
   checkTreeKind,
   fromBytesBE,
   invariant,
@@ -16,7 +14,6 @@ import {
 } from '../../common/index.ts';
 import {
   appendLeaves,
-  capacityOf,
   changeEntries,
   checkLeafIndex,
   depthOf,
@@ -33,7 +30,6 @@ import {
   type TreeHasher,
   type TreePath,
   type TreeShape,
-  type TreeState,
   truncateLeaves,
   updateLeaves,
   zeroValueOf,
@@ -47,13 +43,17 @@ import { AUDIT_BYTES, lockQuota, storageQuotaExceeded, storedBytes, submissionBy
 import { Sweep } from '../sweep.ts';
 import { insertBatchWith } from '../tasks/batches.ts';
 import { isUuid } from '../tasks/rows.ts';
-import { pruneVersions, purgeDeleted, VERSION_BYTES } from './cleanup.ts';
+import { checkChange, checkComplete, checkResult, checkVersion } from './change-rules.ts';
+import { purgeDeleted } from './cleanup.ts';
+import { checkNoNewDuplicate, checkRestoresNoMember, OpenVersion } from './comparisons.ts';
 import { lockTree, treeNotFound } from './lock.ts';
 import { LookupIndex } from './lookup-index.ts';
 import { type CountingOptions, MemberCounter, memberCountAfter, removedCount } from './member-counts.ts';
-import { findMembers, removalUpdates } from './members.ts';
+import { findMembers, type Replacements, removalUpdates, replacementsOf } from './members.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import { drawReserve, reserveBytes } from './reserve.ts';
+import { pruneVersions, VERSION_BYTES } from './retention.ts';
+import { releaseTag, setTag, TAGS, taggedVersion } from './tags.ts';
 import {
   type ChainPlanner,
   type ChangeRequest,
@@ -137,6 +137,8 @@ interface TreeColumns {
   prove_transitions: boolean;
   circuit_versions: string[] | null;
   newest_version: string;
+  has_default_depth: boolean;
+  tags: Record<string, number> | null;
   oldest_version: string;
   storage_bytes: string;
   creation_request_hash: Buffer | null;
@@ -151,7 +153,7 @@ type TreeVersionColumns = TreeColumns & VersionColumns;
  */
 const selectTrees = (owner: string, version?: number): Sql => sql`
 SELECT t.id, name, depth, zero_value, public_leaves, prove_transitions, circuit_versions, t.version AS newest_version,
-  oldest_version, storage_bytes, creation_request_hash, t.created_at, v.*
+  has_default_depth, ${TAGS} AS tags, oldest_version, storage_bytes, creation_request_hash, t.created_at, v.*
 FROM trees t LEFT JOIN LATERAL (
   SELECT ${VERSION_COLUMNS} FROM tree_versions
   WHERE tree_id = t.id AND version = coalesce(${version}, t.version) AND pruned_at IS NULL LIMIT 1
@@ -183,7 +185,9 @@ export class TreeStore {
   /** Creates an empty tree. Can reject with `tree_name_taken`, `storage_quota_exceeded` or `idempotency_conflict`. */
   async create(caller: TreeCaller, settings: NewTree, quota: TreeQuota, hasher: TreeHasher): Promise<TreeWrite> {
     const { owner, idempotencyKey } = caller;
-    const { name, shape, rowLength, publicLeaves, provesTransitions, circuitVersions } = settings;
+    // Stored hashes of requests do not cover this setting.
+    const { hasDefaultDepth = false, ...hashed } = settings;
+    const { name, shape, rowLength, publicLeaves, provesTransitions, circuitVersions } = hashed;
     if (rowLength !== null) checkTreeKind(shape, 'leaves', 'row_length');
     if (name !== null && isUuid(name)) {
       throw new ZkraftError('invalid_request', 'name must not have the form of a UUID', {
@@ -194,7 +198,7 @@ export class TreeStore {
     const state = { ...(await emptyTree(shape, hasher)), version: 0, sequence: 0, memberCount: 0, rowLength };
     const taskKey = await this.#keyring.tasks();
     const keyHash = idempotencyKey === undefined ? null : taskKey.mac('tree creation', owner, idempotencyKey);
-    const requestHash = keyHash && taskKey.mac('tree settings', canonicalHash(settings));
+    const requestHash = keyHash && taskKey.mac('tree settings', canonicalHash(hashed));
     return this.#database.transaction('creating a tree', async (run) => {
       await lockQuota(run, owner, 'storage');
       const [earlier] = await run(sql<TreeVersionColumns>`${selectTrees(owner)} AND creation_key_hash = ${keyHash}`);
@@ -208,9 +212,9 @@ export class TreeStore {
       const zeroValue = shape.kind === 'fixed' ? toBytesBE(shape.zeroValue) : null;
       const inserted = await run(sql`
         INSERT INTO trees (id, owner, name, depth, zero_value, public_leaves, prove_transitions,
-          circuit_versions, creation_key_hash, creation_request_hash, storage_bytes)
+          circuit_versions, has_default_depth, creation_key_hash, creation_request_hash, storage_bytes)
         VALUES (${id}, ${owner}, ${name}, ${depth}, ${zeroValue}, ${publicLeaves}, ${provesTransitions},
-          ${circuitVersions}, ${keyHash}, ${requestHash}, ${raw(VERSION_BYTES)})
+          ${circuitVersions}, ${hasDefaultDepth}, ${keyHash}, ${requestHash}, ${raw(VERSION_BYTES)})
         ON CONFLICT DO NOTHING RETURNING true`);
       if (inserted.length === 0) {
         throw new ZkraftError('tree_name_taken', `you already have a tree named ${name}`, {
@@ -239,7 +243,7 @@ export class TreeStore {
 
   /**
    * Adds one version atomically. The caller must limit concurrent calls to `TREE_WRITERS_MAX`. Can reject with
-   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf`, `invalid_leaf_index`, `wrong_tree_kind`, an error of
+   * `tree_version_conflict`, `tree_syncing`, `tree_root_mismatch`, `tree_full`, `invalid_leaf`, `invalid_leaf_index`, `wrong_tree_kind`, `duplicate_leaf`, `rollback_restores_members`, an error of
    * `removalUpdates` or `changeEntries`, `body_too_large`, `storage_quota_exceeded` or `idempotency_conflict`. If the tree proves its
    * transitions, it accepts no rollback, truncation or sync, `planChain` is required, and the store inserts that chain in the same transaction.
    * A rollback, or a change that only removes leaves or entries, may exceed the owner's quotas, within a reserve.
@@ -279,11 +283,17 @@ export class TreeStore {
         if (!mayUseReserve) await checkBytes(run, owner, bytes, quota);
       };
 
+      const open = (version: StoredTree) => new OpenVersion(run, key, version);
+      // Nobody has seen the intermediate versions of a sync.
+      const lastComplete = async () =>
+        open(tree.syncBase === undefined ? tree : (await this.#open(run, owner, id, tree.syncBase)).tree);
+
       let state: StoredTree;
       if (type === 'rollback') {
         state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
         checkComplete(state);
         checkResult(state, change);
+        if (!change.restoreMembers) await checkRestoresNoMember(await lastComplete(), open(state));
         await pages.restore(change.toVersion, admit);
       } else {
         await admit(content.length);
@@ -293,6 +303,13 @@ export class TreeStore {
         const memberCount =
           change.type === 'entries' ? changed.state.size : await memberCountAfter(tree, change, pages);
         state = { ...tree, ...changed.state, memberCount, sequence: tree.sequence + count };
+        const mayAddDuplicate = type !== 'entries' && (!isRemoval || tree.syncBase !== undefined);
+        if (mayAddDuplicate && !change.syncing && !change.allowDuplicates) {
+          const earlier = tree.syncBase === undefined ? [] : await pages.writtenSince(tree.syncBase);
+          const written = [...new Set([...earlier, ...pages.written.ids])];
+          const after = open({ ...state, version: tree.version + 1 });
+          await checkNoNewDuplicate(await lastComplete(), after, written, caller.mayReadLeaves === true);
+        }
       }
       const version = tree.version + 1;
       const cursor = change.cursor ?? state.cursor;
@@ -365,6 +382,26 @@ export class TreeStore {
     return this.#writer.transaction('configuring a tree', write);
   }
 
+  /** Gives a tag to a complete version, and returns that version. Can reject with `tree_syncing` or `storage_quota_exceeded`. */
+  tag(caller: TreeCaller, id: string, tag: string, at: VersionSelector): Promise<StoredTree> {
+    return this.#writer.transaction('tagging a tree', async (run) => {
+      await lockTree(run, caller.owner, id);
+      const { tree } = await this.#select(run, caller.owner, id, at);
+      checkComplete(tree);
+      await setTag(run, tree, tag);
+      await audit(run, caller, 'tree.tag', id, { tag, version: tree.version });
+      return { ...tree, tags: { ...tree.tags, [tag]: tree.version } };
+    });
+  }
+
+  untag(caller: TreeCaller, id: string, tag: string): Promise<void> {
+    return this.#writer.transaction('deleting a tag', async (run) => {
+      await lockTree(run, caller.owner, id);
+      await releaseTag(run, (await this.#open(run, caller.owner, id)).tree, tag);
+      await audit(run, caller, 'tree.untag', id, { tag });
+    });
+  }
+
   /**
    * Deletes a tree and its key. `purge` removes the remaining rows of a large tree. Rejects with `tree_in_use` if the
    * tree has unfinished tasks, and with `tree_version_conflict` unless it is at `expectedVersion`.
@@ -397,8 +434,15 @@ export class TreeStore {
     return (await findTree(this.#read, owner, reference)).id;
   }
 
-  async get(owner: string, reference: string, version?: number): Promise<StoredTree> {
-    return (await this.#open(this.#read, owner, reference, version)).tree;
+  async get(owner: string, reference: string, at?: number | VersionSelector): Promise<StoredTree> {
+    return (await this.#select(this.#read, owner, reference, typeof at === 'object' ? at : { version: at })).tree;
+  }
+
+  /** Says what became of the members at the positions that `updates` wrote when they created the version `tree`. */
+  async replacements(owner: string, tree: StoredTree, updates: readonly LeafUpdate[]): Promise<Replacements> {
+    const { tree: before, key } = await this.#open(this.#read, owner, tree.id, tree.version - 1);
+    const { index } = new OpenVersion(this.#read, key, tree);
+    return await replacementsOf(before, new VersionPages(this.#read, key, before).read, index, updates);
   }
 
   /** Lists trees, newest first. */
@@ -427,7 +471,10 @@ export class TreeStore {
     const end = Math.min(before, tree.version + 1);
     const rows = await this.#read(sql<VersionColumns>`
       SELECT ${VERSION_COLUMNS} FROM tree_versions
-      WHERE tree_id = ${tree.id} AND version >= ${end - limit} AND version < ${end} AND pruned_at IS NULL ORDER BY version DESC`);
+      WHERE tree_id = ${tree.id} AND pruned_at IS NULL AND version = ANY (ARRAY(
+        SELECT generate_series(${end - limit}::bigint, ${end - 1})
+        UNION SELECT version FROM tree_tags WHERE tree_id = ${tree.id} AND version < ${end}))
+      ORDER BY version DESC LIMIT ${limit}`);
     return rows.map((version) => versionOf({ ...row, ...version }, key));
   }
 
@@ -580,7 +627,7 @@ export class TreeStore {
     read: (tree: StoredTree, key: DataKey, pages: VersionPages) => Promise<T>,
   ): Promise<T> {
     for (let attempt = 1; ; attempt++) {
-      const { tree, key } = await this.#select(owner, reference, at);
+      const { tree, key } = await this.#select(this.#read, owner, reference, at);
       checkComplete(tree);
       try {
         return await read(tree, key, new VersionPages(this.#read, key, tree));
@@ -591,17 +638,22 @@ export class TreeStore {
     }
   }
 
-  async #select(owner: string, reference: string, { version, root }: VersionSelector) {
-    if (version !== undefined && root !== undefined) {
-      throw new ZkraftError('invalid_request', 'root cannot be combined with version', {
-        field: 'root',
+  async #select(run: Run, owner: string, reference: string, { version, root, tag, tagField = 'tag' }: VersionSelector) {
+    const [first, second] = Object.entries({ version, root, [tagField]: tag }).filter(
+      ([, value]) => value !== undefined,
+    );
+    if (first && second) {
+      throw new ZkraftError('invalid_request', `${second[0]} cannot be combined with ${first[0]}`, {
+        field: second[0],
         remedy: 'send only one of them',
       });
     }
-    const { tree, key, row } = await this.#open(this.#read, owner, reference, version);
+    const { tree, key, row } = await this.#open(run, owner, reference, version);
+    const tagged = tag === undefined ? tree.version : taggedVersion(tree, tag, tagField);
+    if (tagged !== tree.version) return await this.#open(run, owner, tree.id, tagged, tagField);
     const isCurrentRoot = root === tree.root && tree.syncBase === undefined;
     if (root === undefined || isCurrentRoot) return { tree, key };
-    const [match] = await this.#read(sql<VersionColumns>`
+    const [match] = await run(sql<VersionColumns>`
       SELECT ${VERSION_COLUMNS} FROM tree_versions WHERE root_tag = ${rootTag(key, root)} ORDER BY version DESC LIMIT 1`);
     const past = match && treeOf({ ...row, ...match }, key);
     if (past?.root === root) return { tree: past, key };
@@ -613,7 +665,7 @@ export class TreeStore {
     if (row.version === null) {
       throw new ZkraftError(
         'tree_version_not_found',
-        `the tree has no version ${version}; the retained versions are ${row.oldest_version} to ${row.newest_version}`,
+        `the tree has no version ${version}; the retained versions are ${row.oldest_version} to ${row.newest_version}${row.tags ? ', and those with a tag' : ''}`,
         { field },
       );
     }
@@ -642,19 +694,19 @@ function inOrder(run: Run): Run {
   };
 }
 
-function unknownRoot({ shape, oldestVersion, version }: StoredTree): ZkraftError {
+function unknownRoot({ shape, oldestVersion, version, tags }: StoredTree): ZkraftError {
   const causes = [
     'the tree has not reached it',
     ...(oldestVersion > 0 ? ['its version has been pruned'] : []),
     ...(shape.kind === 'sparse' ? [] : ['it arose within one append or import, of which only the last root is kept']),
   ].join(', ');
-  const message = `root is not the root of any retained version (${oldestVersion} to ${version}): ${causes}, or it belongs to another tree`;
+  const message = `root is not the root of any retained version (${oldestVersion} to ${version}${Object.keys(tags).length > 0 ? ', and those with a tag' : ''}): ${causes}, or it belongs to another tree`;
   const forEachLeaf = shape.kind === 'sparse' ? '' : '. To keep the root after each leaf, append one leaf at a time';
   const remedy = `omit root to use the current version, or choose a root from the tree's versions${forEachLeaf}`;
   return new ZkraftError('tree_version_not_found', message, { field: 'root', remedy });
 }
 
-/** Turns a removal of members into the update of their positions. The tree must be locked. */
+/** Turns a tag into its version, and a removal of members into the update of their positions. The tree must be locked. */
 async function resolveChange(
   pages: VersionPages,
   key: DataKey,
@@ -662,6 +714,7 @@ async function resolveChange(
   request: ChangeRequest,
   hasher: TreeHasher,
 ): Promise<{ change: ResolvedChange; removedIndices?: number[] }> {
+  if ('tag' in request) return { change: { ...request, toVersion: taggedVersion(tree, request.tag) } };
   if (!('remove' in request)) return { change: request };
   const { remove, ...options } = request;
   const updates = await removalUpdates(tree, new LookupIndex(pages, key, tree), remove, hasher);
@@ -784,77 +837,6 @@ async function insertVersion(
     UPDATE trees SET version = ${newVersion}, storage_bytes = ${storageBytes} WHERE id = ${treeId}`);
 }
 
-function checkResult({ root, size }: TreeState, { resultingRoot }: ChangeRequest): void {
-  if (resultingRoot === undefined || resultingRoot === root) return;
-  throw new ZkraftError(
-    'tree_root_mismatch',
-    `the change would give a tree of size ${size} whose root is not resulting_root, so nothing was changed`,
-    {
-      field: 'resulting_root',
-      remedy: 'check its contents and their order, and the kind, depth and zero value of the tree',
-    },
-  );
-}
-
-const checkComplete = ({ id, name, version, syncBase }: StoredTree): void =>
-  checkSynced({ tree_id: id, name, version, sync_base: syncBase });
-
-function checkVersion(version: number, expected: number | undefined): void {
-  if (expected === undefined || expected === version) return;
-  throw new ZkraftError(
-    'tree_version_conflict',
-    `expected_version is ${expected}, but the tree is at version ${version}`,
-    {
-      field: 'expected_version',
-      remedy: 'read the tree again before changing it',
-    },
-  );
-}
-
-function checkChange(tree: StoredTree, change: ChangeRequest): void {
-  if (change.type !== 'rollback') checkTreeKind(tree.shape, change.type === 'entries' ? 'entries' : 'leaves', 'tree');
-  if (change.type === 'rollback' && tree.provesTransitions) {
-    throw new ZkraftError(
-      'invalid_request',
-      'a tree with prove_transitions cannot be rolled back, because its verifier accepts only appends and updates',
-      { field: 'to_version', remedy: 'undo the change with an update' },
-    );
-  }
-  if ((change.type === 'truncate' || change.syncing) && tree.provesTransitions) {
-    throw new ZkraftError(
-      'invalid_request',
-      'a tree with prove_transitions cannot be truncated or synced, because its verifier accepts only appends and updates',
-      { field: change.syncing ? 'syncing' : 'count', remedy: 'remove leaves with an update' },
-    );
-  }
-  // The rest of the sync would overwrite any other change.
-  if (change.type !== 'rollback' && change.syncing === undefined) checkComplete(tree);
-  checkVersion(tree.version, change.expectedVersion);
-  if (change.expectedRoot !== undefined && change.expectedRoot !== tree.root) {
-    // Quote neither root, because the root of a lean tree with one leaf is that leaf.
-    throw new ZkraftError(
-      'tree_version_conflict',
-      `the tree is at version ${tree.version}, whose root is not expected_root`,
-      { field: 'expected_root', remedy: 'read the tree again before changing it' },
-    );
-  }
-  if (change.rows !== undefined) {
-    const { length, field } = change.rows;
-    checkTreeKind(tree.shape, 'leaves', field);
-    // A sync replaces all rows.
-    if (change.syncing === undefined) checkRowLength(tree.rowLength, length, field);
-  }
-  if (change.type !== 'append') return;
-  const count = changeCount(change);
-  const capacity = capacityOf(tree.shape);
-  if (tree.size + count <= capacity) return;
-  throw new ZkraftError(
-    'tree_full',
-    `the tree holds ${tree.size} of at most ${capacity} leaves and cannot accept ${count} more`,
-    { field: 'leaves', remedy: 'reuse removed positions with an update, or create another tree' },
-  );
-}
-
 /** Rejects unless the owner's quota has room for `addedBytes`. */
 async function checkBytes(run: Run, owner: string, addedBytes: number, quota: TreeQuota): Promise<void> {
   const bytes = (await storedBytes(run, owner)) + addedBytes;
@@ -971,13 +953,16 @@ const metadataOf = (row: TreeVersionColumns): Omit<StoredTree, 'root' | 'cursor'
   publicLeaves: row.public_leaves,
   provesTransitions: row.prove_transitions,
   circuitVersions: row.circuit_versions,
+  hasDefaultDepth: row.has_default_depth,
+  tags: row.tags ?? {},
   oldestVersion: Number(row.oldest_version),
   storageBytes: Number(row.storage_bytes),
   createdAt: row.created_at,
 });
 
 function versionOf(row: TreeVersionColumns, key: DataKey): TreeVersion {
-  return { ...stateOf(row), ...decryptState(row, key), createdAt: row.changed_at, change: changeOf(row) };
+  const tags = Object.keys(row.tags ?? {}).filter((tag) => row.tags?.[tag] === Number(row.version));
+  return { ...stateOf(row), ...decryptState(row, key), tags, createdAt: row.changed_at, change: changeOf(row) };
 }
 
 function changeOf(row: VersionColumns): TreeVersion['change'] {

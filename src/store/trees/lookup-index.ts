@@ -8,7 +8,7 @@
  */
 import { type Cipher, createCipheriv } from 'node:crypto';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
-import { ELEMENT_BYTES, packElements, toBytesBE, ZkraftError } from '../../common/index.ts';
+import { ELEMENT_BYTES, packElements, TREE_LEAVES_MAX, toBytesBE, ZkraftError } from '../../common/index.ts';
 import { PAGE_LEAVES, type PageReader, readLeaves, type TreeChange, zeroValueOf } from '../../prover/internal.ts';
 import type { DataKey } from '../encryption.ts';
 import { raw, sql } from '../sql.ts';
@@ -39,6 +39,14 @@ const BUCKET_SPAN = 2 ** 32 * SEGMENT_PAGES;
 const bucketOf = (entry: Entry): number => Math.floor(entry / BUCKET_SPAN);
 const tagOf = (entry: Entry): number => Math.floor(entry / SEGMENT_PAGES) | 0;
 const rowId = (segment: number, bucket: number): number => -1 - segment * BUCKETS - bucket;
+/** Returns the buckets of the index rows among the IDs of pages. */
+const bucketsIn = (ids: readonly number[]): number[] => [
+  ...new Set(ids.filter((id) => id < 0).map((id) => (-1 - id) % BUCKETS)),
+];
+
+/** An entry of any segment of a known bucket, as a 50-bit number: the rest of the tag, and the ID of the page. */
+const PAGE_SPAN = TREE_LEAVES_MAX / PAGE_LEAVES;
+const tagIn = (entry: number | undefined): number => Math.floor((entry as number) / PAGE_SPAN);
 
 export interface SearchLimits {
   /** Maximum number of positions for each value. The search returns the lowest ones. */
@@ -154,6 +162,70 @@ export class LookupIndex {
       open = [...new Set(candidates.map(({ search }) => search))].filter(needsMore);
     }
     return values.map((value) => searches.get(value.toString(16))?.positions ?? []);
+  }
+
+  /**
+   * Yields those of the `written` pages of leaves that may hold a member which has another position too. A page that has
+   * gained such a member is always among them. The cost is one reading of these pages and of the written buckets.
+   */
+  async *pagesWithRepeats(written: readonly number[]): AsyncGenerator<number, void> {
+    const sharing = new Set<number>();
+    for await (const entries of this.#buckets(bucketsIn(written))) {
+      for (let i = 1; i < entries.length; i++) {
+        if (tagIn(entries[i]) !== tagIn(entries[i - 1])) continue;
+        sharing.add((entries[i] as number) % PAGE_SPAN).add((entries[i - 1] as number) % PAGE_SPAN);
+      }
+    }
+    const ids = written.filter((id) => id >= 0 && id * PAGE_LEAVES < this.#tree.size);
+    for (let at = 0; at < ids.length; at += ROUND_PAGES) {
+      const pages = await this.#read(ids.slice(at, at + ROUND_PAGES));
+      for (const page of pages.keys()) {
+        // Equal leaves of one page share an entry, so the rows do not show them.
+        const entries = this.#entries(await this.#leavesOf(page, async () => pages), 0);
+        if (sharing.has(page) || new Set(entries).size < entries.length) yield page;
+      }
+    }
+  }
+
+  /**
+   * Counts the members of this version that `other` lacks, by their tags. `written` lists the pages that may differ. A member
+   * is missed if `other` has its tag by chance, which in a tree of n leaves has the probability n / 2^42.
+   */
+  async countAbsentFrom(other: LookupIndex, written: readonly number[]): Promise<number> {
+    const buckets = bucketsIn(written);
+    const othersBuckets = other.#buckets(buckets);
+    let count = 0;
+    for await (const entries of this.#buckets(buckets)) {
+      const others = (await othersBuckets.next()).value as Float64Array;
+      for (let i = 0, at = 0; i < entries.length; i++) {
+        const tag = tagIn(entries[i]);
+        while (tagIn(others[at]) < tag) at += 1;
+        if (tag !== tagIn(others[at]) && tag !== tagIn(entries[i - 1])) count += 1;
+      }
+    }
+    return count;
+  }
+
+  /** Yields the entries of each bucket in all segments, sorted by their tags. */
+  async *#buckets(buckets: readonly number[]): AsyncGenerator<Float64Array, void> {
+    const segments = Array.from({ length: Math.ceil(this.#tree.size / SEGMENT_LEAVES) }, (_, segment) => segment);
+    const groupSize = Math.floor(BUCKETS / Math.max(1, segments.length));
+    for (let from = 0; from < buckets.length; from += groupSize) {
+      const group = buckets.slice(from, from + groupSize).map((bucket) => segments.map((it) => rowId(it, bucket)));
+      const contents = await this.#pages.readPlain(group.flat());
+      for (const ids of group) {
+        const rows = ids.map((id) => contents.get(id) as Buffer);
+        const entries = new Float64Array(rows.reduce((sum, row) => sum + row.length / ENTRY_BYTES, 0));
+        let end = 0;
+        for (const [segment, row] of rows.entries()) {
+          for (let at = 0; at < row.length; at += ENTRY_BYTES) {
+            entries[end++] =
+              row.readUInt32BE(at) * PAGE_SPAN + segment * SEGMENT_PAGES + row.readUInt16BE(at + TAG_BYTES);
+          }
+        }
+        yield entries.sort();
+      }
+    }
   }
 
   /** Advances each search to the next pages that the index lists for its tag, which are at most `pagesMax`. */

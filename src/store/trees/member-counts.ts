@@ -69,7 +69,7 @@ async function membersIn(tree: StoredTree, from: number, to: number, read: PageR
 }
 
 /** Counts the packed leaves that differ from `value`. */
-function countOthers(leaves: Uint8Array, value: bigint): number {
+export function countOthers(leaves: Uint8Array, value: bigint): number {
   const bytes = toBytesBE(value);
   let count = 0;
   for (let i = 0; i < leaves.length / ELEMENT_BYTES; i++) if (!holds(leaves, i, bytes)) count += 1;

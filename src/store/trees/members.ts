@@ -1,6 +1,7 @@
 /** The members of a tree, which are its leaves other than the zero value: finding them by leaf or by row. */
 import {
   checkRowLength,
+  fromBytesBE,
   packElements,
   plural,
   UPDATES_MAX,
@@ -8,7 +9,14 @@ import {
   ZkraftError,
   zeroLeafError,
 } from '../../common/index.ts';
-import { type LeafUpdate, type TreeHasher, zeroValueOf } from '../../prover/internal.ts';
+import {
+  type LeafUpdate,
+  PAGE_LEAVES,
+  type PageReader,
+  readLeaves,
+  type TreeHasher,
+  zeroValueOf,
+} from '../../prover/internal.ts';
 import type { LookupIndex, SearchLimits } from './lookup-index.ts';
 import type { MemberRequest, StoredTree } from './types.ts';
 
@@ -82,4 +90,34 @@ export async function removalUpdates(
     });
   }
   return positions.map((leafIndex) => ({ leafIndex, leaf: zeroValueOf(tree.shape) }));
+}
+
+export interface Replacements {
+  /** The positions that an update cleared although they held no member. */
+  readonly emptyIndices: number[];
+  /** The lowest `UPDATES_MAX` positions at which the members remain that it replaced and did not write elsewhere. */
+  readonly remainingIndices: number[];
+}
+
+/** Compares the version `before`, whose pages `read` keeps, with the `index` of the version that `updates` created. */
+export async function replacementsOf(
+  before: StoredTree,
+  read: PageReader,
+  index: LookupIndex,
+  updates: readonly LeafUpdate[],
+): Promise<Replacements> {
+  const zero = zeroValueOf(before.shape);
+  const latest = new Map(updates.map(({ leafIndex, leaf }) => [leafIndex, leaf]));
+  const written = new Set([...latest.values()].map(String));
+  const emptyIndices: number[] = [];
+  const replaced: bigint[] = [];
+  await read([...new Set([...latest.keys()].map((leafIndex) => Math.floor(leafIndex / PAGE_LEAVES)))]);
+  for (const [leafIndex, leaf] of latest) {
+    const old = fromBytesBE(await readLeaves(before, leafIndex, leafIndex + 1, read));
+    if (old === zero && leaf === zero) emptyIndices.push(leafIndex);
+    if (!written.has(String(old))) replaced.push(old);
+  }
+  const found = await index.find(replaced, { eachMax: UPDATES_MAX, totalMax: UPDATES_MAX });
+  const ascending = (indices: number[]) => indices.sort((a, b) => a - b).slice(0, UPDATES_MAX);
+  return { emptyIndices: ascending(emptyIndices), remainingIndices: ascending([...new Set(found)].flat()) };
 }

@@ -37,7 +37,13 @@ export const newestRow = (pageId: Sql, { treeId, version }: VersionParameters): 
 
 /** Builds the condition that a version is retained. If it is not, cleanup may already have removed some of its pages. */
 export const isRetained = ({ treeId, version }: VersionParameters): Sql =>
-  sql`(SELECT deleted_at IS NULL AND oldest_version <= ${version} FROM trees WHERE id = ${treeId})`;
+  sql`(SELECT deleted_at IS NULL AND (oldest_version <= ${version}
+    OR EXISTS (SELECT FROM tree_tags WHERE tree_id = ${treeId} AND version = ${version})) FROM trees WHERE id = ${treeId})`;
+
+/** Builds a query for the pages that may differ between two retained versions. */
+const writtenBetween = ({ treeId, version }: VersionParameters, other: Sql) => sql<{ id: PageId }>`
+SELECT DISTINCT unnest(pages) AS id FROM tree_versions WHERE tree_id = ${treeId}
+  AND version > least(${version}::bigint, ${other}) AND version <= greatest(${version}::bigint, ${other})`;
 
 type PageColumns = { id: PageId } & ({ origin: string; content: Buffer } | { origin: null; content: null });
 
@@ -103,6 +109,12 @@ export class VersionPages {
     return rows;
   }
 
+  /** Lists the pages that may differ between this version and another retained one. */
+  async writtenSince(version: number): Promise<PageId[]> {
+    const query = sql<{ ids: PageId[] }>`SELECT ARRAY(${writtenBetween(this.at, param(version))}) AS ids`;
+    return onlyRow(await this.#run(query)).ids;
+  }
+
   /** Encrypts and writes pages. An empty page ends the page with its ID. */
   async write(pages: ReadonlyMap<PageId, Uint8Array>): Promise<void> {
     let inserting: Promise<void> | undefined;
@@ -150,8 +162,7 @@ export class VersionPages {
     // List the pages that were written after the past version and exist at either version, with their past size.
     const changed = await this.#run(sql<{ ids: PageId[]; bytes: string }>`
       SELECT coalesce(array_agg(id), '{}') AS ids, coalesce(sum(octet_length(past.content)), 0) AS bytes
-      FROM (SELECT DISTINCT unnest(pages) AS id FROM tree_versions
-            WHERE tree_id = ${present.treeId} AND version > ${past.version} AND version <= ${present.version}) written
+      FROM (${writtenBetween(present, past.version)}) written
       LEFT JOIN LATERAL ${newestRow(sql`written.id`, past)} past ON true
       WHERE octet_length(past.content) > 0
         OR (SELECT octet_length(content) > 0 FROM ${newestRow(sql`written.id`, present)} present)`);

@@ -14,6 +14,7 @@ import type { NewBatch } from '../tasks/submission-types.ts';
 
 /** Maximum length of a cursor, in bytes of UTF-8. */
 export const CURSOR_BYTES_MAX = 256;
+export const TAGS_MAX = 100;
 
 /** The state of a tree at one version. */
 export interface VersionState extends TreeState {
@@ -41,8 +42,13 @@ export interface StoredTree extends VersionState {
   readonly provesTransitions: boolean;
   /** Digests of the circuit versions that transition proofs may use, or null for all default versions. */
   readonly circuitVersions: readonly string[] | null;
+  /** Whether the tree is sparse, and its owner chose no depth. It then accepts only keys that cannot collide. */
+  readonly hasDefaultDepth: boolean;
+  /** The version that each tag names. */
+  readonly tags: Readonly<Record<string, number>>;
+  /** This version and all later ones are retained. An earlier one is retained only by a tag. */
   readonly oldestVersion: number;
-  /** Bytes that the tree's retained versions count against the owner's quota. */
+  /** Bytes that the tree's retained versions count against the owner's quota. Spare versions do not count. */
   readonly storageBytes: number;
   readonly createdAt: Date;
 }
@@ -51,6 +57,7 @@ export interface StoredTree extends VersionState {
 export type ListedTree = Omit<StoredTree, 'root'> & { readonly root: bigint | null };
 
 export interface TreeVersion extends VersionState {
+  readonly tags: readonly string[];
   readonly createdAt: Date;
   readonly change:
     | { readonly type: 'create' }
@@ -61,10 +68,13 @@ export interface TreeVersion extends VersionState {
     | { readonly type: 'rollback'; readonly toVersion: number };
 }
 
-/** Selects a retained version by number, or the newest one with a root. With neither, it selects the current version. */
+/** Selects a retained version by its number or a tag, or the newest one with a root. By default, it selects the current version. */
 export interface VersionSelector {
   readonly version?: number | undefined;
   readonly root?: bigint | undefined;
+  readonly tag?: string | undefined;
+  /** The request field that gives the tag. Default: `tag`. */
+  readonly tagField?: string;
 }
 
 interface RequestPart {
@@ -107,6 +117,8 @@ export interface TreeCaller {
   readonly requestId: string;
   readonly keyId?: string | undefined;
   readonly idempotencyKey?: string | undefined;
+  /** Whether an error may name the positions of a leaf. */
+  readonly mayReadLeaves?: boolean;
 }
 
 export interface TreeQuota {
@@ -117,17 +129,20 @@ export interface TreeQuota {
 /**
  * A version is retained while it is one of the newest `versionsKept` versions, or was current within the last
  * `versionRetentionMs`. An unfinished task also retains the version that the task uses and all later versions, and a version
- * that still needs a transition proof retains its predecessor and all later versions.
+ * that still needs a transition proof retains its predecessor and all later versions. A tag retains only its own version.
  */
 export interface TreeRetention {
   readonly versionsKept: number;
   readonly versionRetentionMs: number;
+  /** The storage quota, a share of which bounds the versions that were replaced more than a day ago. Default: no limit. */
+  readonly ownerBytesMax?: number;
 }
 
 export type NewTree = Pick<
   StoredTree,
   'name' | 'shape' | 'rowLength' | 'publicLeaves' | 'provesTransitions' | 'circuitVersions'
->;
+> &
+  Partial<Pick<StoredTree, 'hasDefaultDepth'>>;
 
 /** The content of a new version. Appended leaves are 32 bytes each, big-endian. */
 export type LeafChange =
@@ -142,9 +157,11 @@ export interface ChangeOptions {
   readonly cursor?: string | undefined;
   /** True for each change of a sync but the last, and false for the last. */
   readonly syncing?: boolean | undefined;
+  /** Whether the result may have a member at several positions, and at more than before. */
+  readonly allowDuplicates?: true | undefined;
   /**
    * Declares that the leaves are hashes of rows of this length. `field` is the part of the request that shows it. Only a
-   * sync may replace the length that a tree already has.
+   * sync that replaces members may replace the length that a tree already has.
    */
   readonly rows?: { readonly length: number; readonly field: string } | undefined;
 }
@@ -157,11 +174,17 @@ export type Truncation = { readonly type: 'truncate'; readonly count: number };
 /** An update that removes members from all their positions, which the store finds while the tree is locked. */
 export type Removal = { readonly type: 'update'; readonly remove: readonly MemberRequest[] };
 
+/** A change that restores a retained version. Without `restoreMembers`, it may neither bring back a member nor change an entry. */
+export type Rollback = { readonly type: 'rollback'; readonly restoreMembers?: true | undefined } & (
+  | { readonly toVersion: number }
+  | { readonly tag: string }
+);
+
 /** A change whose positions are known. */
 export type ResolvedChange = ChangeOptions &
-  (LeafChange | Truncation | EntryChange | { readonly type: 'rollback'; readonly toVersion: number });
+  (LeafChange | Truncation | EntryChange | (Rollback & { readonly toVersion: number }));
 
-export type ChangeRequest = ResolvedChange | (ChangeOptions & Removal);
+export type ChangeRequest = ResolvedChange | (ChangeOptions & (Removal | Rollback));
 
 /**
  * Returns the number of leaves that a change appends, updates or drops, of members that it names for removal, or of keys

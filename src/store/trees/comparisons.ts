@@ -1,0 +1,86 @@
+/** The rules that compare two versions of a tree: a change adds no duplicate, and a rollback restores no member unasked. */
+import { plural, UPDATES_MAX, unpackElements, ZkraftError } from '../../common/index.ts';
+import { PAGE_LEAVES, type PageId, readLeaves } from '../../prover/internal.ts';
+import type { DataKey } from '../encryption.ts';
+import type { Run } from '../sql.ts';
+import { LookupIndex } from './lookup-index.ts';
+import { VersionPages } from './pages.ts';
+import type { StoredTree } from './types.ts';
+
+/** A version of a tree, with the means to read it in bounded memory. */
+export class OpenVersion {
+  readonly tree: StoredTree;
+  readonly pages: VersionPages;
+  readonly index: LookupIndex;
+
+  constructor(run: Run, key: DataKey, tree: StoredTree) {
+    this.tree = tree;
+    this.pages = new VersionPages(run, key, tree);
+    this.index = new LookupIndex(this.pages, key, tree, this.pages.readOnce);
+  }
+
+  async leavesOf(page: PageId): Promise<bigint[]> {
+    const from = page * PAGE_LEAVES;
+    if (from >= this.tree.size) return [];
+    const to = Math.min(this.tree.size, from + PAGE_LEAVES);
+    return unpackElements(await readLeaves(this.tree, from, to, this.pages.readOnce), 'leaves');
+  }
+
+  /** Returns the positions of a member. A count above `UPDATES_MAX` is not exact. */
+  async positionsOf(leaf: bigint): Promise<number[]> {
+    return (await this.index.find([leaf], { eachMax: UPDATES_MAX + 1 }))[0] as number[];
+  }
+}
+
+/**
+ * Rejects with `duplicate_leaf` if a member has several positions in `after`, and more than it had in `before`. `written`
+ * lists the pages that may differ. The error names the positions only if `showsPositions` is set.
+ */
+export async function checkNoNewDuplicate(
+  before: OpenVersion,
+  after: OpenVersion,
+  written: readonly PageId[],
+  showsPositions: boolean,
+): Promise<void> {
+  // From the end of the tree, so that the error blames the later position.
+  for await (const page of after.index.pagesWithRepeats(written.toSorted((a, b) => b - a))) {
+    const old = await before.leavesOf(page);
+    const changed = [...(await after.leavesOf(page)).entries()].filter(([i, leaf]) => leaf !== old[i]).reverse();
+    const found = await after.index.find(
+      changed.map(([, leaf]) => leaf),
+      { eachMax: 2 },
+    );
+    for (const [n, [i, leaf]] of changed.entries()) {
+      if (found[n]?.length !== 2) continue;
+      const positions = await after.positionsOf(leaf);
+      const hasOnlyMoved = positions.length <= Math.min(UPDATES_MAX, (await before.positionsOf(leaf)).length);
+      if (hasOnlyMoved) continue;
+      const index = page * PAGE_LEAVES + i;
+      throw duplicateError(showsPositions ? [positions.find((other) => other !== index) as number, index] : undefined);
+    }
+  }
+}
+
+function duplicateError(indices: readonly [other: number, written: number] | undefined): ZkraftError {
+  const where = indices ? `at index ${indices[0]} and at index ${indices[1]}` : 'twice';
+  return new ZkraftError('duplicate_leaf', `the tree would have one leaf ${where}, so nothing was changed`, {
+    remedy: 'leave that leaf out or, to store it twice, set allow_duplicates',
+    details: indices && { leaf_indices: indices },
+  });
+}
+
+/** Rejects with `rollback_restores_members` if `past` has a member that `present` lacks, or other entries. */
+export async function checkRestoresNoMember(present: OpenVersion, past: OpenVersion): Promise<void> {
+  if (present.tree.root === past.tree.root && present.tree.size === past.tree.size) return;
+  const { version, shape } = past.tree;
+  let effect = 'drop the entries that were set since then, and bring back those that were deleted or replaced';
+  if (shape.kind !== 'sparse') {
+    const count = await past.index.countAbsentFrom(present.index, await present.pages.writtenSince(version));
+    if (count === 0) return;
+    effect = `bring back ${plural(count, 'removed or replaced member')}`;
+  }
+  throw new ZkraftError('rollback_restores_members', `a rollback to version ${version} would ${effect}`, {
+    field: 'restore_members',
+    remedy: 'if you want that, set restore_members',
+  });
+}
