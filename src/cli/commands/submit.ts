@@ -36,6 +36,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('depth', stringOption('Tree depth for --leaves [default: chosen by the gateway]'))
     .option('tree', stringOption('ID or name of a stored tree'))
     .option('tree-version', stringOption('Version of the stored tree [default: the current version]'))
+    .option('tag', stringOption('Use the version of --tree that has this tag'))
     .option('root', stringOption('Use the newest retained version of --tree that has this root'))
     .option('path', stringOption('File with the path of one leaf or key, from zkraft trees path'))
     .option('leaf', stringOption('Value of the leaf to prove; - reads standard input'))
@@ -71,6 +72,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .showHidden('help-all', 'Show help including advanced options')
     .hide('metadata')
     .hide('depth')
+    .hide('root')
     .hide('tree-version')
     .hide('priority')
     .hide('wtns')
@@ -193,6 +195,8 @@ function checkFlags(argv: Readonly<Record<string, unknown>>): true {
     [given('tree-version') && !given('tree'), '--tree-version requires --tree'],
     [given('root') && !given('tree'), '--root requires --tree; to check the root of --leaves, use --resulting-root'],
     [given('root', 'tree-version') === 2, '--root selects a version, so omit --tree-version'],
+    [given('tag') && !given('tree'), '--tag requires --tree; in a template, give a path the field tree_tag'],
+    [given('tag') && given('root', 'tree-version'), '--tag selects a version, so omit --root and --tree-version'],
     [given('depth') && !given('leaves'), '--depth requires --leaves; a stored tree or a path has its own depth'],
     [given('items', 'rows') && !given('out'), '--items and --rows require --out, the directory for the results'],
     [given('items', 'rows') && !argv.wait, 'a job submits its rows gradually, so omit --no-wait'],
@@ -208,8 +212,17 @@ const rootOf = ({ root }: Args): bigint | undefined =>
   root === undefined ? undefined : parseElement(root, '--root', 'usage');
 
 /** Returns the field that selects the version of `--tree`. */
-const versionOf = (argv: Args) =>
-  argv.root === undefined ? { version: integerFlag(argv, 'tree-version') } : { root: rootOf(argv) };
+function versionOf(argv: Args) {
+  if (argv.tag !== undefined) return { tree_tag: argv.tag };
+  return argv.root === undefined ? { version: integerFlag(argv, 'tree-version') } : { root: rootOf(argv) };
+}
+
+/** Returns a source that has the same leaves in several requests, even if its tree changes or its tag moves. */
+async function pinned(source: TreeSource, { client, signal }: GatewayContext): Promise<TreeSource> {
+  if (source.tree_id === undefined || (source.version ?? source.root) !== undefined) return source;
+  const { tree_id: treeId, version } = await client.getTree(source.tree_id, { tag: source.tree_tag, signal });
+  return { tree_id: treeId, version };
+}
 
 async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource> {
   if (argv.tree !== undefined) return { tree_id: argv.tree, ...versionOf(argv) };
@@ -249,15 +262,11 @@ async function submitPath(file: string, argv: Args, { client, signal }: GatewayC
 
 /** Returns the requests for `--key` or `--index`. Requests for a stored tree all use the same version. */
 async function singleRequests(argv: Args, context: GatewayContext): Promise<MerkleTaskRequest[]> {
-  const { client, signal } = context;
   if (argv.tree !== undefined && argv.key !== undefined)
     return [{ tree_id: argv.tree, ...versionOf(argv), key: await readKey(argv.key, context) }];
   const indices = parseIndices(argv.index ?? '', 'index');
-  let source = await sourceOf(argv, context);
-  if (source.tree_id !== undefined && (source.version ?? source.root) === undefined && indices.length > 1) {
-    const { tree_id: treeId, version } = await client.getTree(source.tree_id, { signal });
-    source = { tree_id: treeId, version };
-  }
+  const selected = await sourceOf(argv, context);
+  const source = indices.length > 1 ? await pinned(selected, context) : selected;
   return indices.map((leafIndex) => ({ ...source, leaf_index: leafIndex }));
 }
 

@@ -39,7 +39,7 @@ export interface StoredTree {
   /** The `source` and `events` of the cursors that this follower writes. The first is unknown until the node responds. */
   readonly source: string | undefined;
   readonly events: string;
-  /** Yields the retained versions, from the current one backwards. */
+  /** Yields the retained versions, from the current one backwards. Below `oldest_version`, they have gaps. */
   versions(): AsyncGenerator<TreeVersion, void>;
 }
 
@@ -173,6 +173,8 @@ export class ChainReader {
         const cursor = parseCursor(version.cursor);
         const isOwn = cursor !== undefined && cursor.source === this.#stored.source && isIntact(version, cursor);
         if (version.sync_base !== undefined) continue;
+        // Only a tag retains such a version, so it need not be the one from which the follower started.
+        if (version.cursor === null && version.version < this.#stored.tree.oldest_version) break;
         if (version.cursor !== null && !(isOwn && (await isShared(cursor.block)))) continue;
         target = version;
         break;

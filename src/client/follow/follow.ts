@@ -140,14 +140,21 @@ class Follower {
 
   /** Rethrows `error`. After a mismatch, first discards what the node may have reported wrongly, so that it is read again. */
   async #undoUnverified(error: unknown): Promise<never> {
-    const { version, oldest_version: oldest, prove_transitions: isFinal, sync_base: syncBase } = this.#writer.tree;
+    const {
+      version,
+      oldest_version: oldest,
+      tags,
+      prove_transitions: isFinal,
+      sync_base: syncBase,
+    } = this.#writer.tree;
     // The tree has no paths during a sync. If this rollback fails too, the next pass or run repeats it.
     if (syncBase !== undefined && this.#writer.isLoaded) await this.#restore(syncBase).catch(() => {});
     if (!(error instanceof Mismatch)) throw error;
     this.#reader.forget();
     const isSuspect = error.kind === 'root' || (error.kind === 'misfit' && this.#mismatches.length === 1);
     const verified = this.#writer.verified();
-    if (isSuspect && verified !== version && verified >= oldest && !isFinal) await this.#restore(verified, true);
+    const isRetained = verified >= oldest || Object.values(tags).includes(verified);
+    if (isSuspect && verified !== version && isRetained && !isFinal) await this.#restore(verified, true);
     throw error;
   }
 

@@ -23,7 +23,7 @@ export function rootCauses({ kind, depth, zero_value: zeroValue }: Tree): string
 export const placeOf = ({ block, transactionHash, logIndex }: Log): string =>
   `block ${block.number}, transaction ${transactionHash}, log index ${logIndex}`;
 export const rollbackCommand = ({ name, tree_id: treeId }: Tree, version: number): string =>
-  `zkraft trees rollback ${name ?? treeId} --to-version ${version}`;
+  `zkraft trees rollback ${name ?? treeId} --to-version ${version} --yes`;
 
 export function mismatchAt(
   log: Log,

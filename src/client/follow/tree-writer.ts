@@ -129,7 +129,7 @@ export class TreeWriter implements StoredTree {
     const cursor = parseCursor(page.versions[0]?.cursor ?? null);
     const verified = isVerified || cursor?.verified === cursor?.version ? undefined : cursor?.verified;
     const options = this.#changeOptions(cursor && { ...cursor, scanned: undefined }, verified);
-    this.#adopt(await this.#client.rollbackTree(treeId, version, options), true);
+    this.#adopt(await this.#client.rollbackTree(treeId, version, { ...options, restore_members: true }), true);
     this.isLoaded = cursor !== undefined;
   }
 
@@ -229,7 +229,9 @@ export class TreeWriter implements StoredTree {
     const { tree_id: treeId, kind, version } = this.tree;
     const isVerified = root !== undefined || (edits === EMPTY && this.verified() === version);
     const conditions = this.#changeOptions(position, isVerified ? undefined : this.verified());
-    const options = { ...conditions, resulting_root: root?.toString(), syncing };
+    // The contract decides what its tree holds.
+    const declared = { allow_duplicates: true, row_length: this.tree.row_length ?? undefined };
+    const options = { ...conditions, ...declared, resulting_root: root?.toString(), syncing };
     const updates = [...edits.updates].map(([leaf_index, leaf]) => ({ leaf_index, leaf }));
     const set = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [] : [{ key, value }]));
     const deleted = [...edits.entries].flatMap(([key, value]) => (value === undefined ? [key] : []));

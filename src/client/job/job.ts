@@ -7,22 +7,16 @@
  */
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../../common/core/index.ts';
-import {
-  bindItems,
-  checkSynced,
-  itemHeaderOf,
-  type MemberColumns,
-  type Row,
-  type RowTable,
-} from '../../common/inputs/index.ts';
+import { bindItems, itemHeaderOf, type MemberColumns, type Row, type RowTable } from '../../common/inputs/index.ts';
 import { sha256Hex } from '../../common/node/index.ts';
-import type { BatchItem, PathSelector, Tree, UsedTree } from '../api-types.ts';
+import type { BatchItem, Tree, UsedTree } from '../api-types.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from '../types.ts';
 import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from '../values.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './pass.ts';
 import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './resumable-directory.ts';
 import { checkRows, type RowSource } from './rows.ts';
 import { bindTemplate, type RowRequest, type Template, TreeUse, templateColumns } from './template.ts';
+import { TreePins } from './tree-pins.ts';
 
 /**
  * Default number of rows per batch. This value is half of the smallest allowed `server.pending_tasks_max`, so that one
@@ -128,14 +122,11 @@ export interface JobSummary {
   readonly warnings: readonly string[];
   /** The directory to which a restart moved the files of the earlier job. */
   readonly previousDir: string | undefined;
-  /** The version that the job chose of each stored tree for which the request names no version or root. */
+  /** The version that the job chose of each stored tree for which the request names no version or root, and the version of each tag. */
   readonly trees: readonly UsedTree[];
   /** Path of `results.jsonl`, which has one line per row in row order. */
   readonly resultsPath: string;
 }
-
-/** Replaces a tree's name with its ID, and adds the job's version of the tree unless a version or root is named. */
-type Pin = <At extends Pick<PathSelector, 'tree_id' | 'version' | 'root'>>(at: At) => At;
 
 /** What distinguishes one kind of job from another. */
 interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'rowVersionFields'> {
@@ -147,7 +138,12 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
   readonly trees: ReadonlyMap<string, TreeUse>;
   /** Returns the ID of the circuit, if it is known before the first batch. */
   circuitId(trees: readonly Tree[]): string | undefined;
-  submit(items: Item[], pin: Pin, shared: SharedFields & { fresh: true }, call: WriteOptions): Promise<SubmittedTask>;
+  submit(
+    items: Item[],
+    pins: TreePins,
+    shared: SharedFields & { fresh: true },
+    call: WriteOptions,
+  ): Promise<SubmittedTask>;
 }
 
 /**
@@ -160,9 +156,12 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
  * rejects every row, the promise rejects with the first row's error, and `out` holds no job. You may correct failed
  * rows between runs, if the other rows and the number of rows stay the same.
  *
+ * A path with `tree_tag` uses the version that the tag has when the job starts. If the tag moves, a resumed job keeps that
+ * version and warns.
+ *
  * Rejects with `file_exists` if `out` holds a different job or verification key, with `circuit_retired` if the job's circuit version is
- * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a circuit or
- * tree that the request does not pin has changed. The results are kept in each case; `restart` replaces them.
+ * retired, and with `job_outdated` if the network lacks that version, or if every row was already proved and a tag has
+ * moved, or a circuit or tree that the request does not pin has changed. The results are kept in each case; `restart` replaces them.
  *
  * @example
  * const template = {
@@ -191,9 +190,9 @@ export async function proveRows(
     rowVersionFields: Object.entries(template.paths ?? {})
       .filter(([, { version, root }]) => (version ?? root) instanceof Reference)
       .flatMap(([name]) => [`paths.${name}.version`, `paths.${name}.root`]),
-    submit(items, pin, shared, call) {
+    submit(items, pins, shared, call) {
       const paths = items.map(({ paths = {} }) =>
-        Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pin(path)])),
+        Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pins.apply(path)])),
       );
       const batch = {
         inputs: items.map((item) => item.input),
@@ -219,7 +218,7 @@ export async function proveItems(
   request: ItemsJobRequest,
   options: JobOptions = {},
 ): Promise<JobSummary> {
-  const { tree_id, version, leaves, depth, column, hashColumns, external_hash: shared } = request;
+  const { tree_id, version, tree_tag, leaves, depth, column, hashColumns, external_hash: shared } = request;
   const externalHash =
     shared === undefined ? undefined : parseElement(shared, 'external_hash', 'invalid_external_hash');
   const selection = { column, hashColumns, externalHash };
@@ -230,7 +229,7 @@ export async function proveItems(
     const convert = bindItems(table, itemOptions);
     return (row) => {
       const item = convert(row);
-      use.add({ version, root, ...item });
+      use.add({ version, root, tree_tag, ...item });
       return item;
     };
   }
@@ -241,16 +240,18 @@ export async function proveItems(
   ];
   const kind: JobKind<BatchItem> = {
     rows: await checkRows(request.items, 'items', bind, { ...options, header: itemHeaderOf(itemOptions) }),
-    identity: identityWith(selection),
+    identity: identityWith({ ...selection, tree_tag }),
     // Items that select their own members ignore the columns of `leaves`, and 1.0.0-rc.3 did not record those.
     equivalentIdentity: leaves && identityWith({ externalHash }),
     trees: new Map(tree_id === undefined ? [] : [[tree_id, use]]),
     circuitId: ([tree]) => tree && `merkle-${tree.kind === 'sparse' ? 'sparse-' : ''}${tree.depth}`,
     pathsPerRow: 1,
     rowVersionFields: [],
-    submit(items, pin, shared, call) {
-      // The gateway rejects a root with `leaves` or with a version, which is safer than ignoring it.
-      const tree = (tree_id === undefined ? { leaves, depth, root } : pin({ tree_id, version, root })) as TreeSource;
+    submit(items, pins, shared, call) {
+      // The gateway rejects a root or a tag with `leaves` or with a version, which is safer than ignoring it.
+      const tree = (
+        tree_id === undefined ? { leaves, depth, root, tree_tag } : pins.apply({ tree_id, version, root, tree_tag })
+      ) as TreeSource;
       return client.submitMerkleBatch({ ...tree, ...shared, items }, call);
     },
   };
@@ -292,19 +293,11 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     const { circuit_version: prefix = '' } = request;
     if (started?.circuit_version.startsWith(prefix) === false) await job.pin({ circuit_version: prefix });
     await job.pin({ job_id: randomUUID(), batch_rows: batchRows, ...job.pins });
-    const trees = new Map<string, UsedTree>();
-    for (const [name, { tree_id, version, root }] of current) {
-      if (!kind.trees.get(name)?.isChosen) continue;
-      if (job.pins[tree_id] === undefined) checkSynced(current.get(name) as Tree);
-      const chosen = JSON.stringify({ tree_id, version, root: root ?? undefined });
-      await job.pin({ [tree_id]: chosen, ...job.pins });
-      trees.set(tree_id, JSON.parse(String(job.pins[tree_id])));
-    }
-    const pin: Pin = (at) => {
-      const { tree_id } = current.get(at.tree_id) as Tree;
-      const isSelected = at.version !== undefined || at.root !== undefined;
-      return { ...at, tree_id, version: isSelected ? at.version : trees.get(tree_id)?.version };
-    };
+    const trees = new TreePins(client, current);
+    await trees.record(job, kind.trees, { signal }).catch(async (thrown: unknown) => {
+      if (started === undefined) await job.discard();
+      throw thrown;
+    });
     const warnings = new Set<string>();
     const warn = (message: string): void => {
       if (!warnings.has(message)) options.onWarning?.(message);
@@ -312,7 +305,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     };
     const call = { signal, retriesMax: Number.POSITIVE_INFINITY };
     const checkVersions = async (): Promise<void> => {
-      const changes = await describeChanges(client, job, request, [...trees.values()], call);
+      const changes = await describeChanges(client, job, request, trees, call);
       if (changes === undefined) return;
       if (wasFinished) throw stopped(job, 'job_outdated', changes);
       warn(`the job keeps the versions with which it began, but ${changes}`);
@@ -324,8 +317,8 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     }
     for (const [name, use] of kind.trees) {
       const tree = current.get(name) as Tree;
-      const version = use.version === 'chosen' ? trees.get(tree.tree_id)?.version : use.version;
-      if (typeof version !== 'number') continue;
+      if (typeof use.selector !== 'object') continue;
+      const version = trees.apply({ tree_id: name, ...use.selector }).version as number;
       // If the version is gone, the submissions report it.
       const used =
         version === tree.version
@@ -337,7 +330,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     const report: Pipeline<Item>['report'] =
       onProgress && ((counts, waitingReason) => onProgress({ total, waitingReason, ...counts }));
     report?.({ proved: job.proved, kept: job.proved, failed: 0 });
-    const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, pin, shared, call);
+    const submit: Pipeline<Item>['submit'] = (items, shared, call) => kind.submit(items, trees, shared, call);
     await job
       .run((pass) => provePass({ ...kind, client, job, submit, request, batchesMax, signal, report, warn }, pass))
       .catch(async (thrown: unknown) => {
@@ -347,7 +340,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
         if (code === 'circuit_retired') await checkVersions();
         if (!hasTasks || code !== 'tree_version_not_found') throw thrown;
         const choice = field.endsWith('root') ? 'name a retained root and ' : '';
-        const remedy = `A job cannot change its tree version, so ${choice}${RESTART}. Raise trees.version_retention if jobs take longer than that`;
+        const remedy = `A job cannot change its tree version, so ${choice}${RESTART}. To retain a version during a long job, tag it`;
         throw stopped(job, code, `${message}. ${remedy}`, field);
       });
     await checkVersions();
@@ -360,7 +353,7 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     }
     const { proved, provedNow, failed, failures, isCorrectable, resultsPath, previousDir } = job;
     const counts = { total, proved, provedNow, kept: proved - provedNow, failed, failures, isCorrectable };
-    return { ...counts, circuit, trees: [...trees.values()], warnings: [...warnings], resultsPath, previousDir };
+    return { ...counts, circuit, trees: trees.used, warnings: [...warnings], resultsPath, previousDir };
   } finally {
     job.close();
   }
@@ -387,14 +380,13 @@ async function describeChanges(
   client: Client,
   job: JobDirectory,
   request: JobRequest,
-  trees: readonly UsedTree[],
+  trees: TreePins,
   call: CallOptions,
 ): Promise<string | undefined> {
   const circuit = circuitOf(job);
   if (circuit === undefined) return undefined;
   const { circuit_id: id, circuit_version: version } = circuit;
-  const ifExists = (error: ZkraftError) =>
-    error.code === 'circuit_not_found' || error.code === 'tree_not_found' ? undefined : Promise.reject(error);
+  const ifExists = (error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error));
   const own = await client.getCircuit(id, version, call).catch(ifExists);
   const latest = own?.is_default ? own : await client.getCircuit(id, undefined, call).catch(ifExists);
   const keyAdvice = latest?.verification_key_id === circuit.verification_key_id ? '' : `. ${exportAdvice(circuit)}`;
@@ -408,14 +400,7 @@ async function describeChanges(
   }
   const isReplaced = !isPinned && !own.is_default;
   const changes = isReplaced ? [`the default version of ${id} is now ${latest?.circuit_version.slice(0, 8)}`] : [];
-  for (const used of trees) {
-    const tree = await client.getTree(used.tree_id, call).catch(ifExists);
-    if (tree === undefined) changes.push(`tree ${used.tree_id} was deleted`);
-    // A later version with the same root, as after a rollback, has the same paths.
-    else if (tree.root && used.root ? tree.root !== used.root : tree.version !== used.version) {
-      changes.push(`tree ${tree.name ?? tree.tree_id} has changed from version ${used.version} to ${tree.version}`);
-    }
-  }
+  changes.push(...(await trees.describeChanges(call)));
   if (changes.length === 0) return undefined;
   return `${changes.join(', and ')}. To use the current versions, ${RESTART}${isReplaced ? keyAdvice : ''}`;
 }

@@ -48,21 +48,24 @@ export interface RowRequest {
 /** Returns a reference to a column of a job's row, for use in a template. The column `#` is the row's number from 0. */
 export const rowRef = (column: string): Reference => new Reference(ROW + column);
 
-type Selector = Pick<PathSelector, 'version' | 'root' | 'leaf_index'>;
+type Selector = Pick<PathSelector, 'version' | 'root' | 'tree_tag' | 'leaf_index'>;
 
 /** What the rows of a job select in one stored tree. */
 export class TreeUse {
-  /** Whether some path names no version or root, so that the job chooses the version. */
+  /** Whether some path names no version, root or tag, so that the job chooses the version. */
   isChosen = false;
-  /** The version that the paths name, `chosen` if none does, and `mixed` if they differ or name a root. */
-  version: number | 'chosen' | 'mixed' | undefined;
+  readonly tags = new Set<string>();
+  /** How the paths select their version, or `mixed` if they differ or name a root. */
+  selector: Pick<Selector, 'version' | 'tree_tag'> | 'mixed' | undefined;
   #indexMax = -1;
 
   /** Records a path. Repeating it changes nothing. */
-  add({ version, root, leaf_index: index }: Selector): void {
-    this.isChosen ||= (version ?? root) === undefined;
-    const named = root === undefined ? (version ?? 'chosen') : 'mixed';
-    this.version = (this.version ?? named) === named ? named : 'mixed';
+  add({ version, root, tree_tag, leaf_index: index }: Selector): void {
+    this.isChosen ||= (version ?? root ?? tree_tag) === undefined;
+    if (tree_tag !== undefined) this.tags.add(tree_tag);
+    const first = this.selector ?? { version, tree_tag };
+    const isSame = first !== 'mixed' && root === undefined && first.version === version && first.tree_tag === tree_tag;
+    this.selector = isSame ? first : 'mixed';
     this.#indexMax = Math.max(this.#indexMax, index ?? -1);
   }
 
@@ -143,6 +146,7 @@ export function bindTemplate(
     version: parseIntegerCell,
     pad_to: parseIntegerCell,
     tree_id: text,
+    tree_tag: text,
     row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : element(value, name)),
   };
   function compile(value: unknown, keys: readonly string[]): Fill {

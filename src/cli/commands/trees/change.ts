@@ -1,13 +1,13 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
-import type { SparseEntry, Tree } from '../../../client/index.ts';
-import { parseElement, parseIndices, plural, UPDATES_MAX } from '../../../common/index.ts';
+import type { ChangeOptions, SparseEntry, Tree } from '../../../client/index.ts';
+import { parseElement, parseIndices, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
 import { parseIndex, parseKey, readKey, readMember } from '../../framework/inputs.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
 import { readKeyList, readUpdates } from './change-lists.ts';
 import { DUPLICATES_OPTION, LEAF_OPTION, treeArgument } from './flags.ts';
-import { printTree } from './output.ts';
+import { confirm, printTree } from './output.ts';
 
 const CHANGE_OPTIONS = {
   'expected-version': stringOption('Fail unless the tree has this version'),
@@ -147,15 +147,49 @@ export const rollback = gatewayCommand(
   'Return to a retained version, as a new version',
   (yargs) =>
     treeArgument(yargs)
-      .option('to-version', requiredOption('The version to restore'))
+      .option('to-version', stringOption('The version to restore'))
+      .option('tag', { ...stringOption('Restore the version that has this tag'), conflicts: 'to-version' })
+      .option('yes', { type: 'boolean', describe: 'Restore removed members or earlier entries without confirmation' })
+      .check((argv) => {
+        if ((argv['to-version'] ?? argv.tag) !== undefined) return true;
+        throw usageError('specify --to-version or --tag (see zkraft trees rollback --help)', 'to-version');
+      })
       .options(CHANGE_OPTIONS)
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
   async (argv, context) => {
-    const version = integerFlag(argv, 'to-version') as number;
-    const change = context.client.rollbackTree(argv.tree, version, changeOptions(argv, context.signal));
+    const to = integerFlag(argv, 'to-version') ?? { tag: argv.tag as string };
+    const options = changeOptions(argv, context.signal);
+    const change = argv.yes
+      ? context.client.rollbackTree(argv.tree, to, { ...options, restore_members: true })
+      : rollBackWithConsent(argv.tree, to, options, context);
     await printChange(change, argv, context);
   },
 );
+
+/** Rolls a tree back. If that would restore a member, asks at a terminal, and otherwise rejects. */
+async function rollBackWithConsent(
+  name: string,
+  to: number | { readonly tag: string },
+  options: ChangeOptions,
+  context: GatewayContext,
+): Promise<Tree> {
+  const { client, signal } = context;
+  const { isTTY } = process.stdin;
+  // The answer covers only the versions about which the user is asked. Reading those needs the read scope.
+  const asked = isTTY ? await client.getTree(name, { signal }).catch(() => undefined) : undefined;
+  try {
+    return await client.rollbackTree(name, to, options);
+  } catch (thrown) {
+    const { code, problem } = ZkraftError.from(thrown);
+    if (code !== 'rollback_restores_members') throw thrown;
+    if (!isTTY) throw new ZkraftError(code, problem, { field: 'yes', remedy: 'to confirm that, add --yes' });
+    if (!(await confirm([`${problem}.`, 'Roll the tree back?'], context)))
+      throw new ZkraftError('cancelled', 'the rollback was not confirmed, so nothing was changed');
+  }
+  const target = typeof to === 'number' ? to : (asked?.tags[to.tag] ?? to);
+  const expected = options.expected_version ?? asked?.version;
+  return await client.rollbackTree(name, target, { ...options, expected_version: expected, restore_members: true });
+}
 
 function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
   return {

@@ -7,7 +7,7 @@ import { checkOut, writeLines } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
 import type { Progress } from '../../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
-import { treeArgument, VERSION_OPTION } from './flags.ts';
+import { tagOption, treeArgument, VERSION_OPTION } from './flags.ts';
 import { confirm } from './output.ts';
 
 /** The start of an export, whose last line may be cut off. */
@@ -20,6 +20,7 @@ export const exportTree = gatewayCommand(
   (yargs) =>
     treeArgument(yargs)
       .option('tree-version', VERSION_OPTION)
+      .option('tag', tagOption('tree-version', 'watch'))
       .option('out', stringOption('Output file; repeat the command to resume [default: standard output]'))
       .option('blocks', {
         ...stringOption('Write static files to this directory, in which a device finds its path (experimental)'),
@@ -42,7 +43,7 @@ export const exportTree = gatewayCommand(
     const { client, terminal, signal } = context;
     const number = integerFlag(argv, 'tree-version');
     if (argv.blocks !== undefined) return await exportBlocks(argv, argv.blocks, number, context);
-    const tree = await client.getTree(argv.tree, { signal });
+    const tree = await client.getTree(argv.tree, { tag: argv.tag, signal });
     const id = tree.tree_id;
     const { version, size, root, sync_base } =
       number === undefined ? tree : await client.treeVersion(id, number, { signal });
@@ -79,7 +80,8 @@ export const exportTree = gatewayCommand(
     const out = resolve(argv.out);
     await writeLines({ path: argv.out, ...exported }, `${id} ${size} ${root}`, lines, signal).catch(
       (error: unknown) => {
-        if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}.`);
+        const replaced = argv.tag === undefined ? '' : ' in place of --tag';
+        if (done > 0) terminal.note(`To resume, repeat the command with --tree-version ${version}${replaced}.`);
         throw error;
       },
     );
@@ -90,13 +92,18 @@ export const exportTree = gatewayCommand(
 );
 
 async function exportBlocks(
-  { tree: name, watch, yes }: { tree: string; watch: boolean | undefined; yes: boolean | undefined },
+  {
+    tree: name,
+    tag,
+    watch,
+    yes,
+  }: { tree: string; tag: string | undefined; watch: boolean | undefined; yes: boolean | undefined },
   dir: string,
   number: number | undefined,
   context: GatewayContext,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  const tree = await client.getTree(name, { signal });
+  const tree = await client.getTree(name, { tag, signal });
   if (tree.kind === 'sparse') {
     throw new ZkraftError('wrong_tree_kind', `--blocks needs a fixed or lean tree, but ${name} is sparse`, {
       field: 'blocks',

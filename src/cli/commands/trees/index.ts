@@ -8,6 +8,7 @@ import { verifyChain } from './local-chains.ts';
 import { create, deleteTree, ls, setCircuits, show, versions } from './manage.ts';
 import { lookup, path, root } from './paths.ts';
 import { prove } from './prove.ts';
+import { tag, untag } from './tags.ts';
 
 export const trees = parentCommand(
   'trees',
@@ -24,6 +25,8 @@ export const trees = parentCommand(
     truncate,
     rollback,
     versions,
+    tag,
+    untag,
     prove,
     verifyChain,
     setCircuits,

@@ -4,8 +4,8 @@ import { parseDepth } from '../../framework/inputs.ts';
 import { PAGE_OPTIONS, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
-import { CIRCUITS_OPTION, treeArgument } from './flags.ts';
-import { cursorText, printTree, rootText, transitionText, warnOfMissingKeys } from './output.ts';
+import { CIRCUITS_OPTION, tagOption, treeArgument } from './flags.ts';
+import { cursorText, printTree, rootText, tagsText, transitionText, warnOfMissingKeys } from './output.ts';
 
 export const create = gatewayCommand(
   'create [name]',
@@ -17,7 +17,10 @@ export const create = gatewayCommand(
         choices: ['fixed', 'lean', 'sparse'] as const,
         describe: 'Fixed depth (default), LeanIMT, or keys with values',
       })
-      .option('depth', stringOption('Fixed: 1 to 32 [default: 20]. Sparse: 2 to 254 [default: 64]'))
+      .option(
+        'depth',
+        stringOption('Fixed: 1 to 32 [default: 20]. Sparse: 2 to 254 [default: 64, for keys below 2^63]'),
+      )
       .option('zero-value', stringOption('Value of the empty leaves of a fixed tree [default: 0]'))
       .option('public-leaves', { type: 'boolean', describe: 'Declare that the leaves are not secret' })
       .option('prove-transitions', { type: 'boolean', describe: 'Prove every change; implies --public-leaves' })
@@ -47,6 +50,8 @@ export const ls = gatewayCommand(
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
   async ({ limit, cursor }, { client, terminal, signal }) => {
     const { trees, next_cursor } = await client.trees({ limit, cursor, signal });
+    const hasTags = trees.some(tagsText);
+    const titles = ['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'MEMBERS', 'ROW LENGTH', 'VERSION', 'BYTES'];
     const rows = trees.map((t) => [
       t.tree_id,
       t.name,
@@ -57,20 +62,19 @@ export const ls = gatewayCommand(
       t.row_length,
       t.version,
       t.storage_bytes,
+      ...(hasTags ? [tagsText(t)] : []),
     ]);
-    terminal.page(
-      { success: true, trees, next_cursor },
-      table(['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'MEMBERS', 'ROW LENGTH', 'VERSION', 'BYTES'], rows),
-    );
+    terminal.page({ success: true, trees, next_cursor }, table(hasTags ? [...titles, 'TAGS'] : titles, rows));
   },
 );
 
 export const show = gatewayCommand(
   'show <tree>',
-  'Show the size, version and root of a tree',
-  (yargs) => treeArgument(yargs).example('$0 trees show members --json', 'Print the tree as JSON'),
+  'Show the size, version, root and tags of a tree',
+  (yargs) =>
+    treeArgument(yargs).option('tag', tagOption()).example('$0 trees show members --json', 'Print the tree as JSON'),
   async (argv, context) => {
-    const tree = await context.client.getTree(argv.tree, { signal: context.signal });
+    const tree = await context.client.getTree(argv.tree, { tag: argv.tag, signal: context.signal });
     printTree(context.terminal, tree);
     await warnOfMissingKeys(tree, context);
   },
@@ -83,9 +87,11 @@ export const versions = gatewayCommand(
     treeArgument(yargs)
       .options(PAGE_OPTIONS)
       .option('tree-version', stringOption('Show only this version, with its updates or entries'))
+      .option('tag', { ...tagOption('tree-version'), describe: 'Show only the version that has this tag' })
       .example('$0 trees versions members', 'Show the root history'),
   async (argv, { client, terminal, signal }) => {
-    const number = integerFlag(argv, 'tree-version');
+    const tagged = argv.tag === undefined ? undefined : await client.getTree(argv.tree, { tag: argv.tag, signal });
+    const number = tagged?.version ?? integerFlag(argv, 'tree-version');
     if (number !== undefined) {
       const version = await client.treeVersion(argv.tree, number, { signal });
       return terminal.result(version, [
@@ -111,8 +117,9 @@ function changeText({ change, cursor }: TreeVersion): string {
 
 /** Formats versions as a table, without the columns that are empty for all of them. */
 function versionLines(list: readonly TreeVersion[]): string[] {
-  const optional = Object.entries({ CURSOR: cursorText, TRANSITION: transitionText }).filter(([, text]) =>
-    list.some(text),
+  const tagList = ({ tags }: TreeVersion): string => tags.join(', ');
+  const optional = Object.entries({ TAGS: tagList, CURSOR: cursorText, TRANSITION: transitionText }).filter(
+    ([, text]) => list.some(text),
   );
   return table(
     ['VERSION', 'CREATED', 'CHANGE', 'SIZE', 'ROOT', ...optional.map(([title]) => title)],

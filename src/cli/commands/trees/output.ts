@@ -13,6 +13,13 @@ export const cursorText = ({ cursor }: Tree | TreeVersion): string => (cursor ==
 export const transitionText = ({ transition_task_id: id, proved }: Tree | TreeVersion): string =>
   id === undefined ? '' : `${id} (${proved ? 'proved' : 'not proved'})`;
 
+export const tagsText = ({ tags }: Tree): string =>
+  Object.entries(tags)
+    .map(([tag, version]) => `${tag}=${version}`)
+    .join(', ');
+
+const hasOlderTag = (tree: Tree): boolean => Object.values(tree.tags).some((version) => version < tree.oldest_version);
+
 /** A tree, and after a removal by value the indices that the member had. */
 type Changed = Tree & { readonly removed_indices?: readonly number[] };
 
@@ -24,8 +31,12 @@ export const treeLines = (tree: Changed): string[] =>
     [tree.kind === 'sparse' ? 'Entries' : 'Leaves', `${tree.size} (${tree.storage_bytes} bytes stored)`],
     ...(tree.kind === 'sparse' ? [] : [['Members', tree.member_count]]),
     ...(tree.row_length ? [['Row length', tree.row_length]] : []),
-    ['Version', `${tree.version} (oldest retained: ${tree.oldest_version})`],
+    [
+      'Version',
+      `${tree.version} (oldest retained: ${tree.oldest_version}${hasOlderTag(tree) ? ', apart from tagged versions' : ''})`,
+    ],
     ['Root', rootText(tree.root)],
+    ...(tagsText(tree) ? [['Tags', tagsText(tree)]] : []),
     ...(tree.sync_base === undefined ? [] : [['Sync', `unfinished; the last complete version is ${tree.sync_base}`]]),
     ...(tree.cursor === null ? [] : [['Cursor', cursorText(tree)]]),
     ...(tree.prove_transitions ? [['Transition', transitionText(tree) || 'none for this version']] : []),

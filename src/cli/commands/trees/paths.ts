@@ -11,12 +11,8 @@ import { connect, gatewayCommand, integerFlag } from '../../shared/network/gatew
 import { ENTRY_FLAGS, entryFlags, LEAF_FLAGS, leafFlags } from '../../shared/trees/leaf-files.ts';
 import { buildSparseTree, buildTree, type LocalTreeArgs } from '../../shared/trees/local-trees.ts';
 import { withMember } from '../../shared/trees/members.ts';
-import { LEAF_OPTION, optionalTreeArgument, treeArgument, VERSION_OPTION } from './flags.ts';
+import { LEAF_OPTION, optionalTreeArgument, ROOT_OPTION, tagOption, treeArgument, VERSION_OPTION } from './flags.ts';
 
-const ROOT_OPTION = {
-  ...stringOption('Use the newest retained version that has this root'),
-  conflicts: 'tree-version',
-};
 const PATH_OUT_OPTION = stringOption('Write the path to this file, for zkraft prove --path or zkraft submit --path');
 
 interface OutputArgs extends LocalTreeArgs {
@@ -60,8 +56,9 @@ const localTreeFlags = <T>(yargs: Argv<T>) =>
 
 /** Adds the flags of `root` and `path`, which take either a tree name or a file. */
 const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
-  optionalTreeArgument(localTreeFlags(yargs), ['tree-version', ...stored], LOCAL_TREE_FLAGS)
+  optionalTreeArgument(localTreeFlags(yargs), ['tree-version', 'tag', ...stored], LOCAL_TREE_FLAGS)
     .option('tree-version', VERSION_OPTION)
+    .option('tag', tagOption('tree-version', ...stored))
     .showHidden('help-all', 'Show help including advanced options')
     .hide('threads')
     .check(({ tree, leaves, entries }) => {
@@ -89,7 +86,7 @@ export const root = defineCommand(
     const version = integerFlag(argv, 'tree-version');
     const found =
       version === undefined
-        ? await client.getTree(tree, { signal })
+        ? await client.getTree(tree, { tag: argv.tag, signal })
         : await client.treeVersion(tree, version, { signal });
     checkSynced({ tree_id: tree, name: null, ...found });
     await printRoot(found, argv.out, context);
@@ -112,7 +109,12 @@ export const path = defineCommand(
     if (tree === undefined) return await printLocalPath(argv, context);
     const at = await positionOf(argv, context);
     const client = await connect(argv);
-    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal: context.signal };
+    const options = {
+      version: integerFlag(argv, 'tree-version'),
+      root: argv.root,
+      tag: argv.tag,
+      signal: context.signal,
+    };
     const found = await (typeof at === 'number'
       ? client.treePath(tree, at, options)
       : client.lookupKey(tree, at, options));
@@ -129,6 +131,7 @@ export const lookup = gatewayCommand(
       .option('row', rowOption('key'))
       .option('key', keyOption('Key in a sparse tree, present or absent', 'leaf'))
       .option('tree-version', VERSION_OPTION)
+      .option('tag', tagOption('tree-version', 'root'))
       .option('root', ROOT_OPTION)
       .option('out', PATH_OUT_OPTION)
       .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value')
@@ -136,7 +139,7 @@ export const lookup = gatewayCommand(
   async (argv, context) => {
     const { client, signal } = context;
     await checkOut({ path: argv.out, ...PATH_OUTPUT }, context.terminal);
-    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
+    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, tag: argv.tag, signal };
     const found =
       argv.key === undefined
         ? await withMember(argv, context, (leaf) => client.lookupLeaf(argv.tree, leaf, options))

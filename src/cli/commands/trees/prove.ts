@@ -9,7 +9,7 @@ import { CHAIN_OUTPUT, ProofCollector } from '../../shared/proofs/proof-collecto
 import { optionalTreeArgument } from './flags.ts';
 import { LOCAL_CHAIN_FLAGS, localChainFlags, proveLocalChain } from './local-chains.ts';
 
-const STORED_CHAIN_FLAGS = ['from', 'to', 'task', 'circuit-version', 'priority', 'metadata', 'wait', 'timeout'];
+const STORED_CHAIN_FLAGS = ['from', 'to', 'tag', 'task', 'circuit-version', 'priority', 'metadata', 'wait', 'timeout'];
 
 export const prove = defineCommand(
   'prove [tree]',
@@ -18,9 +18,10 @@ export const prove = defineCommand(
     optionalTreeArgument(localChainFlags(yargs), STORED_CHAIN_FLAGS, LOCAL_CHAIN_FLAGS)
       .option('from', stringOption('Version at which the chain starts [default: the version before --to]'))
       .option('to', stringOption('Version at which the chain ends [default: the current version]'))
+      .option('tag', { ...stringOption('End the chain at the version that has this tag'), conflicts: 'to' })
       .option('task', {
         ...stringOption('Resume this chain instead, and resubmit its failed and cancelled links'),
-        conflicts: ['from', 'to', 'circuit-version', 'priority', 'metadata'],
+        conflicts: ['from', 'to', 'tag', 'circuit-version', 'priority', 'metadata'],
       })
       .option('circuit-version', stringOption('Digest of a circuit version to use for the links of its type'))
       .option('priority', { type: 'number', describe: 'Scheduling priority, 0 (lowest) to 9 (highest)' })
@@ -64,7 +65,8 @@ export const prove = defineCommand(
           remedy: 'see zkraft trees versions',
         });
       }
-      const toVersion = to ?? version;
+      const tagged = argv.tag === undefined ? undefined : await client.getTree(treeId, { tag: argv.tag, signal });
+      const toVersion = to ?? tagged?.version ?? version;
       const request = {
         tree_id: treeId,
         from_version: from ?? Math.max(0, toVersion - 1),
