@@ -65,7 +65,7 @@ function collectTitled(value: unknown, titled: Map<string, Schema>): void {
 
 /** Converts a schema for json-schema-to-typescript. Nested schemas that have a title are referred to by name. */
 function convert(schema: Schema): Schema {
-  const { properties, items, anyOf, allOf } = schema;
+  const { properties, additionalProperties, items, anyOf, allOf } = schema;
   const description = commentOf(schema);
   const tsType = overrideOf(schema);
   if (tsType !== undefined) return { description, tsType };
@@ -79,6 +79,7 @@ function convert(schema: Schema): Schema {
     required,
     enum: literal === undefined ? values : [literal],
     properties: properties && Object.fromEntries(Object.entries(properties).map(([name, p]) => [name, nested(p)])),
+    additionalProperties: typeof additionalProperties === 'object' ? member(additionalProperties) : undefined,
     items: items && member(items),
     anyOf: anyOf?.map(member),
     allOf: allOf?.map(member),
