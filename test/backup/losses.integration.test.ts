@@ -141,7 +141,7 @@ describe('a restore over a database', NEEDS_SERVER, () => {
       await client.updateLeaves('replaced', [{ leaf_index: 0, leaf: 12n }]);
       await client.rollbackTree('rolled-back', 0);
       await client.removeMembers('repaired', [{ leaf: 22n }]);
-      await client.rollbackTree('repaired', 1);
+      await client.rollbackTree('repaired', 1, { restore_members: true });
       await client.deleteTree('deleted');
       await client.changeEntries('deny', entry);
       await client.createTree({ name: 'new-deny', kind: 'sparse', depth: 16 });

@@ -400,7 +400,9 @@ test("a request that waits too long for its owner's quota check gets 429, and de
 
 test('a burst of small appends to one tree is queued, not rejected', async (t) => {
   const { eve } = await setUp(t, { admissionWaitMs: HOUR_MS });
-  const responses = await Promise.all(Array.from({ length: 60 }, () => eve.call('POST', '/trees/t/leaves', LEAF)));
+  const responses = await Promise.all(
+    Array.from({ length: 60 }, (_, i) => eve.call('POST', '/trees/t/leaves', { leaves: [`${i + 1}`] })),
+  );
   assert.equal(new Set(responses.map(({ json }) => json.version)).size, 60);
 });
 

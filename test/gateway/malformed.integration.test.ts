@@ -127,6 +127,7 @@ function routeOf(pieces: readonly unknown[]): { method: string; path: string } |
   if (!match?.[1] || !match[2]) return undefined;
   const path = match[2]
     .replace(/^\/api\/v1\/tasks\/(?!merkle$)[^/]+$/, '/api/v1/tasks/{id}')
+    .replace(/^\/api\/v1\/trees\/[^/]+\/tags\/[^/]+$/, '/api/v1/trees/{id}/tags/{tag}')
     .replace(/^\/api\/v1\/circuits\/[^/]+/, '/api/v1/circuits/{id}');
   return { method: match[1].toLowerCase(), path };
 }

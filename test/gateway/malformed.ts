@@ -24,7 +24,7 @@ export function request(
     `${method} ${path} HTTP/1.1`,
     ...(headers.some((line) => /^host:/i.test(line)) ? [] : ['Host: 127.0.0.1']),
     'Connection: close',
-    ...(method === 'POST' ? [`Content-Length: ${length}`] : []),
+    ...(['POST', 'PUT'].includes(method) ? [`Content-Length: ${length}`] : []),
     ...headers,
   ].join(CRLF);
   return [head + CRLF + CRLF, body];
@@ -298,6 +298,31 @@ export const MALFORMED: readonly Malformed[] = [
     code: 'invalid_request',
     messagePattern: /version applies only/,
     pieces: post({ ...validBody, version: 1 }),
+  },
+  {
+    name: 'a tree_tag without tree_id',
+    code: 'invalid_request',
+    messagePattern: /tree_tag applies only/,
+    pieces: post({ ...validBody, tree_tag: 'live' }),
+  },
+  ...['PUT', 'DELETE'].flatMap((method) =>
+    Object.entries({ 'a zero byte': 'a%00', '65 characters': 'a'.repeat(65) }).map(([fault, tag]) => ({
+      name: `${method} of a tag with ${fault}`,
+      code: 'invalid_request',
+      messagePattern: /^tag /,
+      pieces: request(method, `/api/v1/trees/a/tags/${tag}`),
+    })),
+  ),
+  {
+    name: 'a tag for a version of 2^64',
+    code: 'invalid_request',
+    messagePattern: /version must be/,
+    pieces: request(
+      'PUT',
+      '/api/v1/trees/a/tags/live',
+      ['Content-Type: application/json'],
+      `{"version": ${2n ** 64n}}`,
+    ),
   },
   {
     name: 'a tree_id with a zero byte',

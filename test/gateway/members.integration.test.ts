@@ -45,9 +45,11 @@ const leafOf = (number: number): bigint => poseidon2(rowOf(number));
 const positionsOf = (leaves: readonly bigint[], wanted: readonly bigint[]): number[] =>
   [...leaves.keys()].filter((index) => wanted.includes(leaves[index] as bigint));
 
+const REPEATS = { allow_duplicates: true } as const;
+
 async function treeOf(leaves: readonly bigint[], settings: NewTree = { depth: 10, row_length: 2 }): Promise<string> {
   const { tree_id: id } = await client.createTree(settings);
-  if (leaves.length > 0) await client.appendLeaves(id, leaves);
+  if (leaves.length > 0) await client.appendLeaves(id, leaves, { ...REPEATS, row_length: settings.row_length });
   return id;
 }
 
@@ -110,7 +112,7 @@ for (const [title, shape] of Object.entries(shapes)) {
         if (!gone.every((value) => latest().includes(value))) {
           return await assert.rejects(client.removeMembers(id, named), { code: 'leaf_not_found' });
         }
-        const append = () => otherClient.appendLeaves(id, gone);
+        const append = () => otherClient.appendLeaves(id, gone, REPEATS);
         const early = isRace && pick % 2 === 0 ? append() : undefined;
         const removing = client.removeMembers(id, named);
         const [removal, appended] = await Promise.all([removing, isRace ? (early ?? append()) : undefined]);
@@ -142,17 +144,17 @@ for (const [title, shape] of Object.entries(shapes)) {
           await remove(numbers, pick, type === 'race');
         } else if (type === 'rollback') {
           const version = pick % history.length;
-          await client.rollbackTree(id, version);
+          await client.rollbackTree(id, version, { restore_members: true });
           history.push(history[version] as bigint[]);
         } else if (type === 'append' || length === 0) {
-          await client.appendLeaves(id, leaves);
+          await client.appendLeaves(id, leaves, REPEATS);
           history.push([...latest(), ...leaves]);
         } else if (type === 'truncate') {
           await client.truncateTree(id, length - (pick % length));
           history.push(latest().slice(0, pick % length));
         } else {
           const updates = leaves.map((value, i) => ({ leaf_index: (pick + i * i) % length, leaf: value }));
-          await client.updateLeaves(id, updates);
+          await client.updateLeaves(id, updates, REPEATS);
           history.push(updates.reduce((all, update) => all.with(update.leaf_index, update.leaf), latest()));
         }
         const model = await ReferenceTree.create(shape, latest());
@@ -217,7 +219,7 @@ test('a removal that waits for the lock also removes the position that an append
   const id = await treeOf([leafOf(1), leafOf(2)]);
   const change = store.trees.change.bind(store.trees);
   t.mock.method(store.trees, 'change', async (...args: Parameters<typeof change>) => {
-    await otherClient.appendLeaves(id, [leafOf(1)]);
+    await otherClient.appendLeaves(id, [leafOf(1)], { ...REPEATS, row_length: 2 });
     return await change(...args);
   });
   assert.deepEqual((await client.removeMembers(id, [{ row: rowOf(1) }])).removed_indices, [0, 2]);
@@ -337,7 +339,7 @@ test('a repeated removal returns its original positions, also after the member h
   const id = await treeOf([leafOf(1), leafOf(2), leafOf(1)]);
   const key = { idempotencyKey: randomUUID() };
   const original = await client.removeMembers(id, [{ row: rowOf(1) }], key);
-  await client.appendLeaves(id, [leafOf(1)]);
+  await client.appendLeaves(id, [leafOf(1)], { row_length: 2 });
   while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
   await assert.rejects(client.treeVersion(id, original.version), { code: 'tree_version_not_found' });
   const replay = await client.removeMembers(id, [{ row: rowOf(1).map((value) => `0x${value.toString(16)}`) }], key);
@@ -358,12 +360,13 @@ test('row_length rejects rows of another length, is replaced only by a sync, and
   for (const request of [
     ...requestsFor(client, id, short),
     () => client.removeMembers(id, [short]),
+    () => client.appendLeaves(id, [leafOf(2)]),
     () => client.appendLeaves(id, new Array(2_000).fill(1n), { row_length: 3 }),
     () => client.updateLeaves(id, [{ leaf_index: 0, leaf: 1n }], { row_length: 1 }),
   ]) {
     await assert.rejects(request(), { code: 'invalid_leaf' });
   }
-  assert.equal((await client.appendLeaves(id, [leafOf(2)])).row_length, 2);
+  assert.equal((await client.appendLeaves(id, [0n])).row_length, 2);
   assert.equal((await client.updateLeaves(id, [], { row_length: 3, syncing: false })).row_length, 3);
   assert.equal((await client.rollbackTree(id, 0)).row_length, null);
   await assert.rejects(client.createTree({ kind: 'sparse', row_length: 2 }), { code: 'wrong_tree_kind' });

@@ -22,6 +22,7 @@ const EMPTY_ENDINGS = [['\r\n'], ['Content-Length: 0\r\n\r\n'], [`${CHUNKED}0\r\
 /** The optional fields that accept null. A new one belongs here only if omitting it drops no check, limit or binding. */
 const SUBMISSION = ['priority', 'fresh', 'metadata'];
 const SELECTION = ['leaf_index', 'leaf', 'row', 'key'];
+const CHANGE = ['cursor', 'allow_duplicates'];
 const REGISTRATION = ['wasm', 'signal_declarations', 'public_inputs', 'sample_input', 'sample_witness', 'timeout'];
 const WEBHOOK = ['headers', 'allow_plaintext', 'event_types', 'description', 'enabled', 'secret'];
 const HARMLESS: Readonly<Record<string, readonly string[]>> = {
@@ -29,11 +30,11 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
   'POST /tasks/prove': ['input', 'inputs', 'witness', 'paths', 'pad_to', ...SELECTION, ...SUBMISSION],
   'POST /tasks/transition': SUBMISSION,
   'POST /trees': ['name', 'kind', 'depth', 'zero_value', 'public_leaves', 'prove_transitions', 'circuit_versions'],
-  'POST /trees/{id}/leaves': ['leaves', 'rows', 'cursor'],
-  'PATCH /trees/{id}/leaves': ['updates', 'remove', 'leaf', 'row', 'cursor'],
-  'PATCH /trees/{id}/entries': ['set', 'delete', 'cursor'],
-  'POST /trees/{id}/truncate': ['cursor'],
-  'POST /trees/{id}/rollback': ['cursor'],
+  'POST /trees/{id}/leaves': ['leaves', 'rows', ...CHANGE],
+  'PATCH /trees/{id}/leaves': ['updates', 'remove', 'leaf', 'row', 'report_replaced', ...CHANGE],
+  'PATCH /trees/{id}/entries': ['set', 'delete', ...CHANGE],
+  'POST /trees/{id}/truncate': CHANGE,
+  'POST /trees/{id}/rollback': ['restore_members', ...CHANGE],
   'POST /trees/{id}/lookup': SELECTION,
   'POST /uploads': ['part_bytes'],
   'POST /circuits': REGISTRATION,
@@ -68,10 +69,15 @@ test('a route that needs no body accepts an empty one with any content type', as
       const codes = [
         (await send(cancel, type, ending)).status,
         (await send('DELETE /trees/missing', type, ending)).json.code,
-        // The body of this route is optional.
+        // The bodies of these routes are optional.
         (await send('POST /circuits/missing/suspend', type, ending)).json.code,
+        (await send('PUT /trees/missing/tags/live', type, ending)).json.code,
       ];
-      assert.deepEqual(codes, [200, 'tree_not_found', 'circuit_not_found'], JSON.stringify([type, ending]));
+      assert.deepEqual(
+        codes,
+        [200, 'tree_not_found', 'circuit_not_found', 'tree_not_found'],
+        JSON.stringify([type, ending]),
+      );
     }
   }
 });
@@ -147,6 +153,8 @@ test('a guard that is null is refused, at any depth, and nothing is stored', asy
     external_hash: (external_hash) => client.submitMerkleTask({ ...TASK, external_hash }),
     circuit_version: (circuit_version) => client.submitMerkleTask({ ...TASK, circuit_version }),
     root: (root) => client.submitMerkleTask({ tree_id: 'guarded', leaf_index: 0, root }),
+    tree_tag: (tree_tag) => client.submitMerkleTask({ tree_id: 'guarded', leaf_index: 0, tree_tag }),
+    version: (version) => client.tagTree('guarded', 'live', { version }),
     expected_public_signals: (expected_public_signals) => client.submitProof({ ...proof, expected_public_signals }),
     'paths.p.version': (version) => client.submitProof({ ...proof, paths: { p: { tree_id: 't', leaf: 1n, version } } }),
     expected_root: (expected_root) => client.updateLeaves('guarded', [], { expected_root }),

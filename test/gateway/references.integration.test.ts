@@ -268,7 +268,7 @@ describe('paths in the input of a circuit', () => {
       const tree = await get(...args);
       if (isChanging) return tree;
       isChanging = true;
-      await client.appendLeaves(id, [1n]);
+      await client.appendLeaves(id, [BigInt(tree.version)]);
       isChanging = false;
       return tree;
     });
@@ -549,7 +549,7 @@ describe('paths in the input of a circuit', () => {
     const paths = [{ a, b, c: { ...b, version: 1 } }, { a }];
     const { json } = await prove({ paths, inputs: [{ x: '$b.leaf' }, { x: '$a.leaf' }] });
     const [both = '', onlyA = ''] = (await client.tasks({ batch_id: json.task_id })).tasks.map((task) => task.task_id);
-    for (const name of ['a', 'b']) await client.appendLeaves(name, [1n]);
+    for (const name of ['a', 'b']) await client.appendLeaves(name, [2n]);
     const oldest = async () => {
       await prune();
       return [(await client.getTree('a')).oldest_version, (await client.getTree('b')).oldest_version];

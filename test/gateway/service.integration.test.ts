@@ -366,6 +366,7 @@ const ROUTES = [
   'delete /api/v1/registrations/{id}',
   'delete /api/v1/tasks/{id}',
   'delete /api/v1/trees/{id}',
+  'delete /api/v1/trees/{id}/tags/{tag}',
   'delete /api/v1/uploads/{id}',
   'delete /api/v1/webhooks/{id}',
   'get /',
@@ -442,6 +443,7 @@ const ROUTES = [
   'post /api/v1/webhooks',
   'post /api/v1/webhooks/{id}/deliveries/{delivery}/retry',
   'post /api/v1/webhooks/{id}/test',
+  'put /api/v1/trees/{id}/tags/{tag}',
   'put /api/v1/uploads/{id}/parts/{part}',
 ];
 

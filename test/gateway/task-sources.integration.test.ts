@@ -61,8 +61,10 @@ describe('task sources and deletion', () => {
     assert.equal((await call('POST', `/trees/${id}/leaves`, { leaves: LEAVES })).status, 200);
     return id;
   };
-  const setLeaf = async (id: string, leaf_index: number, leaf: string) =>
-    assert.equal((await call('PATCH', `/trees/${id}/leaves`, { updates: [{ leaf_index, leaf }] })).status, 200);
+  const setLeaf = async (id: string, leaf_index: number, leaf: string) => {
+    const body = { updates: [{ leaf_index, leaf }], allow_duplicates: true };
+    assert.equal((await call('PATCH', `/trees/${id}/leaves`, body)).status, 200);
+  };
   const storedPath = async (id: string) => {
     const row = await store.tasks.find('alice', id);
     assert.ok(row?.input && row.payload.kind === 'merkle');

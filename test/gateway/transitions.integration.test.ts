@@ -302,7 +302,7 @@ describe('transition chains', () => {
 
   test('a removal by value submits the chain that updates every position of the member', async () => {
     const treeId = await createTree({ prove_transitions: true });
-    await client.appendLeaves(treeId, [7n, 7n, 8n, 7n]);
+    await client.appendLeaves(treeId, [7n, 7n, 8n, 7n], { allow_duplicates: true });
     const { transition_task_id: taskId } = await client.removeMembers(treeId, [{ leaf: 7n }]);
     assert.equal((await client.getTask<Batch>(taskId as string)).counts?.pending, 2);
     assert.equal((await prove(treeId, 1, 2)).task_id, taskId);
@@ -361,7 +361,7 @@ describe('transition chains', () => {
     assert.deepEqual(await stored(), [0, 0]);
     await anonymous.appendLeaves(treeId, leavesOf(16));
     // The storage quota is checked after the chain has been inserted.
-    await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(8)), { code: 'storage_quota_exceeded' });
+    await assert.rejects(anonymous.appendLeaves(treeId, leavesOf(8, 17)), { code: 'storage_quota_exceeded' });
     assert.deepEqual(await stored(), [16, 2]);
 
     const full = await startGateway({ owners: store.owners, 'server.storage_bytes_max': 0 });
@@ -566,13 +566,13 @@ describe('transition chains', () => {
     const treeId = await createTree({ prove_transitions: true, circuit_versions: [small.slice(0, 8)] });
     assert.deepEqual((await client.getTree(treeId)).circuit_versions, [small]);
     assert.deepEqual((await client.setTreeCircuits(treeId, [small.slice(0, 9)])).circuit_versions, [small]);
-    const append = async (count: number) =>
-      circuitsOf(await finish((await client.appendLeaves(treeId, leavesOf(count))).transition_task_id));
-    assert.deepEqual(await append(4), [APPEND_2, APPEND_2]);
+    const append = async (leaves: bigint[]) =>
+      circuitsOf(await finish((await client.appendLeaves(treeId, leaves)).transition_task_id));
+    assert.deepEqual(await append(leavesOf(4)), [APPEND_2, APPEND_2]);
     await assert.rejects(client.removeLeaves(treeId, [0]), { code: 'circuit_unavailable', message: /set-circuits/ });
     await assert.rejects(prove(treeId, 0, 1, large), { code: 'invalid_request', field: 'circuit_version' });
     assert.equal((await client.setTreeCircuits(treeId, null)).circuit_versions, null);
-    assert.deepEqual(await append(4), [APPEND_8]);
+    assert.deepEqual(await append(leavesOf(4, 5)), [APPEND_8]);
     assert.deepEqual(circuitsOf(await finish((await prove(treeId, 1, 2, small.slice(0, 8))).task_id)), [
       APPEND_2,
       APPEND_2,

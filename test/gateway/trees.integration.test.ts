@@ -221,13 +221,14 @@ describe('stored trees', () => {
           const send = (method: string, path: string, body: object | string) => {
             const fields = { resulting_root: `${model.root}`, ...(cursor !== undefined && { cursor }) };
             const options = { via: i % 2 ? first : second };
-            if (typeof body === 'object') return ok(method, `/${id}/${path}`, { ...body, ...fields }, options);
-            return ok(method, `/${id}/${path}?${new URLSearchParams(fields)}`, body, options);
+            if (typeof body === 'object')
+              return ok(method, `/${id}/${path}`, { ...body, ...fields, allow_duplicates: true }, options);
+            return ok(method, `/${id}/${path}?allow_duplicates=true&${new URLSearchParams(fields)}`, body, options);
           };
           let written: bigint[] = [];
           let tree: Record<string, unknown>;
           if (type === 'rollback') {
-            tree = await send('POST', 'rollback', { to_version: toVersion });
+            tree = await send('POST', 'rollback', { to_version: toVersion, restore_members: true });
           } else if (type === 'cursor') {
             tree = await (pick % 2 ? send('POST', 'leaves', { leaves: [] }) : send('PATCH', 'leaves', { updates: [] }));
           } else if (type === 'update' && model.size > 0) {
@@ -254,7 +255,7 @@ describe('stored trees', () => {
           oldest = Math.max(oldest, history.length - versionsKept);
         }
         // Every run ends with a rollback whose target is then pruned.
-        await ok('POST', `/${id}/rollback`, { to_version: oldest });
+        await ok('POST', `/${id}/rollback`, { to_version: oldest, restore_members: true });
         history.push(at(oldest));
         await checkRetained(0);
         await prune(1);
@@ -339,7 +340,7 @@ describe('stored trees', () => {
         let tree: Record<string, unknown>;
         if (type === 'rollback') {
           const toVersion = oldest + (pick % (history.length - oldest));
-          tree = await ok('POST', `/${id}/rollback`, { to_version: toVersion });
+          tree = await ok('POST', `/${id}/rollback`, { to_version: toVersion, restore_members: true });
           history.push(at(toVersion));
         } else {
           const set = type === 'thin' ? [] : edits.flatMap(([key, value]) => (value === null ? [] : { key, value }));
@@ -377,8 +378,9 @@ describe('stored trees', () => {
   test('bad entries and routes for the other kind of tree change nothing, and no error quotes a key', async () => {
     const KEY = 987_654_321n;
     const twin = (bit: bigint) => KEY + (1n << bit);
-    const tree = await ok('POST', '', { name: 's', kind: 'sparse' });
+    const tree = await ok('POST', '', { kind: 'sparse' });
     assert.deepEqual([tree.kind, tree.depth, tree.root], ['sparse', 64, '0']);
+    await createTree(0, { name: 's', kind: 'sparse', depth: 64 });
     await ok('PATCH', '/s/entries', { set: [entry(KEY)] });
     await createTree(1);
     const many = range(2_049).map(String);
@@ -401,6 +403,7 @@ describe('stored trees', () => {
         /^set\[1\]\.key .* low 63 bits/,
       ],
       ['PATCH /s/entries', { set: [entry(2), entry(2n + 2n ** 63n)] }, 'key_collision', 'set[1].key'],
+      [`PATCH /${tree.tree_id}/entries`, { set: [entry(twin(63n))] }, 'key_collision', 'set[0].key', /at least 65/],
       ['PATCH /s/entries', { set: [entry(R + KEY)] }, 'invalid_entry', 'set[0].key'],
       ['PATCH /s/entries', { set: [entry(`${KEY}x`)] }, 'invalid_entry', 'set[0].key'],
       ['PATCH /s/entries', { set: [entry(KEY, R)] }, 'invalid_entry', 'set[0].value'],
@@ -453,7 +456,7 @@ describe('stored trees', () => {
   });
 
   test('4,096 entries fit in one idempotent request, download in ranges, and can be deleted beyond the quota', async (t) => {
-    await createTree(0, { name: 's', kind: 'sparse' });
+    await createTree(0, { name: 's', kind: 'sparse', depth: 64 });
     const set = range(4_096).map((i) => entry(R - BigInt(i), R - 1n));
     const retry = (body: object) => call('PATCH', '/s/entries', body, { idempotencyKey: 'k' });
     assert.deepEqual([(await retry({ set })).json.version, (await retry({ set })).json.version], [1, 1]);
@@ -511,7 +514,7 @@ describe('stored trees', () => {
     };
     await createTree(0, { name: 't', kind: 'lean' });
     await ok('POST', '/t/leaves', '11\n22');
-    const { root: dropped } = await ok('POST', '/t/leaves', '33');
+    const { root: dropped } = await ok('POST', '/t/leaves', '33\n');
     for (const path of [
       await read(`/t/path?leaf_index=0&root=${roots['11 22']}`),
       await ok('POST', '/t/lookup', { leaf: '11', root: roots['11 22'] }),
@@ -521,7 +524,7 @@ describe('stored trees', () => {
     }
     assert.equal((await ok('POST', '/t/rollback', { to_version: 1 })).root, roots['11 22']);
     assert.deepEqual((await read('/t/versions/3')).change, { type: 'rollback', to_version: 1 });
-    assert.equal((await ok('POST', '/t/leaves', '44')).root, roots['11 22 44']);
+    assert.equal((await ok('POST', '/t/leaves', '44\n')).root, roots['11 22 44']);
     assertError(await call('POST', '/t/lookup', { leaf: '33' }), 404, 'leaf_not_found', /version 4/);
     assert.equal((await ok('POST', '/t/lookup', { leaf: '33', root: dropped })).leaf_index, 2);
     assertError(await call('GET', `/t/path?leaf_index=0&version=2&root=${dropped}`), 400, 'invalid_request', /^root /);
@@ -546,7 +549,7 @@ describe('stored trees', () => {
     const before = await stored();
     const wrong = { resulting_root: '8888', cursor: 'c' };
     for (const response of [
-      await call('POST', '/t/leaves?resulting_root=8888', '2'),
+      await call('POST', '/t/leaves?resulting_root=8888', '2\n'),
       await call('POST', '/t/leaves', { leaves: ['2'], ...wrong }),
       await call('POST', '/t/leaves', { leaves: [], ...wrong }),
       await call('PATCH', '/t/leaves', { ...update(0, 7777), ...wrong }),
@@ -588,9 +591,10 @@ describe('stored trees', () => {
 
   test('a rollback may use the reserve of a full quota, but a new cursor may not', async (t) => {
     await createTree(20_000);
-    await ok('POST', '/t/leaves', '7');
+    await ok('POST', '/t/leaves', '20001\n');
     const via = await extraGateway(t, { treeLimits: { ownerBytesMax: 1_000 } });
-    const rollBack = (toVersion: number) => call('POST', '/t/rollback', { to_version: toVersion }, { via });
+    const rollBack = (toVersion: number) =>
+      call('POST', '/t/rollback', { to_version: toVersion, restore_members: true }, { via });
     assertError(await call('PATCH', '/t/leaves', { updates: [], cursor: 'c' }, { via }), 429, 'storage_quota_exceeded');
     assert.deepEqual([(await rollBack(1)).json.size, (await rollBack(0)).json.size], [20_000, 0]);
     // Pages that exist in neither version need no further row.
@@ -599,15 +603,22 @@ describe('stored trees', () => {
     assert.equal((await rollBack(0)).status, 200);
     assert.deepEqual(await rows(), before);
     assertError(await rollBack(1), 429, 'storage_quota_exceeded');
-    assert.equal((await ok('POST', '/t/rollback', { to_version: 1 })).size, 20_000);
+    assert.equal((await ok('POST', '/t/rollback', { to_version: 1, restore_members: true })).size, 20_000);
     assert.equal(await read('/t/leaves'), lines(range(20_000)));
   });
 
   test('lookups cross segments of the index in one statement, and equal leaves keep its rows small', async (t) => {
     const size = 2 ** 17 + 1_000;
     await createTree(0, { name: 't', kind: 'lean' });
-    const before = await ok('POST', '/t/leaves', `${'1\n'.repeat(size - 1_500)}${lines(range(1_500, 2))}`);
-    const after = await ok('PATCH', '/t/leaves', { updates: [...update(0, 1_501).updates, ...update(64, 0).updates] });
+    const before = await ok(
+      'POST',
+      '/t/leaves?allow_duplicates=true',
+      `${'1\n'.repeat(size - 1_500)}${lines(range(1_500, 2))}`,
+    );
+    const after = await ok('PATCH', '/t/leaves', {
+      updates: [...update(0, 1_501).updates, ...update(64, 0).updates],
+      allow_duplicates: true,
+    });
     await ok('PATCH', '/t/leaves', { updates: range(63).flatMap((i) => update(i, 0).updates) });
     const { storage_bytes: bytes } = await read('/t');
     assert.ok(bytes - before.storage_bytes < 50_000, `${bytes - before.storage_bytes} bytes`);
@@ -627,7 +638,11 @@ describe('stored trees', () => {
 
   test('a lookup skips false matches of its tag, and reports an index that has too many', async () => {
     const id = await createTree();
-    await ok('POST', '/t/leaves', lines(range(129, 0).map((i) => (i === 64 || i === 128 ? 5 : 0))));
+    await ok(
+      'POST',
+      '/t/leaves?allow_duplicates=true',
+      lines(range(129, 0).map((i) => (i === 64 || i === 128 ? 5 : 0))),
+    );
     const [{ content }] = await sql('SELECT content FROM tree_pages WHERE tree_id = $1 AND page_id < 0', id);
     const tag = content.subarray(1, 5).toString('hex');
     const lookUpAfter = async (entries: string) => {
@@ -725,7 +740,7 @@ describe('stored trees', () => {
       assertError(response, status, code, message);
       assert.doesNotMatch(response.json.error, /7777/);
     }
-    assertError(await call('POST', '/t/leaves?expected_version=0', '4'), 409, 'tree_version_conflict');
+    assertError(await call('POST', '/t/leaves?expected_version=0', '4\n'), 409, 'tree_version_conflict');
     assertError(
       await call('POST', '/t/leaves?expected_version=0', { leaves: ['4'], expected_version: 1 }),
       400,
@@ -734,7 +749,7 @@ describe('stored trees', () => {
     const endless = startUpload('Content-Length: 1000000', '1'.repeat(200));
     assert.match(`${await once(endless, 'data')}`, /^HTTP\/1.1 400/);
     endless.destroy();
-    await ok('POST', '/t/leaves?expected_version=1', '4');
+    await ok('POST', '/t/leaves?expected_version=1', '4\n');
     assert.equal(await read('/t/leaves'), lines(range(4)));
   });
 
@@ -751,15 +766,19 @@ describe('stored trees', () => {
       const hashes = distinct.map((row) => Reflect.get(poseidon, `poseidon${columns}`)(row));
       const rows = range(count, 0).map((i) => distinct[i % 7]);
       const leaves = range(count, 0).map((i) => hashes[i % 7] as bigint);
-      const appended = await ok('POST', path, { rows }, { idempotencyKey: 'k' });
+      const appended = await ok('POST', path, { rows, allow_duplicates: true }, { idempotencyKey: 'k' });
       assert.deepEqual([appended.leaves, appended.row_length], [leaves.map(String), columns]);
       const { json } = await call('POST', path, { rows: [range(columns === 1 ? 2 : 1).map(String)] });
       assert.deepEqual([json.code, json.field], ['invalid_leaf', 'rows']);
       assert.equal(await read(path), lines(leaves));
-      await ok('PATCH', path, update(0, 5));
-      const replayed = await ok('POST', path, { rows }, { idempotencyKey: 'k', via: second });
+      await ok('PATCH', path, { ...update(0, 5), row_length: columns });
+      const replayed = await ok('POST', path, { rows, allow_duplicates: true }, { idempotencyKey: 'k', via: second });
       assert.deepEqual([replayed.version, replayed.leaves], [1, appended.leaves]);
-      assertError(await call('POST', path, { rows: [['1']] }, { idempotencyKey: 'k' }), 409, 'idempotency_conflict');
+      assertError(
+        await call('POST', path, { rows: [['1']], allow_duplicates: true }, { idempotencyKey: 'k' }),
+        409,
+        'idempotency_conflict',
+      );
     }
   });
 
@@ -786,11 +805,11 @@ describe('stored trees', () => {
   test('a change with expected_root applies only to a tree that has this root [mutant:expected-root-ignored]', async () => {
     await createTree(2);
     const changes = [
-      (root: string) => call('POST', `/t/leaves?expected_root=${root}`, '7'),
+      (root: string) => call('POST', `/t/leaves?expected_root=${root}`, '7\n'),
       (root: string) => call('POST', `/t/leaves?expected_root=${root}`, { leaves: ['8'] }),
       (root: string) => call('POST', '/t/leaves', { leaves: ['9'], expected_root: root }),
       (root: string) => call('PATCH', '/t/leaves', { ...update(0, 5), expected_root: root }),
-      (root: string) => call('POST', '/t/rollback', { to_version: 1, expected_root: root }),
+      (root: string) => call('POST', '/t/rollback', { to_version: 1, restore_members: true, expected_root: root }),
     ];
     for (const change of changes) {
       const { root, version } = await read('/t');
@@ -805,7 +824,7 @@ describe('stored trees', () => {
     );
     const { root } = await read('/t');
     const retry = (expected: string) =>
-      call('POST', `/t/leaves?expected_root=${expected}`, '6', { idempotencyKey: 'k' });
+      call('POST', `/t/leaves?expected_root=${expected}`, '6\n', { idempotencyKey: 'k' });
     assert.deepEqual([(await retry(root)).status, (await retry(root)).status], [200, 200]);
     assert.equal((await retry('1')).json.code, 'idempotency_conflict');
   });
@@ -819,9 +838,9 @@ describe('stored trees', () => {
         : startUpload('Transfer-Encoding: chunked', '4\r\n8\n9\n\r\n'),
     );
     await eventually(() => assert.equal(admitted.mock.callCount(), 4));
-    await ok('POST', '/t/leaves', '1', { via: second });
+    await ok('POST', '/t/leaves', '1\n', { via: second });
     await Promise.all(uploads.map((socket) => readText(socket.end())));
-    await eventually(() => ok('POST', '/t/leaves', '2'));
+    await eventually(() => ok('POST', '/t/leaves', '2\n'));
     assert.equal(await read('/t/leaves'), '1\n2\n');
   });
 
@@ -855,9 +874,11 @@ describe('stored trees', () => {
 
   test('concurrent changes through two gateways are serialized', async () => {
     await createTree();
-    const appendAll = (query: string) =>
+    const appendAll = (query: string, firstLeaf = 1) =>
       Promise.all(
-        range(20).map((leaf) => call('POST', `/t/leaves${query}`, `${leaf}`, { via: leaf % 2 ? first : second })),
+        range(20, firstLeaf).map((leaf) =>
+          call('POST', `/t/leaves${query}`, lines([leaf]), { via: leaf % 2 ? first : second }),
+        ),
       );
     const leaves: bigint[] = [];
     for (const [i, { json }] of (await appendAll('')).entries()) leaves[json.version - 1] = BigInt(i + 1);
@@ -866,7 +887,7 @@ describe('stored trees', () => {
       (await read('/t')).root,
       `${(await ReferenceTree.create({ kind: 'fixed', depth: 20, zeroValue: 0n }, leaves)).root}`,
     );
-    assert.deepEqual((await appendAll('?expected_version=20')).map(({ status }) => status).sort(), [
+    assert.deepEqual((await appendAll('?expected_version=20', 21)).map(({ status }) => status).sort(), [
       200,
       ...range(19).fill(409),
     ]);
@@ -893,9 +914,11 @@ describe('stored trees', () => {
       ['leaves', 'GET', '/leaves'],
       ['leaves', 'GET', '/path?leaf_index=0'],
       ['leaves', 'POST', '/lookup', { leaf: '1' }],
-      ['trees', 'POST', '/leaves', '2'],
+      ['trees', 'POST', '/leaves', '2\n'],
       ['trees', 'PATCH', '/leaves', update(0, 3)],
-      ['trees', 'POST', '/rollback', { to_version: 1 }],
+      ['trees', 'PUT', '/tags/live', { version: 1 }],
+      ['trees', 'POST', '/rollback', { to_version: 1, restore_members: true }],
+      ['trees', 'DELETE', '/tags/live'],
       ['trees', 'DELETE', ''],
     ];
     const sparseId = await createTree(0, { name: 's', kind: 'sparse' });
@@ -921,7 +944,16 @@ describe('stored trees', () => {
     const audit = await auditRows(connectionString, { target: id });
     assert.deepEqual(
       audit.map(({ action }) => action),
-      ['tree.create', 'tree.append', 'tree.append', 'tree.update', 'tree.rollback', 'tree.delete'],
+      [
+        'tree.create',
+        'tree.append',
+        'tree.append',
+        'tree.update',
+        'tree.tag',
+        'tree.rollback',
+        'tree.untag',
+        'tree.delete',
+      ],
     );
   });
 
@@ -1016,11 +1048,11 @@ describe('stored trees', () => {
   for (const [title, statement] of Object.entries(damages)) {
     test(`${title} is reported as data_corrupt, and the tree can still be deleted`, async () => {
       const id = await createTree(128);
-      await ok('PATCH', '/t/leaves', { updates: [0, 64].flatMap((i) => update(i, 500).updates) });
+      await ok('PATCH', '/t/leaves', { updates: [0, 64].flatMap((i) => update(i, 500 + i).updates) });
       await sql(statement, id);
       assertError(await call('GET', '/t/path?leaf_index=0'), 500, 'data_corrupt');
       assertError(await call('GET', '/t/leaves'), 500, 'data_corrupt');
-      assertError(await call('PATCH', '/t/leaves', update(1, 9)), 500, 'data_corrupt');
+      assertError(await call('PATCH', '/t/leaves', update(1, 999)), 500, 'data_corrupt');
       await ok('DELETE', '/t');
     });
   }
