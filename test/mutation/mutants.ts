@@ -906,14 +906,14 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'sync-half-usable',
     description: 'A task can use an intermediate version of a sync.',
-    edits: [{ file: 'src/store/trees/index.ts', find: 'at);\n      checkComplete(tree);', replace: 'at);' }],
+    edits: [{ file: 'src/store/trees/index.ts', find: 'checkComplete(tree); try {', replace: 'try {' }],
   },
   {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [
       {
-        file: 'src/store/trees/index.ts',
+        file: 'src/store/trees/change-rules.ts',
         find: 'change.expectedRoot !== tree.root',
         replace: 'change.expectedRoot < 0n',
       },
@@ -922,7 +922,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'resulting-root-ignored',
     description: 'A tree change applies whatever its resulting_root is.',
-    edits: [{ file: 'src/store/trees/index.ts', find: 'resultingRoot === root', replace: 'root >= 0n' }],
+    edits: [{ file: 'src/store/trees/change-rules.ts', find: 'resultingRoot === root', replace: 'root >= 0n' }],
   },
   {
     id: 'rollback-keeps-later-pages',

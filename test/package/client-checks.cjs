@@ -31,7 +31,9 @@ async function checkTrees(client) {
   assert.equal((await collect(client.treeLeaves(name))).join(), '0,2,5');
   assert.deepEqual([...(await client.removeMembers(name, [{ leaf: 5n }])).removed_indices], [2]);
   assert.equal((await client.treePath(name, 0, { version })).leaf, '1');
-  const { root } = await client.rollbackTree(name, version);
+  await client.tagTree(name, 'live', { version });
+  const { root } = await client.rollbackTree(name, { tag: 'live' }, { restore_members: true });
+  await client.untagTree(name, 'live');
   assert.equal((await client.treeVersion(name, version)).root, root);
   assert.equal((await client.treeVersions(name, { limit: 1 })).versions.length, 1);
   assert.equal((await client.lookupLeaf(name, 2n)).leaf_index, 1);

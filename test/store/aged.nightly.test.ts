@@ -263,7 +263,9 @@ for (const isAnalyzed of [false, true]) {
         task: async () => client.cancelTask((await client.submitMerkleTask({ ...request, leaf_index: 0 })).task_id),
         batch: async () =>
           client.cancelTask((await client.submitMerkleBatch({ ...request, leaf_indices: [0, 1] })).task_id),
-        append: () => client.appendLeaves('members', [1_000n]),
+        append: () => client.appendLeaves('members', [isAnalyzed ? 1_001n : 1_000n]),
+        tag: () => client.tagTree('members', 'live'),
+        untag: () => client.untagTree('members', 'live'),
         webhook: () => client.testWebhook(seeds.webhookId),
         upload: () => store.uploads.start('big', { digest: (isAnalyzed ? 'a' : 'b').repeat(64), bytes: 1 }, 2 ** 40),
       });

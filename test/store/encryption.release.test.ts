@@ -216,7 +216,7 @@ describe('a network with encrypted private data', () => {
     }
     const [key, value, deleted, absent] = newLeaves('sparse', 4);
     const entries = 'PATCH /trees/sparse/entries';
-    await api(201, 'POST /trees', { name: 'sparse', kind: 'sparse' });
+    await api(201, 'POST /trees', { name: 'sparse', kind: 'sparse', depth: 64 });
     await api(200, entries, { set: [key, deleted].map((key) => ({ key, value })) });
     await api(200, entries, { delete: [deleted, absent] });
     await api(400, entries, { delete: [absent, absent] });
