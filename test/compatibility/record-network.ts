@@ -34,6 +34,8 @@ const UNSTABLE =
   /^(request_id|message|error|warning|waiting_.*|assigned|in_progress|.*_bytes|last_used_at|ceremony_ptau|calculator_rewrite)$/;
 const CHANGE = ['root', 'size', 'version'];
 const BUILT_IN = '--circuit merkle-1,merkle-append-1-1';
+/** A key that could collide with another in a sparse tree of depth 64. */
+const LONG_KEY = 2n ** 160n;
 const RAFT_DIRS = { server: 'network/raft', embedded: 'network/raft', cluster: 'network/coordinator-1/raft' };
 
 const numbers = (count: number, from: number): string[] => Array.from({ length: count }, (_, i) => String(from + i));
@@ -87,6 +89,10 @@ class Recorder {
   async createTrees(): Promise<void> {
     const create = (tree: object) => this.keyed(['POST trees', tree], ['tree_id']);
     const change = (...request: Request) => this.keyed(request, [...CHANGE, 'removed_indices']);
+    // Earlier releases need none of these fields, and reject some of them.
+    const hasTags = !['1.0.0-rc.3', '1.0.0-rc.4'].includes(this.#release.version);
+    const sinceTags = (fields: object) => (hasTags ? fields : {});
+    const repeats = sinceTags({ allow_duplicates: true });
     for (const [tree, zero] of [
       [{ name: 'fixed', depth: 13, zero_value: '7' }, '7'],
       [{ name: 'lean', kind: 'lean' }, '0'],
@@ -97,15 +103,21 @@ class Recorder {
       const removals = [3, 68].map((index) => ({ leaf_index: index, leaf: zero }));
       await change(`PATCH trees/${name}/leaves`, { updates: [{ leaf_index: 65, leaf: '9' }, ...removals] });
       await change(`POST trees/${name}/truncate`, { count: 8 });
-      await change(`POST trees/${name}/rollback`, { to_version: 2 });
+      await change(`POST trees/${name}/rollback`, { to_version: 2, ...sinceTags({ restore_members: true }) });
+      if (hasTags) await this.#network.call(`PUT trees/${name}/tags/live`, { version: 1 });
     }
     await create({ name: 'sparse', kind: 'sparse', depth: 32 });
     await change('PATCH trees/sparse/entries', { set: numbers(200, 0).map((key) => ({ key, value: `1${key}` })) });
     await change('PATCH trees/sparse/entries', { set: [{ key: '3', value: '0' }], delete: ['4'] });
     await create({ name: 'rows', depth: 2 });
-    await change('POST trees/rows/leaves', { rows: ['1', '3', '1'].map((value) => [value, '2']) });
+    await change('POST trees/rows/leaves', { rows: ['1', '3', '1'].map((value) => [value, '2']), ...repeats });
     const removesByValue = this.#release.version !== '1.0.0-rc.3';
     if (removesByValue) await change('PATCH trees/rows/leaves', { remove: [{ row: ['1', '2'] }] });
+    await create({ name: 'deep', kind: 'sparse', ...sinceTags({ depth: 64 }) });
+    await change('PATCH trees/deep/entries', { set: [{ key: `${LONG_KEY + 1n}`, value: '1' }] });
+    await create({ name: 'repeats', depth: 3 });
+    await change('POST trees/repeats/leaves', { leaves: ['5', '6', '5'], ...repeats });
+    await change('POST trees/repeats/leaves', { leaves: ['7'], syncing: true });
     await create({ name: 'members', depth: 1 });
     await change('POST trees/members/leaves', { leaves: ['5', '6'] });
     await create({ name: 'ledger', depth: 1, prove_transitions: true });
@@ -295,6 +307,10 @@ async function resume(network: Network, before: readonly Exchange[], ids: readon
   for (const request of submissions('1')) await exchange(request, ['http_status', 'task_id']);
   for (const name of ['fixed', 'lean']) await exchange([`POST trees/${name}/leaves`, { leaves: ['8'] }], CHANGE);
   await exchange(['PATCH trees/sparse/entries', { set: [{ key: '4', value: '1' }], delete: ['5'] }], CHANGE);
+  await exchange(['PATCH trees/deep/entries', { set: [{ key: `${LONG_KEY + 2n}`, value: '1' }] }], CHANGE);
+  // A duplicate that is older than an unfinished sync does not keep it from ending.
+  await exchange(['POST trees/repeats/leaves', { leaves: ['8'], syncing: false }], CHANGE);
+  await exchange(['POST trees/repeats/lookup', { leaf: '5' }]);
   await network.stop();
   return { exchanges, unfinished };
 }

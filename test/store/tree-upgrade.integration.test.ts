@@ -1,0 +1,108 @@
+/** Tests trees whose database is reverted to an earlier schema, which leaves what rc.4 could store, and is migrated again. */
+import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
+import { after, test } from 'node:test';
+import { type Client, createClient } from '../../src/client/index.ts';
+import { migrate, type Store } from '../../src/store/index.ts';
+import { gatewayOn } from '../gateway/support.ts';
+import { execute, NEEDS_SERVER, startTestPostgres } from '../support/postgres.ts';
+import { HOUR_MS, openTestStore } from './support.ts';
+
+const RC4_SCHEMA = 1;
+const TAGS_SCHEMA = 6;
+
+const postgres = await startTestPostgres();
+after(() => postgres.stop());
+
+async function withTrees(url: string, use: (client: Client, store: Store) => Promise<void>): Promise<void> {
+  const store = await openTestStore({ connectionString: url });
+  try {
+    await using gateway = await gatewayOn(store);
+    await use(createClient({ url: gateway.url }), store);
+  } finally {
+    await store.close();
+  }
+}
+
+const leavesOf = async (client: Client, tree: string): Promise<string> =>
+  (await Readable.from(client.treeLeaves(tree)).toArray()).flat().join();
+
+test(
+  "rc.4's duplicates, unfinished syncs and sparse trees of the default depth work after the migration",
+  NEEDS_SERVER,
+  async () => {
+    const url = await postgres.createDatabase();
+    const longKey = { set: [{ key: 2n ** 160n, value: 1n }] };
+    await withTrees(url, async (client) => {
+      for (const name of ['repeats', 'resumed', 'abandoned']) {
+        await client.createTree({ name, depth: 4 });
+        await client.appendLeaves(name, [5n, 6n, 5n], { allow_duplicates: true });
+        if (name !== 'repeats') await client.updateLeaves(name, [{ leaf_index: 1, leaf: 7n }], { syncing: true });
+      }
+      await client.createTree({ name: 'sparse', kind: 'sparse' });
+      await assert.rejects(client.changeEntries('sparse', longKey), { code: 'key_collision' });
+    });
+    await migrate(url, 'down', { to: RC4_SCHEMA });
+    await migrate(url, 'up');
+
+    await withTrees(url, async (client) => {
+      assert.deepEqual((await client.lookupLeaf('repeats', 5n)).leaf_indices, [0, 2]);
+      await client.tagTree('repeats', 'live');
+      await client.appendLeaves('repeats', [8n]);
+      await assert.rejects(client.appendLeaves('repeats', [5n]), { code: 'duplicate_leaf' });
+      assert.deepEqual((await client.removeMembers('repeats', [{ leaf: 5n }])).removed_indices, [0, 2]);
+      assert.equal((await client.treePath('repeats', 2, { tag: 'live' })).leaf, '5');
+
+      await assert.rejects(client.treePath('resumed', 0), { code: 'tree_syncing' });
+      await client.appendLeaves('resumed', [8n], { syncing: false });
+      await client.rollbackTree('abandoned', 1);
+      assert.deepEqual([await leavesOf(client, 'resumed'), await leavesOf(client, 'abandoned')], ['5,7,5,8', '5,6,5']);
+      for (const name of ['resumed', 'abandoned']) assert.equal((await client.treePath(name, 2)).leaf, '5');
+
+      const { depth, size } = await client.changeEntries('sparse', longKey);
+      assert.deepEqual([depth, size], [64, 1]);
+    });
+  },
+);
+
+test('a schema with tags excludes every earlier build', async () => {
+  const oldestUser = 'SELECT compatible_from FROM schema_migrations WHERE version = $1';
+  assert.deepEqual(await execute(await postgres.createDatabase(), oldestUser, [TAGS_SCHEMA]), [
+    { compatible_from: TAGS_SCHEMA },
+  ]);
+});
+
+test(
+  'reverting the tags drops the versions that only they retained, and charges the quota for spare ones',
+  NEEDS_SERVER,
+  async () => {
+    const url = await postgres.createDatabase();
+    const retention = { versionsKept: 1, versionRetentionMs: 720 * HOUR_MS };
+    const versionsOf = async (client: Client) =>
+      (await client.treeVersions('t')).versions.map(({ version }) => version);
+    let bytesBeforeSparing = 0;
+    await withTrees(url, async (client, store) => {
+      await client.createTree({ name: 't', depth: 4 });
+      for (const leaf of [1n, 2n, 3n, 4n]) await client.appendLeaves('t', [leaf]);
+      await client.tagTree('t', 'live', { version: 1 });
+      while (await store.trees.prune({ versionsKept: 2, versionRetentionMs: 0 }));
+      bytesBeforeSparing = (await client.getTree('t')).storage_bytes;
+      await execute(url, "UPDATE tree_versions SET created_at = created_at - interval '2 days'");
+      while (await store.trees.prune(retention));
+      assert.ok((await client.getTree('t')).storage_bytes < bytesBeforeSparing);
+      assert.deepEqual(await versionsOf(client), [4, 3, 1]);
+    });
+    await migrate(url, 'down', { to: TAGS_SCHEMA - 1 });
+    const [tree] = await execute(url, 'SELECT storage_bytes::int AS bytes FROM trees');
+    assert.equal(tree?.bytes, bytesBeforeSparing);
+    await migrate(url, 'up');
+
+    await withTrees(url, async (client, store) => {
+      assert.deepEqual([await versionsOf(client), (await client.getTree('t')).tags], [[4, 3], {}]);
+      assert.equal((await client.treePath('t', 2, { version: 3 })).leaf, '3');
+      await client.appendLeaves('t', [5n]);
+      while (await store.trees.prune({ versionsKept: 1, versionRetentionMs: 0 }));
+      assert.deepEqual([await versionsOf(client), await leavesOf(client, 't')], [[5], '1,2,3,4,5']);
+    });
+  },
+);
