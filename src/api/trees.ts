@@ -398,6 +398,7 @@ const tree = {
   tags: Type.Unsafe<Readonly<Record<string, number>>>({
     type: 'object',
     additionalProperties: Type.Integer(),
+    'x-sdk-type': 'Readonly<Record<string, number>>',
     description: 'the version that each tag names',
   }),
   oldest_version: Type.Integer({

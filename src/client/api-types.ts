@@ -1937,9 +1937,7 @@ export interface Tree {
   /** With prove_transitions, whether a chain that covers this version has completed. */
   proved?: boolean;
   /** The version that each tag names. */
-  tags: {
-    [k: string]: number;
-  };
+  tags: Readonly<Record<string, number>>;
   /** This version and all later ones are retained; an earlier one is retained only by a tag. */
   oldest_version: number;
   /** Bytes that the tree counts against server.storage_bytes_max. */

@@ -97,7 +97,7 @@ async function findPrunable(run: Run, retention: TreeRetention, after: string) {
     SELECT (SELECT id FROM examined WHERE number = ${raw(EXAMINED_TREES_MAX)}) AS last, ARRAY(
       SELECT json_build_object('id', id, 'owner', owner) FROM examined t
       WHERE ${canSpare(retention)} OR CASE
-        WHEN since <= ${ago(retention.versionRetentionMs)} OR (spare_end > oldest_version AND ${spareRoom(retention)} <= 0)
+        WHEN since <= ${ago(retention.versionRetentionMs)} OR (since <= ${ago(DAY_MS)} AND ${spareRoom(retention)} <= 0)
         THEN oldest_version < ${oldestMax(versionsKept)} END
       ORDER BY row_number() OVER (PARTITION BY owner ORDER BY since), random() LIMIT ${raw(STEP_TREES_MAX)}) AS trees`);
   return onlyRow(rows);
@@ -184,19 +184,20 @@ export async function pruneVersions(database: Database, retention: TreeRetention
   return hasReleased || hasMore || records.length >= STEP_ROWS_MAX;
 }
 
-/** A version, with the number of pages that its successor wrote, and whether that successor is old enough. */
+/** A version that has a successor. */
 interface Replaced {
   version: string;
+  /** The number of pages that the successor wrote, and the time since then. */
   pages: number;
-  is_due: boolean;
+  age_ms: number;
   is_tagged: boolean;
   spare_bytes: string | null;
 }
 
 /** Selects the versions of a tree from `start` up to `end`, as many as one step can handle. */
-const selectReplaced = (id: string, start: Sql, end: Sql, ageMs: number) => sql<Replaced>`
+const selectReplaced = (id: string, start: Sql, end: Sql) => sql<Replaced>`
 SELECT v.* FROM trees t, LATERAL (
-  SELECT version - 1 AS version, cardinality(pages) AS pages, created_at <= ${ago(ageMs)} AS is_due,
+  SELECT version - 1 AS version, cardinality(pages) AS pages, date_part('epoch', now() - created_at) * 1000 AS age_ms,
     EXISTS (SELECT FROM tree_tags WHERE tree_id = t.id AND version = successor.version - 1) AS is_tagged,
     (SELECT spare_bytes FROM tree_versions WHERE tree_id = t.id AND version = successor.version - 1)
   FROM tree_versions successor WHERE tree_id = t.id AND version > ${start} AND version <= ${end}
@@ -215,18 +216,19 @@ function firstDue(versions: readonly Replaced[], isDue: (version: Replaced) => b
   return due;
 }
 
-/** Advances `oldest_version` past the versions that have expired, or that are spare while their owner has no room for more. */
+/** Advances `oldest_version` past the versions that have expired, or that are past their guaranteed time while there is no room for spare ones. */
 async function pruneTree(run: Run, id: string, retention: TreeRetention): Promise<void> {
   const bound = oldestMax(param(retention.versionsKept));
-  const versions = await run(selectReplaced(id, sql`t.oldest_version`, bound, retention.versionRetentionMs));
+  const versions = await run(selectReplaced(id, sql`t.oldest_version`, bound));
   const { room } = onlyRow(
     await run(sql<{ room: string }>`SELECT ${spareRoom(retention)} AS room FROM trees t WHERE id = ${id}`),
   );
   let spareBytes = 0;
-  const due = firstDue(versions, ({ is_due, spare_bytes }) => {
-    const makesRoom = spare_bytes !== null && Number(room) + spareBytes <= 0;
-    if (is_due || makesRoom) spareBytes += Number(spare_bytes);
-    return is_due || makesRoom;
+  const due = firstDue(versions, ({ age_ms, spare_bytes }) => {
+    const hasRoom = Number(room) + spareBytes > 0;
+    const isDue = age_ms >= (hasRoom ? retention.versionRetentionMs : guaranteedMs(retention));
+    if (isDue) spareBytes += Number(spare_bytes);
+    return isDue;
   });
   if (due.length === 0) return;
   let from = Number(due[0]?.version);
@@ -247,7 +249,8 @@ async function pruneTree(run: Run, id: string, retention: TreeRetention): Promis
 async function spareVersions(run: Run, id: string, retention: TreeRetention): Promise<void> {
   if ((await run(sql`SELECT FROM trees t WHERE id = ${id} AND ${canSpare(retention)}`)).length === 0) return;
   const end = sql`t.version - ${retention.versionsKept} + 1`;
-  const due = firstDue(await run(selectReplaced(id, SPARE_END, end, DAY_MS)), ({ is_due }) => is_due);
+  const due = firstDue(await run(selectReplaced(id, SPARE_END, end)), ({ age_ms }) => age_ms >= DAY_MS);
+  if (due.length === 0) return;
   const treeId = param(id);
   const from = Number(due[0]?.version);
   await run(sql`
