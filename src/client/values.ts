@@ -1,5 +1,5 @@
 /** The values that requests accept in place of JSON strings, and their validation. */
-import { parseElement, WITNESS_WIRES_MAX, witnessTooLarge, ZkraftError } from '../common/core/index.ts';
+import { parseTreeValue, WITNESS_WIRES_MAX, witnessTooLarge, ZkraftError } from '../common/core/index.ts';
 
 /** A field element: a decimal string, a 0x-prefixed hexadecimal string or a bigint. */
 export type FieldElement = string | bigint;
@@ -133,7 +133,7 @@ export const hexOf = (element: bigint): HexString => `0x${element.toString(16)}`
 
 /** Validates and formats leaves. `firstIndex` is the index of the first leaf in error messages. */
 export function leafLines(leaves: readonly unknown[], firstIndex: number): string[] {
-  const parse = (leaf: unknown, i: number) => parseElement(leaf, `leaves[${firstIndex + i}]`, 'invalid_leaf');
+  const parse = (leaf: unknown, i: number) => parseTreeValue(leaf, `leaves[${firstIndex + i}]`, 'invalid_leaf');
   return Array.from(leaves, (leaf, i) => hexOf(parse(leaf, i)));
 }
 

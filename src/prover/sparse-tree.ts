@@ -4,7 +4,7 @@
  * Changes and reads run in call order. A failed or aborted change leaves the tree as it was.
  */
 
-import { parseElement, ZkraftError } from '../common/core/index.ts';
+import { parseTreeValue, ZkraftError } from '../common/core/index.ts';
 import {
   checkRoot,
   type Entry,
@@ -127,13 +127,13 @@ export class SparseMerkleTree {
   async delete(keys: Iterable<Entry['key']> & object): Promise<void> {
     // A string is iterable too, and each of its digits would be a key.
     if (typeof keys !== 'object') throw new ZkraftError('invalid_entry', 'keys must be an array', { field: 'keys' });
-    const parsed = new Set(Array.from(keys, (key, i) => parseElement(key, `keys[${i}]`, 'invalid_entry')));
+    const parsed = new Set(Array.from(keys, (key, i) => parseTreeValue(key, `keys[${i}]`, 'invalid_entry')));
     await this.#change((apply) => apply({ set: [], delete: [...parsed] }, this.#hasher));
   }
 
   /** Returns the path of a present or absent key. Rejects with `invalid_entry`. */
   async lookup(key: Entry['key']): Promise<SparsePath> {
-    const keys = [parseElement(key, 'key', 'invalid_entry')];
+    const keys = [parseTreeValue(key, 'key', 'invalid_entry')];
     const [path] = await this.#enqueue(() => lookupKeys(this.#state, keys, async () => this.#pages, this.#hasher));
     return path as SparsePath;
   }

@@ -4,8 +4,6 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { poseidon2 } from 'poseidon-lite/poseidon2';
-import { Terminal } from '../../src/cli/framework/terminal.ts';
-import { changeLeaves } from '../../src/cli/shared/trees/members.ts';
 import { type Client, createClient } from '../../src/client/node.ts';
 import type { Gateway } from '../../src/gateway/index.ts';
 import { gatewayOn, type TestGateway, testGateway } from '../gateway/support.ts';
@@ -58,7 +56,7 @@ describe('the members of a stored tree', () => {
   const follow = (message: string) => run(/^ {2}zkraft (.*)$/m.exec(message)?.[1] ?? assert.fail(message));
   async function create(name: string, leaves: readonly (number | string)[]): Promise<void> {
     await client.createTree({ name, kind: 'lean' });
-    await client.appendLeaves(name, leaves.map(String));
+    await client.appendLeaves(name, leaves.map(String), { allow_duplicates: true });
   }
   const contentsOf = async (name: string) => (await leavesOf(client, name)).join();
 
@@ -172,44 +170,17 @@ describe('the members of a stored tree', () => {
     assert.equal(await contentsOf('upgraded'), '1,2');
   });
 
-  it('an append checks again if the tree changes after its check, and succeeds on a tree that always does', async () => {
-    await create('raced', [1]);
-    function appendDespite(leaf: bigint, other: () => bigint) {
-      const racing = createClient({
-        url: gateway.url,
-        apiKey: keys.full,
-        async fetch(url, init) {
-          if (String(url).endsWith('/leaves')) await client.appendLeaves('raced', [other()]);
-          return await fetch(url, init);
-        },
-      });
-      const context = { client: racing, terminal: new Terminal(true), signal: new AbortController().signal };
-      return changeLeaves({ tree: 'raced' }, { append: leaf }, {}, context);
-    }
-    await assert.rejects(
-      appendDespite(2n, () => 2n),
-      { code: 'duplicate_leaf' },
-    );
-    assert.equal(await contentsOf('raced'), '1,2');
-    const { size } = await appendDespite(3n, () => 0n);
-    assert.deepEqual((await client.lookupLeaf('raced', 3n)).leaf_indices, [size - 1]);
-  });
-
-  it('a key that may not read leaves checks only the new ones, and the command says so', async () => {
+  it('a key that may not read leaves stores no duplicate, and learns no position', async () => {
     await create('blind', [1, 2]);
-    const key = keys.blind;
-    await refusal('duplicate_leaf', `trees import blind --start 2 --leaves ${file('same.txt', '7\n7')}`, { key });
     const same = file('same.json', '[{"leaf_index":0,"leaf":"7"},{"leaf_index":1,"leaf":"7"}]');
-    await refusal('duplicate_leaf', `trees update blind --updates ${same}`, { key: keys.writer });
-    for (const [command, key] of [
-      [`trees import blind --start 2 --leaves ${file('one.txt', '1')}`, keys.blind],
-      ['trees append blind --leaf 1', keys.blind],
-      ['trees append blind --leaf 1', keys.writer],
-      ['trees remove blind --index 0', keys.blind],
-    ] as const) {
-      assert.match((await run(command, { key })).stderr, /Warning: .*lacks the leaves/);
+    for (const command of [`trees update blind --updates ${same}`, 'trees append blind --leaf 1']) {
+      const message = await refusal('duplicate_leaf', command, { key: keys.writer });
+      assert.match(message, /one leaf twice.*--allow-duplicates/);
     }
-    assert.equal(await contentsOf('blind'), '0,2,1,1,1');
+    const key = keys.blind;
+    await refusal('duplicate_leaf', `trees import blind --start 2 --leaves ${file('one.txt', '1')}`, { key });
+    assert.match((await run('trees remove blind --index 0', { key })).stderr, /Warning: .*lacks the leaves/);
+    assert.equal(await contentsOf('blind'), '0,2');
     await runQuietly('trees import unread --kind lean --leaves one.txt', { key });
   });
 
@@ -260,7 +231,7 @@ describe('the members of a stored tree', () => {
     assert.equal(await contentsOf('tiers'), `${poseidon2([11, 4])},0,${poseidon2([13, 3])}`);
   });
 
-  it('hashed rows set the row length, which only a sync replaces, and a leaf that is not hashed gets a warning', async () => {
+  it('hashed rows set the row length, which only a sync replaces, and a leaf that is not hashed must be declared', async () => {
     const rowLengthOf = async (name: string) => (await client.getTree(name)).row_length;
     const list = `--leaves ${file('pairs.csv', 'id,tier\n11,1\n')} --hash-columns`;
     const leaf = String(poseidon2([11, 1]));
@@ -277,13 +248,100 @@ describe('the members of a stored tree', () => {
     await refusal('invalid_leaf', `trees import rows ${list} id`);
     await runQuietly(`trees import rows ${list} id --sync --yes`);
     assert.equal(await rowLengthOf('rows'), 1);
-    for (const command of [
-      'append rows --leaf 6',
-      'update rows --index 1 --leaf 7',
-      `import rows --start 2 --leaves ${file('raw.txt', '8')}`,
-    ]) {
-      assert.match((await run(`trees ${command}`)).stderr, /Warning: the tree holds hashes of rows/);
+    for (const command of ['append rows --leaf 6', 'update rows --index 1 --leaf 7']) {
+      assert.match(await refusal('invalid_leaf', `trees ${command}`), /rows of 1 value,.*--row or.*--row-length/);
+      assert.match(await refusal('invalid_leaf', `trees ${command} --row-length 2`), /zkraft: --row-length gives 2/);
+      await refusal('usage', `trees ${command} --row-length 0`);
+      await runQuietly(`trees ${command} --row-length 1`);
     }
     await runQuietly('trees update rows --index 1 --leaf 0');
+  });
+
+  it('the refusal of an update names its line, and a list past the limit is not sent', async () => {
+    await create('lines', [1, 2]);
+    const beyond = file('beyond.csv', 'leaf_index,leaf\n0,5\n2,6\n');
+    assert.match(
+      await refusal('invalid_leaf_index', `trees update lines --updates ${beyond}`),
+      /line 3: column leaf_index is out/,
+    );
+    await run('trees create short --kind sparse');
+    const long = file('long.csv', `key,value\n1,1\n${2n ** 63n},1\n`);
+    assert.match(
+      await refusal('key_collision', `trees update short --updates ${long}`),
+      /line 3: column key has more.*at least 65/,
+    );
+    const many = Array.from({ length: 4097 }, (_, i) => i);
+    await refusal('usage', `trees remove absent --key ${many.join()}`);
+    await refusal(
+      'file_invalid',
+      `trees update absent --updates ${file('many.csv', `leaf_index,leaf\n${many.join(',0\n')},0`)}`,
+    );
+  });
+
+  it('every flag and list refuses an address with a wrong checksum', async () => {
+    const typo = '0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAee';
+    for (const [code, command, stdin = ''] of [
+      ['invalid_leaf', `append any --leaf ${typo}`],
+      ['invalid_leaf', `lookup any --row 1,${typo}`],
+      ['invalid_leaf', `update any --updates ${file('typo.csv', `leaf_index,leaf\n0,${typo}`)}`],
+      ['invalid_entry', `update any --key ${typo}`],
+      ['invalid_entry', `update any --key 1 --value ${typo}`],
+      ['invalid_entry', `remove any --key 1,${typo}`],
+      ['invalid_entry', 'remove any --key -', typo],
+    ] as const) {
+      assert.match(await refusal(code, `trees ${command}`, { stdin }), /wrong EIP-55 checksum/);
+    }
+  });
+
+  it('a tag selects its version in every command, until it is moved or deleted', async () => {
+    await create('tagged', [1, 2]);
+    const { root } = (await run('trees tag tagged live --json')).json();
+    await client.appendLeaves('tagged', [3n]);
+    for (const command of ['show', 'versions', 'root', 'path --index 0', 'lookup --leaf 1']) {
+      const [name, ...flags] = command.split(' ');
+      assert.equal((await run(['trees', name, 'tagged --tag live --json', ...flags].join(' '))).json().root, root);
+    }
+    assert.equal((await run('trees export tagged --tag live')).stdout, '1\n2\n');
+    assert.equal((await run('trees export tagged --tag live --blocks tagged --yes --json')).json().root, root);
+    await run('trees tag tagged next');
+    await run(`trees tag tagged old --root ${root}`);
+    assert.match((await run('trees show tagged')).stdout, /Tags +live=1, next=2, old=1\n/);
+    assert.match((await run('trees ls')).stdout, /tagged .* live=1, next=2, old=1\n/);
+    assert.match((await run('trees versions tagged')).stdout, /TAGS\n2 .* next\n1 .* live, old\n/);
+    assert.equal((await run('trees tag tagged live --tree-version 2 --json')).json().version, 2);
+    await run('trees untag tagged live');
+    await refusal('tree_version_not_found', 'trees root tagged --tag live');
+    await runQuietly('trees rollback tagged --tag old');
+    assert.equal(await contentsOf('tagged'), '1,2');
+  });
+
+  it('a rollback restores a removed member only with --yes', async () => {
+    await create('undone', [1, 2]);
+    await run('trees remove undone --leaf 2');
+    assert.match(
+      await refusal('rollback_restores_members', 'trees rollback undone --to-version 1'),
+      /1 removed.*--yes/,
+    );
+    assert.equal(await contentsOf('undone'), '1,0');
+    await run('trees rollback undone --to-version 1 --yes');
+    assert.equal(await contentsOf('undone'), '1,2');
+  });
+
+  it('a batch names the removed indices, or skips them in the selected version', async () => {
+    await run(`trees import gaps --depth 8 --leaves ${file('gaps.txt', '1\n0\n3\n0\n5')}`);
+    await run('trees tag gaps live');
+    await run('trees remove gaps --index 4');
+    for (const command of [
+      'submit --tree gaps --tag live',
+      'submit --leaves gaps.txt',
+      'prove --leaves gaps.txt --out gaps --threads 0',
+    ]) {
+      assert.match(await refusal('invalid_leaf', `${command} --indices 1..4`), /indices 1, 3,.*--skip-removed/);
+      assert.match(await refusal('invalid_leaf', `${command} --indices 1,3 --skip-removed`), /select other indices/);
+    }
+    const batch = await run('submit --tree gaps --tag live --indices 1..4 --skip-removed --no-wait --json');
+    assert.deepEqual([batch.json().size, batch.json().version], [2, 1]);
+    assert.match(batch.stderr, /skips indices 1, 3,/);
+    await refusal('invalid_leaf_index', 'submit --tree gaps --indices 1..5 --skip-removed --no-wait');
   });
 });

@@ -51,6 +51,7 @@ import {
   numberOption,
   requiredOption,
   rowOption,
+  SKIP_REMOVED_OPTION,
   settingsFlags,
   stringOption,
   usageError,
@@ -62,6 +63,7 @@ import { localArtifacts, proverConfig } from '../shared/proofs/local-prover.ts';
 import { PROOF_INFO } from '../shared/proofs/saved-proofs.ts';
 import { entryFlags, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { buildSparseTree, leafFinder, provableTree } from '../shared/trees/local-trees.ts';
+import { indicesText, removedIndicesError } from '../shared/trees/members.ts';
 
 const proveFlags = (yargs: Argv<object>) =>
   entryFlags(
@@ -78,6 +80,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .option('row', { ...rowOption('index', 'indices', 'items'), implies: 'leaves' })
     .option('index', stringOption('Zero-based index of the leaf to prove'))
     .option('indices', stringOption('Leaf indices to prove as a batch, such as "0..255", "3,7,9" or "all"'))
+    .option('skip-removed', SKIP_REMOVED_OPTION)
     .option('items', stringOption('File of items, or of members with the columns of --leaves: a job'))
     .option('restart', { ...RESTART_OPTION, implies: 'items' })
     .option('key', keyOption('Key to prove present or absent', 'leaves', 'index', 'path', 'zkey', 'input'))
@@ -107,6 +110,7 @@ const proveFlags = (yargs: Argv<object>) =>
     .hide('backend')
     .hide('timeout')
     .hide('bundle')
+    .hide('skip-removed')
     .hide('debug')
     .hide('restart')
     .hide('allow-insecure-key')
@@ -514,14 +518,19 @@ interface Counts {
  */
 async function proveIndices(argv: Args, selection: string, context: CommandContext): Promise<number> {
   const { terminal, signal } = context;
-  const { checkProvableLeaf, createProver, merkleCircuitId } = await import('../../prover/internal.ts');
+  const { createProver, merkleCircuitId } = await import('../../prover/internal.ts');
   const externalHash = externalHashOf(argv);
   const ranges = selection === 'all' ? undefined : parseRanges(selection, 'indices');
   const tree = await provableTree(argv, context, proverConfig(argv, context.terminal).kernel);
   let count = 0;
-  for (const { leafIndex } of selectedItems(tree, ranges, externalHash)) {
-    checkProvableLeaf(tree.leaf(leafIndex), `indices[${count}]`);
-    count += 1;
+  const removed: number[] = [];
+  for (const leafIndex of selectedIndices(tree, ranges)) {
+    if (tree.leaf(leafIndex) !== 0n) count += 1;
+    else if (ranges !== undefined) removed.push(leafIndex);
+  }
+  if (removed.length > 0) {
+    if (!argv['skip-removed'] || count === 0) throw removedIndicesError(removed, count === 0);
+    terminal.warn(`the batch skips ${indicesText(removed)}, where the tree has no member.`);
   }
   if (count === 0) {
     const message = `--leaves ${argv.leaves} has no leaf other than 0, so there is nothing to prove`;
@@ -576,16 +585,21 @@ async function proveIndices(argv: Args, selection: string, context: CommandConte
   return counts.failed === 0 ? 0 : 1;
 }
 
-/** Yields an item for each index in `ranges`. Without `ranges`, yields an item for each leaf that was not removed. */
+/** Yields each index in `ranges`, or else in the tree. */
+function* selectedIndices(tree: MerkleTree, ranges: readonly Range[] | undefined): Generator<number> {
+  for (const { from, to } of ranges ?? [{ from: 0, to: tree.leafCount - 1 }]) {
+    for (let leafIndex = from; leafIndex <= to; leafIndex++) yield leafIndex;
+  }
+}
+
+/** Yields an item for each selected leaf that was not removed. */
 function* selectedItems(
   tree: MerkleTree,
   ranges: readonly Range[] | undefined,
   externalHash: bigint,
 ): Generator<MerkleItem> {
-  for (const { from, to } of ranges ?? [{ from: 0, to: tree.leafCount - 1 }]) {
-    for (let leafIndex = from; leafIndex <= to; leafIndex++) {
-      if (ranges !== undefined || tree.leaf(leafIndex) !== 0n) yield { leafIndex, externalHash };
-    }
+  for (const leafIndex of selectedIndices(tree, ranges)) {
+    if (tree.leaf(leafIndex) !== 0n) yield { leafIndex, externalHash };
   }
 }
 

@@ -6,6 +6,7 @@ import type {
   CircuitTaskRequest,
   ExpectedSignals,
   MerkleTaskRequest,
+  SubmittedTask,
   TreeSource,
 } from '../../client/index.ts';
 import type { JobOptions, JobSummary } from '../../client/node.ts';
@@ -20,14 +21,21 @@ import {
 } from '../../common/index.ts';
 import type { ArgsOf } from '../framework/command.ts';
 import { parseDepth, readJson, readKey } from '../framework/inputs.ts';
-import { METADATA_OPTION, metadataOf, rowOption, stringOption, usageError } from '../framework/options.ts';
+import {
+  METADATA_OPTION,
+  metadataOf,
+  rowOption,
+  SKIP_REMOVED_OPTION,
+  stringOption,
+  usageError,
+} from '../framework/options.ts';
 import { readWitnessFile } from '../shared/keys/key-files.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
 import { failedRowPrinter, RESTART_OPTION, reportJob } from '../shared/proofs/job-report.ts';
 import { ProofCollector } from '../shared/proofs/proof-collector.ts';
 import { leafFileOf, leafFlags, memberColumnsOf, reportSkipped } from '../shared/trees/leaf-files.ts';
 import { provableTree } from '../shared/trees/local-trees.ts';
-import { withMember } from '../shared/trees/members.ts';
+import { indicesText, removedIndicesError, withMember } from '../shared/trees/members.ts';
 
 const INLINE_LEAVES_MAX = 1000;
 
@@ -43,6 +51,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .option('row', rowOption())
     .option('index', stringOption('Leaf indices to prove as separate tasks, such as 3 or 0,3,5..9'))
     .option('indices', stringOption('Up to 1000 leaf indices to prove as one, faster batch'))
+    .option('skip-removed', SKIP_REMOVED_OPTION)
     .option('key', stringOption('Key of a sparse --tree to prove; - reads standard input'))
     .option('items', stringOption('File of items, or of members with --column or --hash-columns: a job'))
     .option('circuit', stringOption('ID of a circuit, with --input, --inputs, --wtns or --template'))
@@ -73,6 +82,7 @@ const submitFlags = (yargs: Argv<object>) =>
     .hide('metadata')
     .hide('depth')
     .hide('root')
+    .hide('skip-removed')
     .hide('tree-version')
     .hide('priority')
     .hide('wtns')
@@ -129,13 +139,28 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
   const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
   const root = rootOf(argv);
   if (argv.indices !== undefined) {
-    const request = {
-      ...common,
-      ...(await sourceOf(argv, context)),
-      leaf_indices: parseIndices(argv.indices, 'indices'),
-    };
-    const requested = request.leaf_indices.map((leafIndex) => ({ leafIndex, root }));
-    return await collector.collectBatch(await client.submitMerkleBatch(request, { signal }), requested);
+    const indices = parseIndices(argv.indices, 'indices');
+    const selected = await sourceOf(argv, context);
+    const source = argv['skip-removed'] ? await pinned(selected, context) : selected;
+    async function submitBatch(leafIndices: number[]): Promise<SubmittedTask> {
+      return await client.submitMerkleBatch({ ...common, ...source, leaf_indices: leafIndices }, { signal });
+    }
+    let proved = indices;
+    const batch = await submitBatch(indices).catch((thrown: unknown) => {
+      const rejected = ZkraftError.from(thrown).details.rejected_items ?? [];
+      const removed = new Set(
+        rejected.flatMap(({ position, code }) => (code === 'invalid_leaf' ? (indices[position] as number) : [])),
+      );
+      if (removed.size === 0) throw thrown;
+      proved = indices.filter((index) => !removed.has(index));
+      if (!argv['skip-removed'] || proved.length === 0) throw removedIndicesError([...removed], proved.length === 0);
+      context.terminal.warn(`the batch skips ${indicesText([...removed], Infinity)}, where the tree has no member.`);
+      return submitBatch(proved);
+    });
+    return await collector.collectBatch(
+      batch,
+      proved.map((leafIndex) => ({ leafIndex, root })),
+    );
   }
   if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
   if ((argv.leaf ?? argv.row) !== undefined) {
@@ -286,6 +311,7 @@ async function submitJob(
   let startMs: number | undefined;
   const running = run({
     signal,
+    hashRows: async (values, arity) => await (await import('../../prover/internal.ts')).hashRows(values, arity),
     onWarning: (message) => terminal.warn(message),
     onSkipped: (report, isCertain) => reportSkipped(terminal, { report, isCertain }),
     onRowFailed: failedRowPrinter(terminal, rows ?? items ?? ''),

@@ -10,11 +10,10 @@ import {
   decodeChunks,
   exclusively,
   hashLeaf,
-  hasWrongChecksum,
   makeDirectory,
   messageOf,
   type Output,
-  parseElement,
+  parseTreeValue,
   type Replaceable,
   readJsonFile,
   readTextFile,
@@ -118,24 +117,18 @@ export async function readMember(argv: MemberArgs, context: InputContext): Promi
   if (row === undefined) {
     const text = leaf === '-' ? await readStdin('leaf', context) : leaf;
     const field = leaf === '-' ? 'the leaf on standard input' : '--leaf';
-    if (!/[,;\t]/.test(text)) return { leaf: parseElement(text, field, 'invalid_leaf') };
+    if (!/[,;\t]/.test(text)) return { leaf: parseTreeValue(text, field, 'invalid_leaf') };
     const remedy = `to name a member by the values of its row, use --row${leaf === '-' ? ' -' : ' in place of --leaf'}`;
     throw new ZkraftError('invalid_leaf', `${field} has a separator, but a leaf is one number`, { field, remedy });
   }
   const text = row === '-' ? await readStdin('row', context) : row;
-  const values = await parsePastedRow(text, '--row', (message) => context.terminal.warn(message));
+  const values = await parsePastedRow(text, '--row');
   checkRowLength(argv['hash-columns']?.split(',').length ?? null, values.length, '--row');
   return { leaf: hashLeaf(values), rowLength: values.length };
 }
 
 export const readKey = async (flag: string, context: InputContext): Promise<bigint> =>
-  await parseKey(flag === '-' ? await readStdin('key', context) : flag, '--key', context);
-
-/** Parses the key of a sparse tree, and warns if it is an address with a wrong checksum. */
-export async function parseKey(text: string, name: string, { terminal }: InputContext): Promise<bigint> {
-  if (await hasWrongChecksum(text)) terminal.warn(`an address may be mistyped: ${name} has a wrong EIP-55 checksum.`);
-  return parseElement(text, name, 'invalid_entry');
-}
+  parseTreeValue(flag === '-' ? await readStdin('key', context) : flag, '--key', 'invalid_entry');
 
 const stdinTooLong = (noun: string): ZkraftError =>
   usageError(`standard input is too long for the ${noun}; the limit is ${STDIN_CHARS_MAX} characters`);

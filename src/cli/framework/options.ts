@@ -158,3 +158,9 @@ export const keyOption = (describe: string, ...conflicts: string[]) => ({
   ...stringOption(`${describe}; - reads standard input`),
   conflicts,
 });
+
+export const SKIP_REMOVED_OPTION = {
+  type: 'boolean',
+  describe: 'Leave the positions of removed members out of --indices',
+  implies: 'indices',
+} as const;

@@ -6,14 +6,22 @@
  * current ones, so that old proofs are never reported as the answer to a request for current ones.
  */
 import { randomUUID } from 'node:crypto';
-import { type ErrorCode, parseElement, setupLabel, ZkraftError } from '../../common/core/index.ts';
+import {
+  type ErrorCode,
+  type HashRows,
+  hashRowsInBigInt,
+  parseElement,
+  setupLabel,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import { bindItems, itemHeaderOf, type MemberColumns, type Row, type RowTable } from '../../common/inputs/index.ts';
 import { sha256Hex } from '../../common/node/index.ts';
-import type { BatchItem, Tree, UsedTree } from '../api-types.ts';
+import type { BatchItem, PathSelector, Tree, UsedTree } from '../api-types.ts';
 import type { CallOptions, Client, SubmittedTask, TreeSource, WriteOptions } from '../types.ts';
 import { checkInteger, type FieldElement, jsonOf, leafLines, Reference } from '../values.ts';
 import { circuitOf, type JobCircuit, type Pipeline, provePass, type SharedFields, saveKey } from './pass.ts';
 import { type FailedRow, JobDirectory, type JobFailure, RESTART } from './resumable-directory.ts';
+import { checkRowNumbers, numberUsesOf } from './row-numbers.ts';
 import { checkRows, type RowSource } from './rows.ts';
 import { bindTemplate, type RowRequest, type Template, TreeUse, templateColumns } from './template.ts';
 import { TreePins } from './tree-pins.ts';
@@ -87,13 +95,15 @@ export interface JobOptions {
    * written. The gateway sees a row when its batch is submitted, which is at most `batchesMax` batches ahead of the results.
    */
   readonly onRowFailed?: (failure: FailedRow) => void;
-  /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about mistyped addresses in the rows. */
+  /** Receives each of `JobSummary.warnings` as soon as it is known, and warnings about addresses of the wrong length in the rows. */
   readonly onWarning?: (message: string) => void;
   /**
    * Receives a sentence that names the lines of a file which were read as a header or a title. `isCertain` says that there is
    * only a header, which has the names of the columns that the job uses. Default: a warning, unless `isCertain`.
    */
   readonly onSkipped?: (report: string, isCertain: boolean) => void;
+  /** @internal Replaces the slower hashing with bigints. */
+  readonly hashRows?: HashRows;
 }
 
 export interface JobSummary {
@@ -138,6 +148,8 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
   readonly trees: ReadonlyMap<string, TreeUse>;
   /** Returns the ID of the circuit, if it is known before the first batch. */
   circuitId(trees: readonly Tree[]): string | undefined;
+  /** Rejects if the rows do not fit the trees. Each run calls it until the job has a batch. */
+  check?(pins: TreePins): Promise<void>;
   submit(
     items: Item[],
     pins: TreePins,
@@ -156,6 +168,9 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
  * rejects every row, the promise rejects with the first row's error, and `out` holds no job. You may correct failed
  * rows between runs, if the other rows and the number of rows stay the same.
  *
+ * If the template takes a leaf's index from `rowRef('#')`, the job first compares the rows with the tree's leaves, and rejects
+ * with `invalid_input` if a member is at another index, as after a sync that keeps positions.
+ *
  * A path with `tree_tag` uses the version that the tag has when the job starts. If the tag moves, a resumed job keeps that
  * version and warns.
  *
@@ -165,7 +180,7 @@ interface JobKind<Item> extends Pick<Pipeline<Item>, 'rows' | 'pathsPerRow' | 'r
  *
  * @example
  * const template = {
- *   paths: { member: { tree_id: 'members', leaf_index: rowRef('#') } },
+ *   paths: { member: { tree_id: 'members', leaf: rowRef('commitment') } },
  *   input: { secret: rowRef('secret'), siblings: ref('member', 'siblings') },
  * };
  * await proveRows(client, { circuit_id: 'claim', template, rows: 'members.csv', out: './job' });
@@ -178,11 +193,12 @@ export async function proveRows(
   const { circuit_id, template } = request;
   const trees = new Map<string, TreeUse>();
   const header = { selectors: templateColumns(template) };
+  const rows = await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), {
+    ...options,
+    header,
+  });
   const kind: JobKind<RowRequest> = {
-    rows: await checkRows(request.rows, 'rows', (table) => bindTemplate(template, table, trees), {
-      ...options,
-      header,
-    }),
+    rows,
     identity: [circuit_id, template],
     trees,
     circuitId: () => circuit_id,
@@ -190,6 +206,15 @@ export async function proveRows(
     rowVersionFields: Object.entries(template.paths ?? {})
       .filter(([, { version, root }]) => (version ?? root) instanceof Reference)
       .flatMap(([name]) => [`paths.${name}.version`, `paths.${name}.root`]),
+    async check(pins) {
+      const { signal, hashRows = hashRowsInBigInt } = options;
+      for (const use of numberUsesOf(template)) {
+        for await (const { item } of rows.read([0])) {
+          const at = pins.apply(item.paths?.[use.path] as PathSelector);
+          await checkRowNumbers(client, at, use, { table: rows.table, rowCount: rows.count, hashRows, signal });
+        }
+      }
+    },
     submit(items, pins, shared, call) {
       const paths = items.map(({ paths = {} }) =>
         Object.fromEntries(Object.entries(paths).map(([name, path]) => [name, pins.apply(path)])),
@@ -294,10 +319,13 @@ async function runJob<Item>(client: Client, kind: JobKind<Item>, request: JobReq
     if (started?.circuit_version.startsWith(prefix) === false) await job.pin({ circuit_version: prefix });
     await job.pin({ job_id: randomUUID(), batch_rows: batchRows, ...job.pins });
     const trees = new TreePins(client, current);
-    await trees.record(job, kind.trees, { signal }).catch(async (thrown: unknown) => {
-      if (started === undefined) await job.discard();
+    try {
+      await trees.record(job, kind.trees, { signal });
+      if (started === undefined) await kind.check?.(trees);
+    } catch (thrown) {
+      if (started === undefined && !signal?.aborted) await job.discard();
       throw thrown;
-    });
+    }
     const warnings = new Set<string>();
     const warn = (message: string): void => {
       if (!warnings.has(message)) options.onWarning?.(message);

@@ -36,6 +36,7 @@ export type RowSource = string | Iterable<object>;
 
 /** Rows that have been checked, each of which converts to an `Item`. */
 export interface Rows<Item> extends RowIndex {
+  readonly table: RowTable;
   readonly count: number;
   /** SHA-256 of the values of all rows. */
   readonly digest: string;
@@ -141,7 +142,7 @@ export async function checkRows<Item>(
       }
     }
   }
-  return { count, digest: whole.digest('hex'), digestWithout, lineOf, errorAt, read };
+  return { table, count, digest: whole.digest('hex'), digestWithout, lineOf, errorAt, read };
 }
 
 const isPlainObject = (value: unknown): boolean => Object(value).constructor?.name === 'Object';

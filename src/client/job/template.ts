@@ -4,7 +4,14 @@
  * Rows are private and untrusted: errors quote no value, and no value can become a reference.
  */
 
-import { describeJsonError, messageOf, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
+import {
+  describeJsonError,
+  messageOf,
+  parseElement,
+  parseTreeValue,
+  plural,
+  ZkraftError,
+} from '../../common/core/index.ts';
 import {
   columnOf,
   isRecord,
@@ -100,6 +107,7 @@ function signalValue(value: unknown, name: string): unknown {
 }
 
 const element: Check = (value, name) => String(parseElement(value, name));
+const treeValue: Check = (value, name) => String(parseTreeValue(value, name));
 
 function expectedValue(value: unknown, name: string): unknown {
   if (Array.isArray(value)) return value.flatMap((item) => expectedValue(item, name));
@@ -147,7 +155,9 @@ export function bindTemplate(
     pad_to: parseIntegerCell,
     tree_id: text,
     tree_tag: text,
-    row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : element(value, name)),
+    leaf: treeValue,
+    key: treeValue,
+    row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : treeValue(value, name)),
   };
   function compile(value: unknown, keys: readonly string[]): Fill {
     const place = keys.join('.');

@@ -12,6 +12,7 @@ import {
   type HashRows,
   hashRowsInBigInt,
   parseElement,
+  parseTreeValue,
   pathOf,
   toBytesBE,
   unpackElements,
@@ -105,7 +106,7 @@ export interface BlockPathOptions {
  * const { siblings, index } = await pathFromBlocks('https://example.org/members', { leaf: 22n, root });
  */
 export async function pathFromBlocks(url: string | URL, options: BlockPathOptions): Promise<BlockPath> {
-  const leaf = parseElement(options?.leaf, 'leaf', 'invalid_leaf');
+  const leaf = parseTreeValue(options?.leaf, 'leaf', 'invalid_leaf');
   const root = parseElement(options.root, 'root', 'invalid_request');
   const isExpected = shapeCheck(options);
   const stop = new AbortScope(options.signal);

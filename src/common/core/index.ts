@@ -4,6 +4,7 @@ export * from './abort.ts';
 export * from './backoff.ts';
 export * from './byte-views.ts';
 export * from './calldata.ts';
+export * from './checksum.ts';
 export * from './durations.ts';
 export * from './element-bytes.ts';
 export * from './error-table.ts';

@@ -3,8 +3,9 @@
  * first element of the permutation of (0, inputs), which has width n + 1, the S-box x^5 and 8 full rounds. The paper's
  * Grain generator (appendix F) yields the round constants and then the Cauchy matrix.
  */
+import { parseTreeValue } from './checksum.ts';
 import { ZkraftError } from './errors.ts';
-import { parseElement, R } from './field.ts';
+import { R } from './field.ts';
 
 export const POSEIDON_FULL_ROUNDS = 8;
 /** circomlib's number of partial rounds for 1 to 16 inputs. */
@@ -127,7 +128,8 @@ export function poseidon(inputs: readonly bigint[]): bigint {
  * `zkraft trees import --hash-columns` compute it. The order and the number of the values matter.
  *
  * Each value is an element of the BN254 scalar field: a bigint, a safe integer, or a decimal or `0x` string such as an
- * Ethereum address. Throws `invalid_leaf` for any other value. The function is not constant-time.
+ * Ethereum address. Throws `invalid_leaf` for any other value, and for an address in mixed case whose EIP-55 checksum is
+ * wrong. The function is not constant-time.
  *
  * @example
  * hashLeaf(['0x70997970C51812dc3A010C7d01b50e0d17dc79C8', 250n]); // Poseidon(address, amount)
@@ -143,7 +145,7 @@ export function parseLeafValues(values: readonly (bigint | number | string)[]): 
     throw new ZkraftError('invalid_leaf', message, { field: 'values' });
   }
   const textOf = (value: unknown) => (Number.isSafeInteger(value) ? String(value) : value);
-  return Array.from(values, (value, i) => parseElement(textOf(value), `values[${i}]`, 'invalid_leaf'));
+  return Array.from(values, (value, i) => parseTreeValue(textOf(value), `values[${i}]`, 'invalid_leaf'));
 }
 
 /** A function that returns the Poseidon hash of each consecutive group of `arity` field elements. */

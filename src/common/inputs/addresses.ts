@@ -1,8 +1,7 @@
 /**
- * Finds values that look like mistyped Ethereum addresses. Each is still a valid field element, and a column need not
+ * Finds Ethereum addresses that may have lost or gained a digit. Each is still a valid field element, and a column need not
  * hold addresses, so the result is a warning. It quotes no value.
  */
-import { hasWrongChecksum } from './checksum.ts';
 import { columnLabel, type Row, type RowTable } from './rows.ts';
 
 const ADDRESS_DIGITS = 40;
@@ -54,7 +53,6 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
         values: 0,
         addresses: 0,
         lengths: new Suspects(),
-        checksums: new Suspects(),
       }));
       for await (const rows of table.batches(onRead)) {
         // The caller comes first, because it reports a malformed row in its own terms.
@@ -67,7 +65,6 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
               if (typeof value !== 'string' || !NEAR_ADDRESS.test(value)) continue;
               if (value.length === 2 + ADDRESS_DIGITS) column.addresses += 1;
               else column.lengths.add(table, row);
-              if (hasWrongChecksum(value)) column.checksums.add(table, row);
             }
           }
         }
@@ -81,12 +78,11 @@ export function withAddressCheck(table: RowTable, onWarning: OnWarning | undefin
         );
       }
       const problems: string[] = [];
-      for (const { name, values, addresses, lengths, checksums } of columns) {
+      for (const { name, values, addresses, lengths } of columns) {
         const isAddressColumn = 2 * addresses >= values;
         if (lengths.count > 0 && isAddressColumn) {
           problems.push(`column ${name} has ${ADDRESS_DIGITS} hexadecimal digits in other rows, but not in ${lengths}`);
         }
-        if (checksums.count > 0) problems.push(`column ${name} has a wrong EIP-55 checksum in ${checksums}`);
       }
       if (problems.length === 0) return;
       onWarning(`an address may be mistyped: ${problems.join('; ')}. Check it before you use the root or the proofs.`);

@@ -1,7 +1,6 @@
 /** Readers of users' files: rows, leaves, entries, signal names and compressed circuit files. */
 
 export * from './addresses.ts';
-export * from './checksum.ts';
 export * from './core.ts';
 export * from './items.ts';
 export * from './leaf-text.ts';

@@ -1,4 +1,6 @@
 /** Turns rows into the items of a Merkle batch, for jobs and the console. Errors quote no value. */
+
+import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
 import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
@@ -59,7 +61,7 @@ export function parseRowCell(cell: unknown, name: string): bigint[] {
   const value = valuesIn(cell);
   const isRow = Array.isArray(value) && value.length >= 1 && value.length <= POSEIDON_INPUTS_MAX;
   if (!isRow) throw invalid(name, `must be an array of 1 to ${POSEIDON_INPUTS_MAX} field elements`);
-  return value.map((item, i) => parseElement(item, `${name}[${i}]`));
+  return value.map((item, i) => parseTreeValue(item, `${name}[${i}]`));
 }
 
 /** Returns a function that reads and checks a column. `place` is the field that the column's values go into. */
@@ -88,7 +90,7 @@ export function bindItems(table: RowTable, options: ItemOptions = {}): (row: Row
   const own = ownColumns(table, ['key', 'leaf_index', 'leaf'], options);
   const isByKey = own.includes('key') && !own.includes('leaf_index') && !hasColumns(options);
   if (!isByKey) return bindLeafItems(table, options);
-  const key = columnOf(table, 'key', 'an item', parseElement);
+  const key = columnOf(table, 'key', 'an item', parseTreeValue);
   const externalHash = externalHashOf(table, options.externalHash);
   return (row) => ({ key: key(row), external_hash: externalHash(row) });
 }
@@ -125,13 +127,15 @@ function bindMemberColumns(table: RowTable, { column, hashColumns, wording: { op
         `takes one column; to hash several, use ${withColumn('hash-columns', String(column), option)}`,
       );
     }
-    return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseElement(value, name) }));
+    return columnOf(table, String(column), option('column'), (value, name) => ({ leaf: parseTreeValue(value, name) }));
   }
   if (column !== undefined) throw usage('column', `cannot be used with ${option('hash-columns')}`);
   if (hashColumns.length < 1 || hashColumns.length > POSEIDON_INPUTS_MAX) {
     throw usage('hash-columns', `takes 1 to ${POSEIDON_INPUTS_MAX} columns`);
   }
-  const cells = hashColumns.map((selector) => columnOf(table, String(selector), option('hash-columns'), parseElement));
+  const cells = hashColumns.map((selector) =>
+    columnOf(table, String(selector), option('hash-columns'), parseTreeValue),
+  );
   return (row: Row) => ({ row: cells.map((cell) => cell(row)) });
 }
 
@@ -157,7 +161,7 @@ function bindOwnColumn(
   }
   return columnOf(table, column ?? 'leaf_index', 'an item', (value, name) => {
     if (column === 'row') return { row: parseRowCell(value, name) };
-    return column === 'leaf' ? { leaf: parseElement(value, name) } : { leaf_index: parseIntegerCell(value, name) };
+    return column === 'leaf' ? { leaf: parseTreeValue(value, name) } : { leaf_index: parseIntegerCell(value, name) };
   });
 }
 
@@ -204,7 +208,7 @@ export async function readBatchItems(
   for await (const { values } of convertRows(table, convert)) {
     items.push(...values);
     if (items.length > itemsMax) {
-      const remedy = 'split the file, or prove it with zkraft submit --items';
+      const remedy = options.wording ? 'split the file' : 'split the file, or prove it with zkraft submit --items';
       throw new ZkraftError('file_invalid', `${name} has more than ${itemsMax} rows`, { field, remedy });
     }
   }

@@ -3,8 +3,8 @@
  * hashing columns. Errors quote no value.
  */
 
+import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { parseElement } from '../core/field.ts';
 import { type HashRows, POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { type OnWarning, withAddressCheck } from './addresses.ts';
 import { explainCell, TEXT_REMEDY } from './cell-values.ts';
@@ -49,7 +49,7 @@ export interface LeafOptions {
   /** Called after each chunk with the bytes read so far and the file size. */
   readonly onRead?: OnRead | undefined;
   /**
-   * Called at the end of the first pass if a selected column seems to have a mistyped address. It can throw to stop an
+   * Called at the end of the first pass if a selected column seems to have an address of the wrong length. It can throw to stop an
    * import before the first change. Default for a `LeafFile` or an `EntryFile`: `process.emitWarning`.
    */
   readonly onWarning?: OnWarning | undefined;
@@ -265,7 +265,7 @@ function elementReader(
   return (row) => {
     const value = cell(row);
     try {
-      return parseElement(value, subject);
+      return parseTreeValue(value, subject);
     } catch (thrown) {
       const { problem, remedy } = explainCell(thrown, value, subject);
       const mayBeHeader = remedy === TEXT_REMEDY && row.number === 0 && ['csv', 'lines'].includes(table.format);

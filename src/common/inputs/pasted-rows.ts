@@ -1,11 +1,10 @@
 /** Parses the rows that a user types or pastes, for the command line and the console. Errors quote no value. */
+
+import { parseTreeValue } from '../core/checksum.ts';
 import type { ErrorCode } from '../core/error-table.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
-import type { OnWarning } from './addresses.ts';
 import { explainCell } from './cell-values.ts';
-import { hasWrongChecksum } from './checksum.ts';
 import { numeralOf, splitRow } from './rows.ts';
 
 /** Splits a line of a CSV file or a JSON array. Spaces separate values only if nothing else does. */
@@ -17,7 +16,7 @@ async function cellsOf(text: string): Promise<string[]> {
 
 function parseCell(cell: string, name: string, code: ErrorCode): bigint {
   try {
-    return parseElement(numeralOf(cell), name, code);
+    return parseTreeValue(numeralOf(cell), name, code);
   } catch (thrown) {
     const { problem, remedy } = explainCell(thrown, cell, name);
     throw new ZkraftError(code, problem, { field: name, remedy });
@@ -28,7 +27,7 @@ function parseCell(cell: string, name: string, code: ErrorCode): bigint {
  * Returns the values of a row whose hash is a leaf. They may be separated by commas, semicolons, tabs or spaces, and be in
  * quotes. Rejects with `invalid_leaf`, in which the row is called `name`.
  */
-export async function parsePastedRow(text: string, name: string, onWarning?: OnWarning): Promise<bigint[]> {
+export async function parsePastedRow(text: string, name: string): Promise<bigint[]> {
   if (/[\r\n]/.test(text.trim())) {
     throw new ZkraftError('invalid_leaf', `${name} has several lines`, { field: name, remedy: 'give one row' });
   }
@@ -37,15 +36,7 @@ export async function parsePastedRow(text: string, name: string, onWarning?: OnW
     const message = `${name} has ${cells.length} values, but a row has at most ${POSEIDON_INPUTS_MAX}`;
     throw new ZkraftError('invalid_leaf', message, { field: name });
   }
-  const values: bigint[] = [];
-  for (const [i, cell] of cells.entries()) {
-    const subject = `value ${i + 1} of ${name}`;
-    values.push(parseCell(cell, subject, 'invalid_leaf'));
-    if (onWarning && hasWrongChecksum(cell)) {
-      onWarning(`an address may be mistyped: ${subject} has a wrong EIP-55 checksum.`);
-    }
-  }
-  return values;
+  return cells.map((cell, i) => parseCell(cell, `value ${i + 1} of ${name}`, 'invalid_leaf'));
 }
 
 /** Returns the leaf or the key on a line. Rejects with `invalid_leaf` or `invalid_entry`, also if the line has several values. */

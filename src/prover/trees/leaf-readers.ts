@@ -1,6 +1,6 @@
 /** Reads and validates leaves from arrays, iterables, async iterables and files, and entries from files. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type HashRows, parseElement, parseLeafValues, ZkraftError } from '../../common/core/index.ts';
+import { type HashRows, parseLeafValues, parseTreeValue, ZkraftError } from '../../common/core/index.ts';
 import {
   type EntryOptions,
   type EntryReader,
@@ -24,7 +24,7 @@ export type Leaves = readonly Leaf[] | Iterable<Leaf> | AsyncIterable<Leaf> | Le
 const BATCH = 1024;
 
 /** Parses and validates a leaf. Throws `invalid_leaf`, naming `field`. */
-export const parseLeaf = (leaf: unknown, field: string): bigint => parseElement(leaf, field, 'invalid_leaf');
+export const parseLeaf = (leaf: unknown, field: string): bigint => parseTreeValue(leaf, field, 'invalid_leaf');
 
 /**
  * Yields validated leaves in batches. `start` is the index in the tree of the first one. Throws `invalid_leaves` if the

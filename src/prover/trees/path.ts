@@ -1,5 +1,5 @@
 /** Merkle paths and their JSON form, which the CLI and the gateway both write and read. */
-import { parseElement, type TreePath, ZkraftError } from '../../common/core/index.ts';
+import { parseElement, parseTreeValue, type TreePath, ZkraftError } from '../../common/core/index.ts';
 import type { MerklePath } from '../types.ts';
 import { checkProvableShape, MERKLE_DEPTH_MAX } from './shape.ts';
 
@@ -87,7 +87,7 @@ export function pathFromJson(json: unknown): MerklePath {
   }
   return {
     root: element(path.root, 'root'),
-    leaf: parseElement(path.leaf, 'path.leaf', 'invalid_leaf'),
+    leaf: parseTreeValue(path.leaf, 'path.leaf', 'invalid_leaf'),
     leafIndex,
     siblings: siblings.map((sibling, i) => element(sibling, `siblings[${i}]`)),
   };

@@ -1,12 +1,11 @@
 /** Reads the lists of one change: the file of `trees update --updates`, and the keys of `trees remove --key -`. */
-import type { SparseEntry } from '../../../client/index.ts';
 import {
   columnOf,
   convertRows,
   type ErrorCode,
   openRowFile,
-  parseElement,
   parseIntegerCell,
+  parseTreeValue,
   type Row,
   type RowFile,
   type RowTable,
@@ -18,10 +17,13 @@ import {
 import { readStdinText } from '../../framework/inputs.ts';
 import type { CommandContext } from '../../framework/run.ts';
 import { reportSkipped } from '../../shared/trees/leaf-files.ts';
-import type { Update } from '../../shared/trees/members.ts';
+
+/** `place` is the row in `--updates`, for errors. */
+export type Update = { readonly leaf_index: number; readonly leaf: bigint; readonly place?: string };
+export type EntryUpdate = { readonly key: bigint; readonly value: bigint; readonly place?: string };
 
 /** Reads the columns `key` and `value` of a file, or else its columns `leaf_index` and `leaf`. */
-export async function readUpdates(path: string, { terminal }: CommandContext): Promise<(Update | SparseEntry)[]> {
+export async function readUpdates(path: string, { terminal }: CommandContext): Promise<(Update | EntryUpdate)[]> {
   const file = await openRowFile(path, 'updates', `--updates ${path}`);
   const found = await readRows(file, { selectors: [], usualNames: ['leaf_index', 'leaf', 'key', 'value'] });
   const table = withAddressCheck(found, (message) => terminal.warn(message));
@@ -30,11 +32,11 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
   if (table.first === undefined && table.format === 'json' && table.columns.length === 0) return [];
   const has = (...names: string[]): boolean => names.every((name) => table.find(name) !== undefined);
   if (has('key', 'value')) {
-    const key = cellOf(table, 'key', 'invalid_entry', parseElement);
-    const value = cellOf(table, 'value', 'invalid_entry', parseElement);
+    const key = cellOf(table, 'key', 'invalid_entry', parseTreeValue);
+    const value = cellOf(table, 'value', 'invalid_entry', parseTreeValue);
     const rowOfKey = new Map<string, Row>();
     return await readChange(file, table, (row) => {
-      const entry = { key: key(row), value: value(row) };
+      const entry = { key: key(row), value: value(row), place: table.locate(row) };
       const first = rowOfKey.get(entry.key.toString(16)) ?? row;
       rowOfKey.set(entry.key.toString(16), first);
       if (first.number === row.number) return entry;
@@ -48,7 +50,7 @@ export async function readUpdates(path: string, { terminal }: CommandContext): P
     throw new ZkraftError('file_invalid', problem, { field: 'updates', remedy });
   }
   const index = cellOf(table, 'leaf_index', 'invalid_leaf_index', parseIntegerCell);
-  const leaf = cellOf(table, 'leaf', 'invalid_leaf', parseElement);
+  const leaf = cellOf(table, 'leaf', 'invalid_leaf', parseTreeValue);
   return await readChange(file, table, (row) => ({
     leaf_index: index(row),
     leaf: leaf(row),
@@ -67,7 +69,7 @@ export async function readKeyList(context: CommandContext): Promise<bigint[]> {
     context.terminal.warn(message),
   );
   if (table.first === undefined) throw new ZkraftError('invalid_entry', 'standard input has no keys', { field: 'key' });
-  return await readChange(file, table, cellOf(table, '1', 'invalid_entry', parseElement));
+  return await readChange(file, table, cellOf(table, '1', 'invalid_entry', parseTreeValue));
 }
 
 /** Returns a function that parses a column, and throws errors with this `code` that name the row. */

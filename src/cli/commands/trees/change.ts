@@ -1,12 +1,13 @@
 /** `zkraft trees append`, `update`, `remove`, `truncate` and `rollback`: each creates one version of a stored tree. */
-import type { ChangeOptions, SparseEntry, Tree } from '../../../client/index.ts';
-import { parseElement, parseIndices, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
-import { parseIndex, parseKey, readKey, readMember } from '../../framework/inputs.ts';
+import type { ChangeOptions, Tree } from '../../../client/index.ts';
+import { parseIndices, parseTreeValue, plural, UPDATES_MAX, ZkraftError } from '../../../common/index.ts';
+import { parseIndex, readKey, readMember } from '../../framework/inputs.ts';
 import { keyOption, requiredOption, rowOption, stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
-import { changeLeaves, type Update, warnOfRemaining, withMember } from '../../shared/trees/members.ts';
-import { readKeyList, readUpdates } from './change-lists.ts';
-import { DUPLICATES_OPTION, LEAF_OPTION, treeArgument } from './flags.ts';
+import { withMember } from '../../shared/trees/members.ts';
+import { type EntryUpdate, readKeyList, readUpdates, type Update } from './change-lists.ts';
+import { refusalOf, warnOfRemaining, warnOfUnhashed } from './change-messages.ts';
+import { DUPLICATES_OPTION, LEAF_OPTION, ROW_LENGTH_OPTION, rowLengthOf, treeArgument } from './flags.ts';
 import { confirm, printTree } from './output.ts';
 
 const CHANGE_OPTIONS = {
@@ -24,14 +25,22 @@ export const append = gatewayCommand(
     treeArgument(yargs)
       .option('leaf', LEAF_OPTION)
       .option('row', rowOption())
+      .option('row-length', { ...ROW_LENGTH_OPTION, conflicts: 'row' })
       .option('allow-duplicates', DUPLICATES_OPTION)
       .options(CHANGE_OPTIONS)
       .example('$0 trees append members < leaf.txt', 'Add a member')
       .example('$0 trees append drop --row 0xab,100', 'Add a member to a tree of hashed rows'),
   async (argv, context) => {
     const { leaf, rowLength } = await readMember(argv, context);
-    const options = { ...changeOptions(argv, context.signal), row_length: rowLength };
-    await printChange(changeLeaves(argv, { append: leaf }, options, context), argv, context);
+    const options = { ...changeOptions(argv, context.signal), ...leafOptions(argv, rowLength) };
+    const before = await treeBeforeRow(argv, context);
+    const change = context.client.appendLeaves(argv.tree, [leaf], options);
+    await printChange(
+      change.catch((thrown) => Promise.reject(refusalOf(thrown, argv))),
+      argv,
+      context,
+    );
+    warnOfUnhashed(before, context.terminal);
   },
 );
 
@@ -46,6 +55,7 @@ export const update = gatewayCommand(
       .option('key', keyOption('Key to insert or replace', 'index', 'updates'))
       .option('value', { ...stringOption('Value of the key [default: 1]'), implies: 'key' })
       .option('updates', stringOption(`CSV or JSON file of up to ${UPDATES_MAX} rows: leaf_index,leaf or key,value`))
+      .option('row-length', { ...ROW_LENGTH_OPTION, conflicts: 'row' })
       .option('allow-duplicates', DUPLICATES_OPTION)
       .options(CHANGE_OPTIONS)
       .check(({ index, key, updates, cursor }) => {
@@ -56,22 +66,30 @@ export const update = gatewayCommand(
       .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
       .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
   async (argv, context) => {
-    const { client, signal } = context;
+    const { client, terminal, signal } = context;
     const { tree, index, key, value = '1' } = argv;
     const options = changeOptions(argv, signal);
     const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, context);
     if (key !== undefined) {
-      rows.push({ key: await readKey(key, context), value: parseElement(value, '--value', 'invalid_entry') });
+      rows.push({ key: await readKey(key, context), value: parseTreeValue(value, '--value', 'invalid_entry') });
     }
     const member =
       index === undefined ? undefined : { at: parseIndex(index, 'index'), ...(await readMember(argv, context)) };
     if (member) rows.push({ leaf_index: member.at, leaf: member.leaf });
+    const refuse = (thrown: unknown) => Promise.reject(refusalOf(thrown, argv, rows));
     if (rows.some((row) => 'leaf' in row)) {
-      const updates = rows as Update[];
-      const change = changeLeaves(argv, { updates }, { ...options, row_length: member?.rowLength }, context);
-      return await warnOfRemaining(await printChange(change, argv, context), updates, context);
+      const updates = (rows as Update[]).map(({ leaf_index, leaf }) => ({ leaf_index, leaf }));
+      const declared = { ...options, ...leafOptions(argv, member?.rowLength), report_replaced: true };
+      const before = await treeBeforeRow(argv, context);
+      const updated = await printChange(client.updateLeaves(tree, updates, declared).catch(refuse), argv, context);
+      warnOfUnhashed(before, terminal);
+      return warnOfRemaining(updated, terminal);
     }
-    const changeEntries = () => client.changeEntries(tree, { set: rows as SparseEntry[] }, options);
+    if (argv['row-length'] !== undefined && rows.length > 0) {
+      throw usageError('--row-length applies to leaves, but the change has the entries of a sparse tree', 'row-length');
+    }
+    const set = (rows as EntryUpdate[]).map(({ key, value }) => ({ key, value }));
+    const changeEntries = () => client.changeEntries(tree, { set }, options).catch(refuse);
     const changed =
       rows.length > 0
         ? changeEntries()
@@ -111,13 +129,19 @@ export const remove = gatewayCommand(
     }
     if (index !== undefined) {
       const indices = parseIndices(index, 'index', UPDATES_MAX);
-      const changed = await printChange(client.removeLeaves(tree, indices, options), argv, context);
-      const updates = indices.map((at) => ({ leaf_index: at, leaf: BigInt(changed.zero_value) }));
-      return await warnOfRemaining(changed, updates, context);
+      const removal = client.removeLeaves(tree, indices, { ...options, report_replaced: true });
+      return warnOfRemaining(await printChange(removal, argv, context), context.terminal);
     }
     if (key === undefined) throw usageError('specify --leaf, --row, --index or --key (see zkraft trees remove --help)');
-    const parse = (text: string, i: number) => parseKey(text.trim(), `key ${i + 1} of --key`, context);
-    const keys = key === '-' ? await readKeyList(context) : await Promise.all(key.split(',').map(parse));
+    const parse = (text: string, i: number) => parseTreeValue(text.trim(), `key ${i + 1} of --key`, 'invalid_entry');
+    const keys = key === '-' ? await readKeyList(context) : key.split(',').map(parse);
+    if (keys.length > UPDATES_MAX) {
+      throw usageError(
+        `--key has more than ${UPDATES_MAX} keys, which is the limit of one change`,
+        'key',
+        'split the list',
+      );
+    }
     // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
     const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
     const change = client.changeEntries(tree, { delete: keys }, options);
@@ -200,6 +224,23 @@ function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefi
     idempotencyKey: argv['idempotency-key'],
     signal,
   };
+}
+
+/** Returns the options of a change that writes leaves. `hashed` is the length of the row that the command has hashed. */
+const leafOptions = (
+  argv: Parameters<typeof rowLengthOf>[0] & { 'allow-duplicates'?: boolean | undefined },
+  hashed: number | undefined,
+) => ({
+  row_length: hashed ?? rowLengthOf(argv),
+  allow_duplicates: argv['allow-duplicates'],
+});
+
+/** Reads the tree if the change has `--row`, and the API key has the read scope. */
+async function treeBeforeRow(
+  { tree, row }: { readonly tree: string; readonly row?: string | undefined },
+  { client, signal }: GatewayContext,
+): Promise<Tree | undefined> {
+  return row === undefined ? undefined : await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
 }
 
 /** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */

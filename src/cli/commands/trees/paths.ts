@@ -61,6 +61,7 @@ const storedOrLocalTree = (yargs: Argv<object>, ...stored: string[]) =>
     .option('tag', tagOption('tree-version', ...stored))
     .showHidden('help-all', 'Show help including advanced options')
     .hide('threads')
+    .hide('value-column')
     .check(({ tree, leaves, entries }) => {
       if ((tree ?? leaves ?? entries) !== undefined) return true;
       throw usageError('specify the name of a stored tree, or a file with --leaves or --entries', 'leaves');

@@ -53,6 +53,8 @@ export const PATHS_ARGUMENT = {
 
 const KEY_FILE = 'verification_key.json';
 const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
+/** The results of a batch, as the console saves them. */
+const DOWNLOADED_RESULTS = /^results-[0-9a-f]{8}\.jsonl$/;
 /** Files that accompany proofs and hold none. `job.lock` remains of a job that was killed under 1.0.0-rc.3. */
 const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
 const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
@@ -212,6 +214,7 @@ export class SavedProofs {
     const files = PROOF_FILES.filter(
       (name) => names.includes(name) || (name === 'proof.json' && names.includes('public.json')),
     );
+    files.push(...names.filter((name) => DOWNLOADED_RESULTS.test(name)));
     for (const name of files) this.#files.set(join(id, name), join(directory, name));
     const items: string[] = [];
     for (const name of names) {

@@ -1,0 +1,114 @@
+/** Tests which versions and members of a stored tree a job selects, against a real gateway that proves nothing. */
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, it } from 'node:test';
+import {
+  type Client,
+  createClient,
+  hashLeaf,
+  type JobOptions,
+  proveItems,
+  proveRows,
+  rowRef,
+  type Template,
+} from '../../src/client/node.ts';
+import { type TestGateway, testGateway } from '../gateway/support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+let fixture: TestGateway;
+let client: Client;
+before(async () => {
+  fixture = await testGateway();
+  client = createClient({ url: fixture.gateway.url });
+});
+after(() => fixture.gateway.close());
+
+const rowsOf = (...ids: number[]) => ids.map((id) => ({ amount: 7, note: 'text', id }));
+const leafOf = (id: number): bigint => (id === 0 ? 0n : hashLeaf([id, 7]));
+
+/** Creates a tree of hashed rows. The ID 0 stands for a removed member. */
+async function create(name: string, ...ids: number[]): Promise<void> {
+  await client.createTree({ name, depth: 8 });
+  await client.appendLeaves(name, ids.map(leafOf), { row_length: 2 });
+}
+
+/** Runs a job until it submits its first batch, and returns that request. */
+async function firstBatch(run: (client: Client, options: JobOptions) => Promise<unknown>) {
+  const stop = new AbortController();
+  let request:
+    | { version?: number; tree_tag?: string; paths?: { m: { version: number; tree_tag?: string } }[] }
+    | undefined;
+  async function intercept(batch: object): Promise<never> {
+    request = batch;
+    stop.abort();
+    throw new Error('stopped');
+  }
+  const spied = { ...client, submitProof: intercept, submitMerkleBatch: intercept };
+  await run(spied, { signal: stop.signal }).catch((error) => {
+    if (request === undefined) throw error;
+  });
+  return request;
+}
+
+const rowsJob = (template: Template, rows: object[], out = temporaryDirectory('job')) =>
+  firstBatch((spied, options) => proveRows(spied, { circuit_id: 'merkle-8', template, rows, out }, options));
+const byNumber = (tree: string): Template => ({ paths: { m: { tree_id: tree, leaf_index: rowRef('#') } }, input: {} });
+
+it('a job refuses a row number as an index if a member is elsewhere, and says what to use', async () => {
+  await create('kept', 1, 0, 3, 4);
+  await create('grown', 1, 3, 2, 4);
+  await create('prepended', 2, 3, 1);
+  for (const [tree, ids, place] of [
+    ['kept', [1, 3, 4], /row 1 .* at index 2 /],
+    ['grown', [1, 2, 3, 4], /row 2 .* at index 1 /],
+    ['prepended', [1, 2, 3], /row 1 .* at index 0 /],
+  ] as const) {
+    const out = temporaryDirectory('job');
+    const refused = { code: 'invalid_input', field: 'paths.m.leaf_index', message: place, remedy: /"row": \[/ };
+    await assert.rejects(rowsJob(byNumber(tree), rowsOf(...ids), out), refused);
+    assert.ok(!existsSync(join(out, 'job.json')));
+  }
+  const paths = { m: { tree_id: 'kept', row: [rowRef('id'), rowRef('amount')] } };
+  await assert.rejects(rowsJob({ paths, input: { index: rowRef('#') } }, rowsOf(1, 3, 4)), {
+    remedy: /\$m.leaf_index/,
+  });
+  await rowsJob({ paths, input: { salt: rowRef('#') } }, rowsOf(1, 3, 4));
+});
+
+it('row numbers are indices in a file with a row for each position, and in the start of such a file', async () => {
+  await create('whole', 1, 0, 3, 4);
+  for (const ids of [[1, 2, 3, 4], [1, 2, 3], [1]]) await rowsJob(byNumber('whole'), rowsOf(...ids));
+});
+
+it('rows that do not show their leaves are refused only if a removed position lacks a row', async () => {
+  await create('secret', 1, 0, 3);
+  const secrets = (length: number) => Array.from({ length }, (_, i) => ({ secret: 100 + i }));
+  await assert.rejects(rowsJob(byNumber('secret'), secrets(2)), /index 1 was removed/);
+  for (const length of [1, 3]) await rowsJob(byNumber('secret'), secrets(length));
+});
+
+it('a job keeps the version that its tag had at the start, after the tag has moved or was deleted', async () => {
+  await create('tagged', 1, 2);
+  await client.tagTree('tagged', 'live');
+  await client.appendLeaves('tagged', [leafOf(3)], { row_length: 2 });
+  const [rowsOut, itemsOut] = [temporaryDirectory('job'), temporaryDirectory('job')];
+  const template = { paths: { m: { tree_id: 'tagged', tree_tag: 'live', leaf: leafOf(1) } }, input: {} };
+  const items = { tree_id: 'tagged', items: [{ leaf_index: 0, external_hash: 1n }], out: itemsOut };
+  const itemsJob = (tag: string, restart = false) =>
+    firstBatch((spied, options) => proveItems(spied, { ...items, tree_tag: tag, restart }, options));
+  await assert.rejects(itemsJob('mistyped'), { code: 'tree_version_not_found' });
+  for (const change of [
+    async () => {},
+    () => client.tagTree('tagged', 'live'),
+    () => client.untagTree('tagged', 'live'),
+  ]) {
+    await change();
+    for (const at of [(await rowsJob(template, rowsOf(1), rowsOut))?.paths?.[0]?.m, await itemsJob('live')]) {
+      assert.deepEqual([at?.version, at?.tree_tag], [1, undefined]);
+    }
+  }
+  await client.tagTree('tagged', 'next');
+  await assert.rejects(itemsJob('next'), { code: 'file_exists' });
+  assert.equal((await itemsJob('next', true))?.version, 2);
+});
