@@ -558,9 +558,14 @@ export interface SyncChanges {
   readonly added: number;
   /** Leaves that take the place of a leaf which the source lacks, or keys with another value. */
   readonly changed: number;
-  /** Leaves that the tree has at another index. Always 0 for a sparse tree. */
+  /** Members that get another index. Always 0 for a sparse tree and with `keepPositions`. */
   readonly moved: number;
   readonly removed: number;
+  /**
+   * Whether an added or changed row could be a member that was removed. This is so if a tree of leaves has removed
+   * positions. In a sparse tree, it is so if the row's key was deleted or replaced, or if the versions cannot rule that out.
+   */
+  readonly may_restore: boolean;
   /**
    * The places of up to five rows of each kind, as text: the index of a leaf (in the old tree, if it is removed), or the
    * place of an entry in the source. A removed entry has no place, and its key is private.
@@ -578,24 +583,38 @@ export interface ImportOptions extends CallOptions {
   /** @internal */
   readonly wording?: Wording;
   /**
-   * Make the tree equal to the source, with the root and the size of a new import. Leaves must be an array or a
-   * `LeafFile`. Until the last change, the tree's new versions reject tasks and other changes with `tree_syncing`; after a
-   * failure, sync again, from any source. Requires the `leaves` scope. Rejects with `invalid_request` for a tree that
-   * follows a contract or proves its transitions, and with `tree_version_conflict` if another client changes the tree.
-   * Only an empty array empties the tree; any other source without rows rejects with `file_invalid`.
+   * Make the tree hold exactly the source's members. By default, the result has the root and the size of a new import. If
+   * that would give a member another index, the call rejects with `invalid_request`, unless `keepPositions` or `moveMembers`
+   * is set. Leaves must be an array or a `LeafFile`. After an interruption, sync again, from any source. Requires the
+   * `leaves` scope. Rejects with `invalid_request` for a tree that follows a contract or proves its transitions, and with
+   * `tree_version_conflict` if another client changes the tree. Only an empty array empties the tree; any other source
+   * without rows rejects with `file_invalid`.
    */
   readonly sync?: boolean | undefined;
   /**
-   * Called before a sync changes, moves or removes any row. If it returns false, the call rejects with `cancelled` and
-   * changes nothing. By default, the sync proceeds.
+   * With `sync`: a leaf that is in the source and in the tree keeps its index, a leaf that is only in the tree is removed,
+   * and the others are appended in the source's order. Rows with the zero value are ignored. No index is used twice, so the
+   * call rejects with `tree_full` once all have been used.
+   */
+  readonly keepPositions?: boolean | undefined;
+  /** With `sync`: give the tree the source's order, even if members get another index, and with it perhaps another nullifier. */
+  readonly moveMembers?: boolean | undefined;
+  /**
+   * Called before a sync changes, moves or removes any row, and before a sync or an import of entries that could restore a
+   * removed member (`may_restore`). If it returns false, the call rejects with `cancelled` and changes nothing. Without
+   * this option, the call proceeds, except that entries which could restore a member reject with `invalid_request`.
    */
   readonly confirm?: ((changes: SyncChanges) => boolean | Promise<boolean>) | undefined;
+  /**
+   * Declares that the leaves are hashes of rows of this many values, 1 to 16. A tree with a `row_length` accepts new members
+   * only with this option, or from a `LeafFile` with `hashColumns`.
+   */
+  readonly rowLength?: number | undefined;
   /** Accept a tree that has leaves after the source's last leaf, or other entries. A stored key gets the source's value. */
   readonly merge?: boolean | undefined;
   /**
-   * Skip the check for duplicates. By default, the import rejects with `duplicate_leaf` if a leaf that it would append is
-   * already in the tree, or earlier in the source. The zero value may repeat. The check downloads the leaves before `start`.
-   * A sync checks only the source, and so does an API key without the `leaves` scope.
+   * Store a leaf more than once. By default, the import rejects with `duplicate_leaf` if a new leaf is already in the tree,
+   * or earlier in the source. The zero value may repeat.
    */
   readonly allowDuplicates?: boolean | undefined;
   /** Called while stored leaves or entries are downloaded before the first change, with their number so far and in all. */
@@ -614,7 +633,8 @@ export interface ImportOptions extends CallOptions {
   /**
    * The root that the tree must have after the import. For an array or a `LeafFile`, the client computes the root before
    * it changes anything, which requires the `leaves` scope if `start` is not 0. An array is hashed in BigInt arithmetic,
-   * at about 2,500 leaves per second. For any other source, only the gateway checks the root, at the last append.
+   * at about 2,500 leaves per second. For any other source, and with `keepPositions`, only the gateway checks the root,
+   * at the last change.
    */
   readonly resulting_root?: FieldElement | undefined;
   /**
@@ -635,7 +655,7 @@ export interface ImportResult {
   readonly skipped: number;
   /** Set with the option `sync`. */
   readonly sync?: SyncResult;
-  /** Set if the API key may not search the tree for duplicates, or if leaves were added directly to a tree of hashed rows. */
+  /** Set if a file has rows with the zero value, or if hashes of rows were added to a tree that had no `row_length`. */
   readonly warning?: string;
 }
 
@@ -741,11 +761,16 @@ export interface TreeClient {
    * scope. Rejects with `tree_version_conflict` if a leaf differs or the tree has more leaves, and with
    * `duplicate_leaf` if it would repeat a leaf; see the options `sync`, `merge` and `allowDuplicates`.
    *
-   * A `LeafFile` with `hashColumns` sets the tree's `row_length`. If the tree has another one, the call rejects with
-   * `invalid_leaf`, unless it is a sync.
+   * Until the last append, the new versions have `sync_base`, and reject tasks and other changes with `tree_syncing`. After
+   * an interruption, repeat the call, or abandon the import with a rollback to `sync_base`. A source that lacks a leaf of the
+   * unfinished import rejects with `tree_syncing`. If a change or a leaf is refused, the client does that rollback itself.
+   * In a tree that proves its transitions, each append is complete by itself, and remains after an error.
    *
-   * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the
-   * first change. Any other source is validated as it is read, and the earlier appends remain after an error.
+   * A `LeafFile` with `hashColumns`, or the option `rowLength`, sets the tree's `row_length`. If the tree has another one,
+   * the call rejects with `invalid_leaf`, unless it is a sync.
+   *
+   * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the first
+   * change, and held in memory at about 40 bytes per leaf. Any other source is validated as it is read.
    *
    * If `tree` describes a tree, the client creates it after that validation, unless a tree of that name exists. Rejects
    * with `invalid_request` if the existing tree has another kind, depth or zero value. A refused import leaves no new tree
@@ -755,13 +780,13 @@ export interface TreeClient {
   /**
    * Sets up to 2^22 entries of a sparse tree, as a series of changes with the retries of `importLeaves`. If the tree has
    * other keys or values, the call rejects with `tree_version_conflict`, unless `options.sync` or `options.merge` is set.
-   * Repeating the call resumes the import. `tree` can describe a new tree, as in `importLeaves`.
+   * An unfinished import is hidden, resumed and abandoned as in `importLeaves`, and `tree` can describe a new tree in the
+   * same way. Setting a key that was deleted or replaced requires `options.confirm`.
    *
    * The source, such as an array or an `EntryFile` of `zkraft/prover`, is sorted in memory and validated before the first
    * change. Rejects with `invalid_entry` (also for a key with two values), `key_collision`, `tree_full`,
-   * `wrong_tree_kind` or `tree_root_mismatch`. If the gateway finds such an error, the client rolls its earlier changes
-   * back, unless another client has changed the tree meanwhile. Rejects with `tree_version_conflict` if entries were
-   * replaced or lost during the import.
+   * `wrong_tree_kind` or `tree_root_mismatch`. If the gateway finds such an error, the client returns the tree to its last
+   * complete version. Rejects with `tree_version_conflict` if another client changes the source's keys during the import.
    */
   importEntries(tree: string | NewTree, entries: EntrySource, options?: EntryImportOptions): Promise<EntryImportResult>;
   /** Yields the leaves of one version in order, in arrays of up to 2^16. The result is a valid `LeafSource`. */

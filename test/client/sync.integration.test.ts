@@ -36,8 +36,8 @@ const entriesOf = (rows: readonly bigint[]) => [
 
 const store = (via: Client, kind: Kind, tree: string | NewTree, rows: readonly bigint[], options?: ImportOptions) =>
   kind === 'sparse'
-    ? via.importEntries(tree, entriesOf(rows), options)
-    : via.importLeaves(tree, rows, { allowDuplicates: true, ...options });
+    ? via.importEntries(tree, entriesOf(rows), { confirm: () => true, ...options })
+    : via.importLeaves(tree, rows, { allowDuplicates: true, moveMembers: options?.sync, ...options });
 
 async function referenceRoot(kind: Kind, rows: readonly bigint[]): Promise<string> {
   if (kind !== 'sparse') {
@@ -223,7 +223,7 @@ describe('importing a changed list', () => {
     await client.submitMerkleBatch({ tree_id: id, version: 1, items });
     assert.equal((await client.treePath(id, 0, { root: root as string })).version, 1);
     // The tree already holds this list, but the list differs from the last complete one.
-    const { tree, sync } = await client.importLeaves(id, range(5, 2), { sync: true });
+    const { tree, sync } = await client.importLeaves(id, range(5, 2), { sync: true, moveMembers: true });
     assert.deepEqual([countsOf(sync), tree.sync_base], [[3, 0, 2, 1], undefined]);
   });
 
@@ -236,7 +236,7 @@ describe('importing a changed list', () => {
     });
     const [truncate, rollback] = [
       refusal(`truncate ${leaves.tree_id} --count 2`),
-      refusal(`rollback ${entries.tree_id} --to-version 0`),
+      refusal(`rollback ${entries.tree_id} --to-version 0 --yes`),
     ];
     for (const content of ['', ' \r\n', '\ufeff', '# none\n', 'a,b\n', '[]', '{}', '{"data":{"rows":[]}}']) {
       writeFileSync(path, content);
@@ -255,10 +255,10 @@ describe('importing a changed list', () => {
     for (const tree of [leaves, entries]) assert.equal((await client.getTree(tree.tree_id)).version, tree.version);
     assert.equal((await client.importLeaves(leaves.tree_id, new LeafFile(path), { start: 2 })).appended, 0);
     assert.equal((await client.truncateTree(leaves.tree_id, 2)).size, 0);
-    assert.equal((await client.rollbackTree(entries.tree_id, 0)).size, 0);
+    assert.equal((await client.rollbackTree(entries.tree_id, 0, { restore_members: true })).size, 0);
   });
 
-  it('a refused import leaves no empty tree behind, and deletes no tree that it found or filled', async () => {
+  it('a refused import leaves no empty tree behind, and deletes no tree that it found', async () => {
     const path = join(dir, 'header.csv');
     writeFileSync(path, 'key,value\n');
     const name = 'unborn';
@@ -269,13 +269,12 @@ describe('importing a changed list', () => {
       ['tree_root_mismatch', () => client.importEntries({ name }, [{ key: 1n }], wrong)],
       ['tree_root_mismatch', () => client.importEntries({ name }, [{ key: 1n }], { sync: true, ...wrong })],
       ['tree_root_mismatch', () => client.importLeaves({ name }, [1n, 2n].values(), wrong)],
+      ['tree_root_mismatch', () => client.importLeaves({ name }, range(2).values(), { appendLeavesMax: 1, ...wrong })],
     ] as const;
     for (const [code, importing] of refusals) {
       await assert.rejects(importing(), { code });
       await assert.rejects(client.getTree(name), { code: 'tree_not_found' });
     }
-    await assert.rejects(client.importLeaves({ name }, [1n, 2n].values(), { appendLeavesMax: 1, ...wrong }));
-    assert.equal((await client.getTree(name)).size, 1);
     await client.createTree({ name: 'found', kind: 'sparse' });
     await assert.rejects(client.importEntries({ name: 'found' }, [{ key: 1n }], wrong));
     assert.equal((await client.getTree('found')).size, 0);
@@ -324,8 +323,8 @@ describe('importing a changed list', () => {
     }
   });
 
-  it('an import refuses exactly the sources that would add a duplicate, also if fingerprints collide', async (t) => {
-    // This fixes the modulus of the fingerprints, so that the leaves 1, 1 + modulus and 1 + 2 * modulus collide.
+  it('an import refuses exactly the sources that would add a duplicate, also if their hashes collide', async (t) => {
+    // With this, all leaves have the same slot in the hash table of the client.
     t.mock.method(Math, 'random', () => 0);
     const modulus = 2n ** 53n - 111n;
     const list = fc.array(fc.constantFrom(0n, 9n, 1n, 1n + modulus, 1n + 2n * modulus, 2n, 3n, 4n, 5n), {
@@ -346,12 +345,15 @@ describe('importing a changed list', () => {
         const importing = client.importLeaves(id, source, { start, appendLeavesMax: 2 });
         const index = all.findIndex((leaf, i) => i >= old.length && leaf !== BigInt(zero) && all.indexOf(leaf) < i);
         if (index < 0) return assert.equal((await importing).tree.root, await referenceRoot(kind, all));
-        await assert.rejects(importing, {
-          code: 'duplicate_leaf',
-          field: `leaves[${index - start}]`,
-          message: new RegExp(`index ${all.indexOf(all[index] as bigint)}\\b.* index ${index}\\b`),
-        });
-        assert.ok((await client.getTree(id)).size <= (isStream ? index : old.length));
+        const { code, field, message } = await importing.then(
+          () => assert.fail('a duplicate is stored'),
+          (error) => error,
+        );
+        const [first = 0, second = 0] = [...message.matchAll(/index (\d+)/g)].map((match) => Number(match[1]));
+        assert.deepEqual([code, field, all[first]], ['duplicate_leaf', `leaves[${second - start}]`, all[second]]);
+        assert.ok(first < second);
+        const { root, sync_base } = await client.getTree(id);
+        assert.deepEqual([root, sync_base], [await referenceRoot(kind, old), undefined]);
       },
     );
     const colliding = [1n + modulus, 2n, 1n + 2n * modulus];
@@ -395,6 +397,6 @@ describe('importing a changed list', () => {
     await assert.rejects(client.importLeaves({ kind: 'lean' }, [...range(5000), 7n]), { field: 'leaves[5000]' });
     const { tree_id: id } = await create('lean', [1n, 2n]);
     await assert.rejects(client.importLeaves(id, [2n, 2n], { sync: true }), { code: 'duplicate_leaf' });
-    assert.equal((await client.importLeaves(id, [3n, 2n, 1n], { sync: true })).tree.size, 3);
+    assert.equal((await client.importLeaves(id, [3n, 2n, 1n], { sync: true, moveMembers: true })).tree.size, 3);
   });
 });

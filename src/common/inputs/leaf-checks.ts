@@ -69,7 +69,9 @@ export interface Wording {
   /** The verb with which a remedy asks for an option: `pass` for a flag, or `choose` for a field of a form. */
   readonly pass: string;
   /** Returns the end of a sentence that tells the user to repeat the import in another mode, with the white space after it. */
-  readonly rerun: (mode: 'sync' | 'merge' | `start ${number}`) => string;
+  readonly rerun: (
+    mode: 'sync' | 'sync --keep-positions' | 'sync --move-members' | 'merge' | `start ${number}`,
+  ) => string;
   /** Whether the user can set `merge`. */
   readonly canMerge: boolean;
 }
@@ -108,19 +110,23 @@ export function checkRowLength(rowLength: number | null, length: number, field: 
   throw new ZkraftError('invalid_leaf', message, { field, remedy });
 }
 
-/** Throws `tree_syncing` for an intermediate version of a sync. */
-export function checkSynced(tree: {
-  tree_id: string;
-  name: string | null;
-  version: number;
-  sync_base?: number | undefined;
-}): void {
+interface NamedTree {
+  readonly tree_id: string;
+  readonly name: string | null;
+}
+
+/** Returns the command that undoes or abandons an import or a sync, which began at the version `base`. */
+export const rollbackCommand = (tree: NamedTree, base: number): string =>
+  `zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${base}`;
+
+/** Throws `tree_syncing` for an intermediate version of an import or a sync. */
+export function checkSynced(tree: NamedTree & { version: number; sync_base?: number | undefined }): void {
   if (tree.sync_base === undefined) return;
-  const name = tree.name ?? tree.tree_id;
-  throw new ZkraftError('tree_syncing', `version ${tree.version} of the tree ${name} is only partly synced`, {
+  const problem = `version ${tree.version} of the tree ${tree.name ?? tree.tree_id} is part of an unfinished import or sync`;
+  throw new ZkraftError('tree_syncing', problem, {
     remedy:
-      `use version ${tree.sync_base}, or the version that completes the sync. ` +
-      `If the sync was interrupted, repeat zkraft trees import with --sync, or undo it with zkraft trees rollback ${name} --to-version ${tree.sync_base}`,
+      `use version ${tree.sync_base}, or the version that completes it. If it was interrupted, ` +
+      `resume it by repeating zkraft trees import with the same file and flags, or abandon it with ${rollbackCommand(tree, tree.sync_base)}`,
   });
 }
 

@@ -2,8 +2,9 @@
  * Holds the entries for a sparse tree in path order: by bit 0 of the key, then by bit 1, and so on. The keys that are
  * hardest to separate are then neighbours, so one scan finds every duplicate and collision. Errors quote no key or value.
  */
+
+import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { parseElement } from '../core/field.ts';
 import { checkExportedShape, isReader, type Skipped, type StatedTree, type Wording } from './leaf-checks.ts';
 
 /** A key and its value, each a bigint or a decimal or 0x string. The value defaults to 1. */
@@ -110,6 +111,19 @@ export class SortedEntries {
 
   value(position: number): bigint {
     return this.#element(this.#order[position] as number, VALUE_AT);
+  }
+
+  /** Returns the position of a key, or undefined if the source lacks it. */
+  positionOf(key: bigint): number | undefined {
+    for (let low = 0, high = this.size; low < high; ) {
+      const middle = (low + high) >>> 1;
+      const difference = key ^ this.key(middle);
+      if (difference === 0n) return middle;
+      // The key with a 0 in the lowest bit that differs comes first.
+      if ((key & difference & -difference) === 0n) high = middle;
+      else low = middle + 1;
+    }
+    return undefined;
   }
 
   /** Returns the place of an entry in the source, for error messages. */
@@ -237,8 +251,8 @@ function openIterable(source: EntrySource): OpenEntries {
     let place = 0;
     for await (const item of source as Exclude<EntrySource, EntryReader>) {
       for (const entry of (Array.isArray(item) ? item : [item]) as (Entry | undefined)[]) {
-        const key = parseElement(entry?.key, `${locate(place)}.key`, 'invalid_entry');
-        const value = parseElement(
+        const key = parseTreeValue(entry?.key, `${locate(place)}.key`, 'invalid_entry');
+        const value = parseTreeValue(
           entry?.value === undefined ? 1n : entry.value,
           `${locate(place)}.value`,
           'invalid_entry',

@@ -3,6 +3,7 @@ import type { ImportOptions, SyncChanges, SyncResult, Tree } from '../../../clie
 import {
   FLAG_WORDING,
   type LeafReader,
+  rollbackCommand,
   shapeFlags,
   shellWord,
   type Wording,
@@ -12,8 +13,10 @@ import { stringOption, usageError } from '../../framework/options.ts';
 import { type GatewayContext, gatewayCommand, integerFlag } from '../../shared/network/gateway-calls.ts';
 import { entryFileOf, entryFlags, leafFileOf, leafFlags, resultingRootOf } from '../../shared/trees/leaf-files.ts';
 import { shapeOf } from '../../shared/trees/local-trees.ts';
-import { DUPLICATES_OPTION, treeArgument } from './flags.ts';
+import { DUPLICATES_OPTION, ROW_LENGTH_OPTION, rowLengthOf, treeArgument } from './flags.ts';
 import { confirm, treeLines, warnOfMissingKeys } from './output.ts';
+
+const MODE_FLAGS = ['sync', 'keep-positions', 'move-members', 'merge'] as const;
 
 export const importFile = gatewayCommand(
   'import <tree>',
@@ -27,10 +30,25 @@ export const importFile = gatewayCommand(
       .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
       .option('sync', {
         type: 'boolean',
-        describe: 'Make the tree equal to the file: also change, move and remove rows',
+        describe: "Make the file's rows the only members: also change and remove rows",
         conflicts: ['start', 'merge'],
       })
-      .option('yes', { type: 'boolean', describe: 'Sync without asking for confirmation', implies: 'sync' })
+      .option('keep-positions', {
+        type: 'boolean',
+        describe: 'Sync so that members keep their indices, and append the new ones',
+        implies: 'sync',
+        conflicts: 'move-members',
+      })
+      .option('move-members', {
+        type: 'boolean',
+        describe: "Sync to the file's order, even if members get other indices",
+        implies: 'sync',
+      })
+      .option('yes', { type: 'boolean', describe: 'Do not ask before changing, removing or restoring members' })
+      .option('row-length', {
+        ...ROW_LENGTH_OPTION,
+        conflicts: 'hash-columns',
+      })
       .option('merge', { type: 'boolean', describe: 'Keep the entries, or the later leaves, that the file lacks' })
       .option('allow-duplicates', DUPLICATES_OPTION)
       .option('start', stringOption("Index in the tree of the file's first leaf [default: 0]"))
@@ -38,14 +56,22 @@ export const importFile = gatewayCommand(
       .showHidden('help-all', 'Show help including advanced options')
       .hide('append-size')
       .hide('merge')
+      .hide('row-length')
       .hide('allow-duplicates')
-      .conflicts('entries', ['start', 'append-size', 'allow-duplicates'])
+      .conflicts('entries', [
+        'start',
+        'append-size',
+        'allow-duplicates',
+        'keep-positions',
+        'move-members',
+        'row-length',
+      ])
       .check(({ leaves, entries }) => {
         if ((leaves ?? entries) !== undefined) return true;
         const message = 'specify a file with --leaves or, for a sparse tree, with --entries';
         throw usageError(message, 'leaves');
       })
-      .example('$0 trees import members --leaves all.txt --sync', 'Apply the corrections in a file')
+      .example('$0 trees import members --leaves all.txt --sync --keep-positions', 'Apply a corrected list')
       .example(
         '$0 trees import drop --depth 16 --leaves list.csv --hash-columns address,amount',
         'Create a tree whose leaves commit to two columns',
@@ -73,21 +99,27 @@ export const importFile = gatewayCommand(
     const rerun: Wording['rerun'] = (mode) =>
       mode.startsWith('start') && argv['index-column'] !== undefined
         ? `renumber its rows to continue the tree, and add --${mode}. `
-        : `run:\n  ${importCommand(args, mode)}\n`;
+        : `run:\n  ${importCommand(args, mode)}${argv.sync && argv.yes ? ' --yes' : ''}\n`;
+    const modes = MODE_FLAGS.filter((flag) => argv[flag]);
+    const confirmed = importCommand(args, [...modes, 'yes'].join(' --'));
+    let latest: Tree | undefined;
     let lastFailure: string | undefined;
     const options: ImportOptions = {
       resulting_root: resultingRootOf(argv),
       sync: argv.sync,
       merge: argv.merge,
       wording: { ...FLAG_WORDING, rerun },
-      confirm: argv.yes ? undefined : (changes) => confirmSync(changes, args, context),
+      confirm: (changes) => argv.yes || confirmChanges(changes, confirmed, context),
       signal,
       onFailure({ problem }) {
         if (problem !== lastFailure) terminal.warn(`${problem}. Retrying.`);
         lastFailure = problem;
       },
       onCompare: (compared, total) => report('Comparing', compared, total),
-      onProgress: ({ imported, count = 0 }) => report('Importing', imported, count),
+      onProgress({ imported, count = 0, tree }) {
+        latest = tree;
+        report('Importing', imported, count);
+      },
     };
     const start = integerFlag(argv, 'start') ?? 0;
     const appendLeavesMax = integerFlag(argv, 'append-size');
@@ -98,11 +130,13 @@ export const importFile = gatewayCommand(
             ...options,
             start,
             appendLeavesMax,
+            keepPositions: argv['keep-positions'],
+            moveMembers: argv['move-members'],
+            rowLength: rowLengthOf(argv),
             allowDuplicates: argv['allow-duplicates'],
           });
     const { tree, ...counts } = await importing.catch(async (error) => {
-      if (signal.aborted)
-        throw new ZkraftError('cancelled', 'interrupted', { remedy: 'run the same command to resume the import' });
+      if (signal.aborted) throw interrupted(latest);
       if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
       const flags = unit === 'entries' ? '--kind sparse --depth N' : await flagsFor(leafFileOf(argv, terminal));
       throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
@@ -120,18 +154,28 @@ export const importFile = gatewayCommand(
     terminal.result({ ...tree, ...totals, ...sync }, [
       ...(sync ? changeLines(sync) : summary),
       ...treeLines(tree),
-      ...(sync ? syncAdvice(tree, sync) : []),
+      ...(sync ? syncAdvice(tree, sync, argv['keep-positions']) : []),
     ]);
     if ('warning' in counts && counts.warning) terminal.warn(counts.warning);
     await warnOfMissingKeys(tree, context);
   },
 );
 
-/** Returns the running import command in another mode, for a POSIX shell. A sync has no `--yes`, so it first shows the changes. */
+/** `tree` is the latest version that the import has seen, if it has begun to store the file. */
+function interrupted(tree: Tree | undefined): ZkraftError {
+  const abandoning =
+    tree && !tree.prove_transitions
+      ? `, or abandon it with ${rollbackCommand(tree, tree.sync_base ?? tree.version)}`
+      : '';
+  return new ZkraftError('cancelled', 'interrupted', {
+    remedy: `run the same command to resume the import${abandoning}`,
+  });
+}
+
+/** Returns the running import command in another mode, for a POSIX shell. It has no `--yes`, so it first shows the changes. */
 function importCommand(args: readonly string[], mode: string): string {
-  const words = args
-    .filter((word, i, all) => !/^--(start|merge|sync)(=|$)/.test(word) && all[i - 1] !== '--start')
-    .map(shellWord);
+  const replaced = new RegExp(`^--(${MODE_FLAGS.join('|')}|start|yes)(=|$)`);
+  const words = args.filter((word, i, all) => !replaced.test(word) && all[i - 1] !== '--start').map(shellWord);
   return `zkraft ${words.join(' ')} --${mode}`;
 }
 
@@ -144,29 +188,30 @@ function changeLines(changes: SyncChanges): string[] {
   return [`Rows: ${kinds.map((kind) => `${changes[kind]} ${kind}`).join(', ')}.`, ...places];
 }
 
-async function confirmSync(changes: SyncChanges, args: readonly string[], context: GatewayContext): Promise<boolean> {
-  const lines = ['the sync does more than add rows.', ...changeLines(changes)];
+/** Asks on the terminal. Without one, throws an error with the `confirmed` command. */
+async function confirmChanges(changes: SyncChanges, confirmed: string, context: GatewayContext): Promise<boolean> {
+  const reason = changes.may_restore
+    ? 'members were removed from this tree or replaced, and an old file would bring them back.'
+    : 'the sync does more than add rows.';
+  const lines = [reason, ...changeLines(changes)];
   if (!process.stdin.isTTY)
-    throw usageError(
-      [...lines, 'To confirm it, run:', `  ${importCommand(args, 'sync')} --yes`, 'Nothing was changed'],
-      'yes',
-    );
+    throw usageError([...lines, 'To confirm it, run:', `  ${confirmed}`, 'Nothing was changed'], 'yes');
   return await confirm([...lines, 'Apply these changes?'], context);
 }
 
-function syncAdvice(tree: Tree, sync: SyncResult): string[] {
+function syncAdvice(tree: Tree, sync: SyncResult, keepsPositions: boolean | undefined): string[] {
   if (sync.previous_root === tree.root) return ['This run did not change the root.'];
   if (sync.previous_version === 0) return [];
+  const nullifiers = keepsPositions
+    ? 'Unchanged rows have kept their indices. A changed row is a new leaf at a new index, and can get a new nullifier.'
+    : 'Leave out rows that were already claimed: a new contract forgets them, and a changed or moved row can get a new nullifier.';
+  const needsYes = tree.kind === 'sparse' || sync.changed + sync.removed > 0;
   return [
     '',
     'The root has changed. Earlier proofs are valid only for their old root.',
     'Give your verifier the new root, and repeat each zkraft submit job with --restart.',
-    ...(tree.kind === 'sparse'
-      ? []
-      : [
-          'Leave out rows that were already claimed: a new contract forgets them, and a changed or moved row can get a new nullifier.',
-        ]),
-    `To undo the sync: zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${sync.previous_version}`,
+    ...(tree.kind === 'sparse' ? [] : [nullifiers]),
+    `To undo the sync: ${rollbackCommand(tree, sync.previous_version)}${needsYes ? ' --yes' : ''}`,
   ];
 }
 

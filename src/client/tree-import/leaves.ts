@@ -1,0 +1,250 @@
+/**
+ * Imports leaves. Leaf i of the source belongs at index `start + i`: the leaves that the tree already has there are
+ * compared, and the others are appended. leaf-sync.ts plans a sync instead.
+ */
+import { APPEND_LEAVES_MAX, POSEIDON_INPUTS_MAX, parseElement, plural, ZkraftError } from '../../common/core/index.ts';
+import {
+  checkRowLength,
+  checkSynced,
+  checkTreeKind,
+  checkZeroValueKnown,
+  FLAG_WORDING,
+  isReader,
+  type LeafReader,
+  type OpenLeaves,
+} from '../../common/inputs/core.ts';
+import type { NewTree, Tree } from '../api-types.ts';
+import type { ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from '../types.ts';
+import { checkInteger, hexOf } from '../values.ts';
+import {
+  differs,
+  duplicateError,
+  leafDiffers,
+  otherImport,
+  passing,
+  statedRootError,
+  syncAdvice,
+  undeclaredRows,
+} from './advice.ts';
+import { checkEmptySource, checkMode, findTree, lastComplete, shapeOf, withTree } from './destination.ts';
+import { EMPTY, type LeafList } from './leaf-list.ts';
+import { checkCapacity, chunksOf, openArray, readLeaves } from './leaf-source.ts';
+import { type LeafWriter, syncLeaves } from './leaf-sync.ts';
+import { patientCall, runPlan, type Step } from './plan.ts';
+
+const APPEND_LEAVES = 2 ** 16;
+
+interface ImportTarget extends TreeClient {
+  appendLines(tree: string, lines: readonly string[], options: ChangeOptions): Promise<Tree>;
+}
+
+export async function importLeaves(
+  client: ImportTarget,
+  destination: string | NewTree,
+  source: LeafSource | LeafReader,
+  options: ImportOptions,
+): Promise<ImportResult> {
+  const {
+    sync,
+    keepPositions,
+    start = 0,
+    appendLeavesMax = APPEND_LEAVES,
+    resulting_root,
+    wording = FLAG_WORDING,
+  } = options;
+  checkInteger(appendLeavesMax, 'appendLeavesMax', 1, APPEND_LEAVES_MAX);
+  if (options.rowLength !== undefined)
+    checkInteger(options.rowLength, wording.option('row-length'), 1, POSEIDON_INPUTS_MAX);
+  const given =
+    resulting_root === undefined ? undefined : parseElement(resulting_root, 'resulting_root', 'invalid_request');
+  const existing = await findTree(client, destination, options);
+  const settings = existing ?? (destination as NewTree);
+  const shape = shapeOf(settings);
+  checkTreeKind(shape, 'leaves');
+  checkMode(settings, options);
+  const base = existing && !sync ? await baseOf(client, existing, options) : undefined;
+  checkInteger(start, 'start', 0, existing?.size ?? 0);
+  checkCapacity(shape, start, options.count ?? 0);
+
+  const leaves = isReader(source) ? await source.open(start) : Array.isArray(source) ? openArray(source) : undefined;
+  if (sync && !leaves) {
+    const message = 'a sync needs a source that can be validated before the first change';
+    throw new ZkraftError('invalid_leaves', message, { field: 'leaves', remedy: 'pass an array or a LeafFile' });
+  }
+  const rowLength = rowLengthOf(leaves, sync ? null : (settings.row_length ?? null), options);
+  if (leaves && !existing && shape.kind === 'fixed') checkZeroValueKnown(leaves, settings.zero_value, wording);
+  const stated = leaves?.exported.root;
+  // If the tree keeps its positions, the source alone does not determine the root, so the gateway checks it.
+  const list =
+    leaves &&
+    (await readLeaves(client, base, shape, leaves, keepPositions && stated === undefined ? undefined : given, options));
+  if (leaves && list?.size === 0) checkEmptySource(source, leaves.name, existing, options);
+
+  /** Says in terms of the source why the gateway has refused a change. */
+  async function explain(thrown: unknown, tree: Tree): Promise<unknown> {
+    const { code, field, problem, details } = ZkraftError.from(thrown);
+    if (code === 'invalid_leaf' && field === 'row_length' && rowLength === undefined && tree.row_length !== null) {
+      return undeclaredRows(tree.row_length, leaves?.name ?? 'these leaves', wording);
+    }
+    if (code === 'tree_root_mismatch' && keepPositions && stated !== undefined) {
+      const message = `with its members at their indices, the tree would not have the root that ${leaves?.name} states`;
+      return statedRootError(message, 'leaves', 'the tree may have another root than the file', wording);
+    }
+    if (code !== 'duplicate_leaf') return thrown;
+    const [first, index] = details.leaf_indices?.toSorted((a, b) => a - b) ?? [];
+    if (!sync && first !== undefined && index !== undefined && index >= start) {
+      return await duplicateError([{ first, index }], 1, base, leaves, start, wording);
+    }
+    const remedy = `remove the rows that the tree has (the error names one if the API key has the leaves scope) or, to store a leaf twice, ${passing('allow-duplicates', wording)}`;
+    return new ZkraftError(code, problem, { field: 'leaves', remedy });
+  }
+  const writer: LeafWriter = {
+    appendLeavesMax,
+    root: given ?? stated,
+    fields: { row_length: rowLength, allow_duplicates: options.allowDuplicates || undefined },
+    explain,
+    // One leaf is sent as JSON, so that the resulting root, which can be that leaf, stays out of the URL.
+    append: ({ tree_id }, lines, change) =>
+      (lines.length === 1 ? client.appendLeaves : client.appendLines)(tree_id, lines, change),
+  };
+  const created = { ...(settings as NewTree), row_length: rowLength ?? settings.row_length ?? undefined };
+  const result = await withTree(client, existing, created, options, (tree) => {
+    if (sync && list) return syncLeaves(client, tree, list, writer, options);
+    const chunks = list ? linesOf(list, appendLeavesMax) : chunksOf(source as LeafSource, appendLeavesMax);
+    return addLeaves(client, tree, { chunks, leaves, count: list?.size ?? options.count }, writer, options);
+  });
+
+  const warnings = [
+    list?.zeros && isReader(source) && !keepPositions && zeroWarning(list, leaves?.name, start),
+    base?.row_length === null &&
+      rowLength !== undefined &&
+      start > 0 &&
+      base.member_count !== 0 &&
+      'the tree had no row length, so its earlier leaves may not be hashes of rows. ' +
+        `If they are not, undo the import and ${passing('column', wording)}.`,
+  ].filter(Boolean);
+  const added = result.sync ? result.sync.added + result.sync.changed : result.appended;
+  return added > 0 && warnings.length > 0 ? { ...result, warning: warnings.join(' Also, ') } : result;
+}
+
+/** Returns the row length to declare, which must be `required` unless that is null. */
+function rowLengthOf(
+  leaves: OpenLeaves | undefined,
+  required: number | null,
+  options: ImportOptions,
+): number | undefined {
+  const { rowLength: given, wording: { option } = FLAG_WORDING } = options;
+  const length = leaves?.rowLength ?? given;
+  if (length === undefined) return undefined;
+  if (length !== (given ?? length)) {
+    const problem = `${option('row-length')} is ${given}, but ${option('hash-columns')} selects ${plural(length, 'column')}`;
+    throw new ZkraftError('invalid_request', problem, { field: 'row_length', remedy: `omit ${option('row-length')}` });
+  }
+  checkRowLength(required, length, option(given === undefined ? 'hash-columns' : 'row-length'));
+  return length;
+}
+
+function zeroWarning(list: LeafList, name: string | undefined, start: number): string {
+  let first = 0;
+  while (list.idAt(first) !== EMPTY) first += 1;
+  const place = `${list.zeros > 1 ? 'the first ' : ''}at index ${start + first}`;
+  return `${name} has ${plural(list.zeros, 'row')} with the tree's zero value, ${place}. Such a row is an empty position, and not a member.`;
+}
+
+function* linesOf(list: LeafList, size: number): Generator<string[], void> {
+  for (let at = 0; at < list.size; at += size) {
+    yield Array.from({ length: Math.min(size, list.size - at) }, (_, i) => hexOf(list.leaf(at + i)));
+  }
+}
+
+/**
+ * Returns the last complete version. Rejects with `tree_syncing` unless the later ones have only appended leaves, all of
+ * which the import will compare with its source. The result is then the same as if it had begun at that version.
+ */
+async function baseOf(client: TreeClient, tree: Tree, options: ImportOptions): Promise<Tree> {
+  const base = await lastComplete(client, tree, options);
+  const hasOnlyAppended = tree.sequence - base.sequence === tree.size - base.size;
+  if (!hasOnlyAppended || (options.start ?? 0) > base.size) checkSynced(tree);
+  return base;
+}
+
+interface Source {
+  readonly chunks: Iterable<string[]> | AsyncIterable<string[]>;
+  readonly leaves: OpenLeaves | undefined;
+  readonly count: number | undefined;
+}
+
+async function addLeaves(
+  client: TreeClient,
+  first: Tree,
+  source: Source,
+  writer: LeafWriter,
+  options: ImportOptions,
+): Promise<ImportResult> {
+  const { chunks, leaves, count } = source;
+  const { start = 0, merge, wording = FLAG_WORDING } = options;
+  const read = ({ tree_id, version }: Tree, from: number, to: number) =>
+    from < to ? client.treeLeaves(tree_id, { ...patientCall(options), version, start: from, count: to - from }) : [];
+  let appended = 0;
+  let total = 0;
+
+  /** Compares `lines` with the leaves from the index `from`. Returns the first difference, if there is one. */
+  async function compare(tree: Tree, lines: readonly string[], from: number) {
+    let i = 0;
+    for await (const page of read(tree, from, Math.min(tree.size, from + lines.length))) {
+      for (const stored of page) {
+        if (BigInt(stored) !== BigInt(lines[i] as string)) return { index: from + i, stored };
+        i += 1;
+      }
+    }
+    return undefined;
+  }
+
+  async function store(tree: Tree, lines: readonly string[], from: number, change: ChangeOptions): Promise<Tree> {
+    const difference = await compare(tree, lines, from);
+    if (difference) throw await leafDiffers(tree, difference, leaves, start, wording);
+    const missing = lines.slice(tree.size - from);
+    if (missing.length === 0) return tree;
+    const longer = await writer.append(tree, missing, change);
+    appended += missing.length;
+    return longer;
+  }
+
+  async function* steps(): AsyncGenerator<Step> {
+    for await (const lines of chunks) {
+      const at = start + total;
+      total += lines.length;
+      yield {
+        rows: lines.length,
+        imported: total,
+        apply: (tree, change, from, to) => store(tree, lines.slice(from, to), at + from, change),
+      };
+    }
+  }
+
+  /** An update of an earlier leaf is harmless, and so is the last append of an interrupted run of this import. */
+  async function canContinue(before: Tree, after: Tree): Promise<boolean> {
+    if (after.size < before.size) return false;
+    await baseOf(client, after, options);
+    rowLengthOf(leaves, after.row_length, options);
+    let from = start;
+    for await (const page of read(before, start, before.size)) {
+      if (await compare(after, page, from)) return false;
+      from += page.length;
+    }
+    return true;
+  }
+
+  function checkEnd(tree: Tree): void {
+    const later = tree.size - start - total;
+    if (later === 0) return;
+    const problem = `the tree has ${plural(later, 'more leaf', 'more leaves')} after the source's last leaf`;
+    if (tree.sync_base !== undefined) throw otherImport(tree, problem);
+    const keeping = wording.canMerge && `to keep those leaves, ${wording.rerun('merge')}`;
+    if (!merge) throw differs(problem, keeping, syncAdvice(tree, wording));
+  }
+
+  options.onProgress?.({ imported: 0, count, tree: first });
+  const tree = await runPlan(client, first, { ...writer, count, steps: steps(), canContinue, checkEnd }, options);
+  return { tree, appended, skipped: total - appended };
+}
