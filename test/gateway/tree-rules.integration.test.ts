@@ -38,7 +38,7 @@ describe('the rules of a change', () => {
     return (await response.json()) as { code?: string; error: string; size?: number };
   }
 
-  it('refuse exactly the results with a new duplicate, and the rollbacks that restore a member', async () => {
+  it('refuse exactly the results with a new duplicate, and the rollbacks that restore a member [mutant:sync-end-unchecked] [mutant:rollback-restores-unasked]', async () => {
     const leaf = fc.oneof(fc.bigInt(0n, 4n), fc.bigInt(5n, 400n), fc.bigInt(1000n, 1100n));
     const step = fc.record({
       type: fc.constantFrom('append', 'update', 'swap', 'truncate', 'rollback'),

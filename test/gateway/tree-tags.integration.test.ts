@@ -65,7 +65,7 @@ describe('tags and retention', () => {
     assert.deepEqual(stored, { unread: 0, uncounted: 0, spare: 0 });
   }
 
-  it('retain exactly the tagged versions, which match zk-kit and can be restored, through random changes', async () => {
+  it('retain exactly the tagged versions, which match zk-kit and can be restored, through random changes [mutant:tagged-version-pruned] [mutant:tagged-pages-pruned]', async () => {
     const step = fc.record({
       type: fc.constantFrom(
         'append',

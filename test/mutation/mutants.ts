@@ -909,6 +909,34 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/store/trees/index.ts', find: 'checkComplete(tree); try {', replace: 'try {' }],
   },
   {
+    id: 'sync-end-unchecked',
+    description: 'The last change of a sync is checked for duplicates only in the pages that it writes.',
+    edits: [
+      { file: 'src/store/trees/index.ts', find: '[...earlier, ...pages.written.ids]', replace: 'pages.written.ids' },
+    ],
+  },
+  {
+    id: 'rollback-restores-unasked',
+    description: 'A rollback brings back removed members without restore_members.',
+    edits: [{ file: 'src/store/trees/index.ts', find: 'if (!change.restoreMembers)', replace: 'if (false)' }],
+  },
+  {
+    id: 'tagged-version-pruned',
+    description: 'Pruning removes a version that has a tag.',
+    edits: [
+      {
+        file: 'src/store/trees/retention.ts',
+        find: 'due.filter(({ is_tagged }) => is_tagged)',
+        replace: 'due.filter(() => false)',
+      },
+    ],
+  },
+  {
+    id: 'tagged-pages-pruned',
+    description: 'Pruning removes the pages that only a tagged version reads.',
+    edits: [{ file: 'src/store/trees/retention.ts', find: 'AND version > tagged.version AND', replace: 'AND' }],
+  },
+  {
     id: 'expected-root-ignored',
     description: 'A tree change applies whatever its expected_root is.',
     edits: [
