@@ -338,7 +338,7 @@ describe('stored trees', () => {
   it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {
     await client.importLeaves({ name: 'replayed' }, LEAVES);
     await client.truncateTree('replayed', 2, { idempotencyKey: 'k' });
-    await client.rollbackTree('replayed', 1);
+    await client.rollbackTree('replayed', 1, { restore_members: true });
     const { stderr } = await run('trees truncate replayed --count 2 --idempotency-key k');
     assert.match(stderr, /created version 2, but the tree is now at version 3/);
     await assert.rejects(client.truncateTree('replayed', 3, { idempotencyKey: 'k' }), { code: 'idempotency_conflict' });
@@ -424,7 +424,7 @@ describe('stored trees', () => {
     const { tree } = await importWith('busy', () => client.changeEntries('busy', { set: [OTHER_ENTRY] }));
     assert.equal(tree.size, ENTRIES.length + 1);
     await assert.rejects(
-      importWith('lost', () => client.rollbackTree('lost', 0)),
+      importWith('lost', () => client.rollbackTree('lost', 0, { restore_members: true })),
       { code: 'tree_version_conflict' },
     );
   });

@@ -58,9 +58,11 @@ describe('stored trees', () => {
 
   it('an export of several pages of the longest entries imports to the same root', async () => {
     const lines = Array.from({ length: 2 ** 16 + 1 }, (_, i) => `${R - 1n - BigInt(i)},${R - 1n}\n`);
-    const { root } = await cli(`trees import long --kind sparse --entries ${file('long.csv', lines.join(''))}`);
+    const { root } = await cli(
+      `trees import long --kind sparse --depth 254 --entries ${file('long.csv', lines.join(''))}`,
+    );
     assert.equal((await cli('trees export long --out copy.csv')).size, lines.length);
-    const copy = await cli('trees import long-copy --kind sparse --entries copy.csv');
+    const copy = await cli('trees import long-copy --kind sparse --depth 254 --entries copy.csv');
     assert.deepEqual([copy.root, copy.size], [root, lines.length]);
   });
 });

@@ -49,7 +49,7 @@ after(async () => {
 async function create(shape: TreeShape, leaves: readonly bigint[]): Promise<Tree> {
   const more = shape.kind === 'fixed' ? { depth: shape.depth, zero_value: shape.zeroValue } : {};
   const tree = await client.createTree({ kind: shape.kind, ...more });
-  return leaves.length === 0 ? tree : await client.appendLeaves(tree.tree_id, leaves);
+  return leaves.length === 0 ? tree : await client.appendLeaves(tree.tree_id, leaves, { allow_duplicates: true });
 }
 
 /** Runs an exporter once, by default into a new directory, and returns the directory's name. */
@@ -141,7 +141,10 @@ describe('paths from exported blocks', () => {
       await assert.rejects(find(name, removed, leafAt(4100)), isCodedError('leaf_not_found'));
       await assert.rejects(find(name, removed, shape.kind === 'lean' ? 0n : 9n), isCodedError('leaf_not_found'));
       assert.equal((await find(name, updated, leafAt(4100))).leafIndex, 4100);
-      const restored = await check(client.rollbackTree(id, first.version), 3, [4095, size - 1]);
+      const restored = await check(client.rollbackTree(id, first.version, { restore_members: true }), 3, [
+        4095,
+        size - 1,
+      ]);
       assert.equal(restored.root, first.root);
       await check(client.truncateTree(id, 5), 0, [whole - 1]);
       await check(client.truncateTree(id, 4097), 1, [whole - 4098]);

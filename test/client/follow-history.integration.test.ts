@@ -136,6 +136,14 @@ describe('followTree on a simulated chain', () => {
       assert.deepEqual([(await follow(mapping)).state, await leavesOf()], ['matches_event', [3, 2]]);
     });
 
+    it('stores the duplicates of a contract, also in a tree of hashed rows', async () => {
+      tree = (await client.createTree({ kind: 'lean', row_length: 2 })).tree_id;
+      append([11, 11, 22]);
+      put(2, 11);
+      await follow(WITH_ROOTS);
+      assert.deepEqual(await leavesOf(), [11, 11, 11]);
+    });
+
     it('follows a sparse tree, and names the event whose key collides', async () => {
       tree = (await client.createTree({ kind: 'sparse', depth: 8 })).tree_id;
       const trie = new Merkletree(new InMemoryDB(new Uint8Array()), true, 8);
@@ -253,7 +261,9 @@ describe('followTree on a simulated chain', () => {
       append([666]);
       await follow(WITH_ROOTS);
       Object.assign(chain.events.at(-1) ?? {}, { words: [2n, 33n, poseidon2([poseidon2([11, 22]), 33])] });
-      await assert.rejects(follow(WITH_ROOTS), { message: /does not report the tree's last event.*--to-version 2$/ });
+      await assert.rejects(follow(WITH_ROOTS), {
+        message: /does not report the tree's last event.*--to-version 2 --yes$/,
+      });
       await client.rollbackTree(tree, 2);
       await follow(WITH_ROOTS);
       assert.deepEqual(await leavesOf(), [11, 22, 33]);

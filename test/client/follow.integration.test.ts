@@ -308,8 +308,8 @@ describe('followTree', () => {
       await follow();
       await client.updateLeaves(tree, [{ leaf_index: 0, leaf: '5' }]);
       await deposit([22]);
-      await assert.rejects(follow(), { code: 'tree_diverged', message: /trees rollback \S+ --to-version 1,/ });
-      await client.rollbackTree(tree, 1);
+      await assert.rejects(follow(), { code: 'tree_diverged', message: /trees rollback \S+ --to-version 1 --yes,/ });
+      await client.rollbackTree(tree, 1, { restore_members: true });
       await follow();
       assert.deepEqual(await leavesOf(), [11, 22]);
     });
@@ -438,6 +438,34 @@ describe('followTree', () => {
       await deposit([44]);
       await follow();
       assert.deepEqual(await leavesOf(), [44]);
+    });
+
+    it('restores a member whose replacement was reorganized away', async () => {
+      const map = ({ args }: { args: Record<string, unknown> }) => [{ index: 0, leaf: args.commitment }];
+      const options = { mapping: { events: [DEPOSIT], map }, rootCheck: false };
+      await deposit([11]);
+      await follow(options);
+      const revert = await chain.snapshot();
+      await deposit([22]);
+      await follow(options);
+      await revert();
+      await mine(2);
+      await follow(options);
+      assert.deepEqual(await leavesOf(), [11]);
+    });
+
+    it('does not take a tagged version before a gap for the one from which it started', async () => {
+      await client.tagTree(tree, 'empty');
+      await client.appendLeaves(tree, ['5']);
+      const fromBlock = (await height()) + 1;
+      const revert = await chain.snapshot();
+      await deposit([11]);
+      await follow({ fromBlock });
+      await execute(fixture.connectionString, 'UPDATE trees SET oldest_version = 2 WHERE id = $1', [tree]);
+      await revert();
+      await deposit([22]);
+      await assert.rejects(follow({ fromBlock }), /the tree retains no version from before/);
+      assert.deepEqual(await leavesOf(), [5, 11]);
     });
 
     it('stops if the reorganization is older than the retained versions', async () => {

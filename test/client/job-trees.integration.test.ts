@@ -1,6 +1,6 @@
 /** Tests which versions and members of a stored tree a job selects, against a real gateway that proves nothing. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, it } from 'node:test';
 import {
@@ -14,6 +14,7 @@ import {
   type Template,
 } from '../../src/client/node.ts';
 import { type TestGateway, testGateway } from '../gateway/support.ts';
+import { until } from '../support/polling.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 let fixture: TestGateway;
@@ -111,4 +112,28 @@ it('a job keeps the version that its tag had at the start, after the tag has mov
   await client.tagTree('tagged', 'next');
   await assert.rejects(itemsJob('next'), { code: 'file_exists' });
   assert.equal((await itemsJob('next', true))?.version, 2);
+});
+
+it('a job finds the members of a corrected list by their rows, and warns if its tag has moved when it resumes', async () => {
+  await create('corrected', 1, 0, 3, 2);
+  await client.tagTree('corrected', 'live');
+  const out = temporaryDirectory('job');
+  const items = join(temporaryDirectory('items'), 'list.csv');
+  writeFileSync(items, 'id,amount\n1,7\n2,7\n3,7\n');
+  const request = { tree_id: 'corrected', tree_tag: 'live', items, hashColumns: ['id', 'amount'], out };
+  const first = new AbortController();
+  const failed: unknown[] = [];
+  const running = proveItems(client, request, { signal: first.signal, onRowFailed: (row) => failed.push(row) });
+  const pins = join(out, 'job.json');
+  await until(() => existsSync(pins) && readFileSync(pins, 'utf8').includes('circuit_id'));
+  assert.deepEqual(failed, []);
+  first.abort();
+  await assert.rejects(running, { code: 'cancelled' });
+  await client.removeLeaves('corrected', [0]);
+  await client.tagTree('corrected', 'live');
+  const second = new AbortController();
+  await assert.rejects(
+    proveItems(client, request, { signal: second.signal, onWarning: (message) => second.abort(message) }),
+  );
+  assert.match(second.signal.reason, /keeps the versions.*tag live of tree corrected has moved from version 1 to 2/);
 });
