@@ -2,17 +2,19 @@
 pragma solidity ^0.8.24;
 
 interface IClaimVerifier {
-    function verifyProof(uint256[2] calldata a, uint256[2][2] calldata b, uint256[2] calldata c, uint256[4] calldata signals)
+    function verifyProof(uint256[2] calldata a, uint256[2][2] calldata b, uint256[2] calldata c, uint256[3] calldata signals)
         external
         view
         returns (bool);
 }
 
-/// Pays each row of a private allocation list once, in wei. The contract knows only the root of the list.
+/// Pays each address of a private allocation list once, in wei. The contract knows only the root of the list.
 contract Allocation {
     IClaimVerifier public immutable verifier;
-    uint256 public immutable root;
-    mapping(uint256 nullifier => bool) public isPaid;
+    address public immutable owner = msg.sender;
+    uint256 public root;
+    /// The address is the nullifier, so no change to the list lets a member claim again.
+    mapping(address recipient => bool) public isPaid;
 
     constructor(IClaimVerifier verifier_, uint256 root_) {
         verifier = verifier_;
@@ -21,19 +23,27 @@ contract Allocation {
 
     receive() external payable {}
 
+    /// Replaces the list. Proofs for the previous root are rejected from now on.
+    function setRoot(uint256 root_) external {
+        require(msg.sender == owner, "not the owner");
+        root = root_;
+    }
+
     /// Anyone may send a claim, because the proof fixes the recipient.
-    /// @param signals The public signals of claim.circom: root, nullifier, recipient and amount.
-    function claim(uint256[2] calldata a, uint256[2][2] calldata b, uint256[2] calldata c, uint256[4] calldata signals)
+    /// @param signals The public signals of claim.circom: root, recipient and amount.
+    function claim(uint256[2] calldata a, uint256[2][2] calldata b, uint256[2] calldata c, uint256[3] calldata signals)
         external
     {
         require(signals[0] == root, "unknown root");
-        require(signals[2] <= type(uint160).max, "not an address");
-        // The verifier rejects signals outside the scalar field, so a nullifier has no second encoding.
+        require(signals[1] <= type(uint160).max, "not an address");
+        // Otherwise, anyone could use up the only claim of a member whose amount is not set yet.
+        require(signals[2] > 0, "no amount");
         require(verifier.verifyProof(a, b, c, signals), "invalid proof");
-        require(!isPaid[signals[1]], "already paid");
+        address recipient = address(uint160(signals[1]));
+        require(!isPaid[recipient], "already paid");
         // Record the payment first, because the recipient can call claim again while it receives the amount.
-        isPaid[signals[1]] = true;
-        (bool isSent,) = address(uint160(signals[2])).call{value: signals[3]}("");
+        isPaid[recipient] = true;
+        (bool isSent,) = recipient.call{value: signals[2]}("");
         require(isSent, "transfer failed");
     }
 }

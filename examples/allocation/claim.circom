@@ -6,6 +6,10 @@ include "circomlib/circuits/poseidon.circom";
 // Proves that a row of an allocation list gives `amount` to `recipient`. The other rows stay private.
 //
 // The list is a fixed tree of depth `depth`, and each leaf is Poseidon(recipient, amount, salt).
+//
+// The recipient is also the nullifier, which the contract records when it pays. It is public anyway, so a hash of it would
+// hide nothing. A nullifier that depended on the amount, the salt or the index would change with the list, and the contract
+// would pay the member again.
 template Claim(depth) {
     signal input recipient;
     signal input amount;
@@ -15,13 +19,11 @@ template Claim(depth) {
 
     // Any path leads to some root, so the contract must compare this one with the root of the list.
     signal output root;
-    // A row has exactly one nullifier, which the contract records when it pays.
-    signal output nullifier;
 
     // The leaf commits to both public inputs, so a claim for another recipient or amount leads to another root.
     signal leaf <== Poseidon(3)([recipient, amount, salt]);
 
-    // Num2Bits also proves that index < 2^depth. Otherwise, one row could have several indices and nullifiers.
+    // Num2Bits constrains each of these to 0 or 1. With other values, a path could lead from any leaf to the root.
     signal isRight[depth] <== Num2Bits(depth)(index);
     signal node[depth + 1];
     signal left[depth];
@@ -31,9 +33,6 @@ template Claim(depth) {
         node[level + 1] <== Poseidon(2)([left[level], node[level] + siblings[level] - left[level]]);
     }
     root <== node[depth];
-
-    // The index distinguishes equal rows. The salt in the leaf hides the index.
-    nullifier <== Poseidon(2)([leaf, index]);
 }
 
 component main {public [recipient, amount]} = Claim(16);

@@ -155,8 +155,9 @@ def read_rows(path):
         reader = csv.DictReader(file, restval="")
         if not {"address", "amount"} <= set(reader.fieldnames or []):
             sys.exit(f"{path} needs a header with the columns address and amount.")
-        rows = [[row["address"].strip().lower(), row["amount"].strip()] for row in reader]
-    for address, count in collections.Counter(address for address, _ in rows).items():
+        rows = [[row["address"].strip(), row["amount"].strip()] for row in reader]
+    # The addresses keep their case, so that the gateway can check their EIP-55 checksums.
+    for address, count in collections.Counter(address.lower() for address, _ in rows).items():
         if count > 1:
             sys.exit(f"{path} has {count} rows for {address}. Combine them into one.")
     return rows
@@ -168,7 +169,7 @@ def append_rows(tree, rows):
     for start in range(0, len(rows), APPEND_ROWS):
         part = rows[start : start + APPEND_ROWS]
         tree = call("POST", f"/api/v1/trees/{tree['tree_id']}/leaves", {"rows": part, "expected_root": tree["root"]})
-        leaves.update(zip((address for address, _ in part), tree["leaves"]))
+        leaves.update(zip((address.lower() for address, _ in part), tree["leaves"]))
     return tree, leaves
 
 
@@ -237,13 +238,14 @@ def main():
     rows = read_rows(args.list)
     later_rows = read_rows(args.later) if args.later else []
     members = list(dict.fromkeys(args.members))
-    unknown = set(members) - {address for address, _ in rows + later_rows}
+    unknown = set(members) - {address.lower() for address, _ in rows + later_rows}
     if unknown:
         sys.exit(f"No file has a row for {', '.join(sorted(unknown))}.")
 
     depth = next(depth for depth in (8, 16, 20, 32) if len(rows) + len(later_rows) <= 2**depth)
     tree, leaves = append_rows(call("POST", "/api/v1/trees", {"depth": depth}), rows)
     root = tree["root"]  # An application would give this root to its verifier, such as a contract.
+    call("PUT", f"/api/v1/trees/{tree['tree_id']}/tags/published", {"root": root})  # A tagged version never expires.
     tree, later_leaves = append_rows(tree, later_rows)
     leaves = later_leaves | leaves
     print(f"Tree: {tree['tree_id']}\nRoot of the list: {root}\nCurrent root: {tree['root']}")

@@ -105,6 +105,12 @@ describe('from the shell and from Python', { skip: skipWithout('python3', 'curl'
     });
   });
 
+  it('the program lets the gateway refuse a wrong checksum', async () => {
+    const mistyped = '0x70997970C51812dc3A010C7d01b50e0d17dc79C9';
+    writeFileSync(join(dir, 'mistyped.csv'), `address,amount\n${mistyped},1\n`);
+    await assert.rejects(shell(`python3 prove.py mistyped.csv ${mistyped} --out mistyped`), { stderr: /EIP-55/ });
+  });
+
   it('the program rejects other public signals and an invalid proof', async (t) => {
     for (const [pattern, replacement, stderr] of [
       [/("public_signals":\[)"\d+"/, '$1"1"', /another root/],

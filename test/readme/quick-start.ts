@@ -56,7 +56,7 @@ export function testQuickStart(app: Application, install: () => Promise<unknown>
     const [, ...rows] = text('allocation.csv').trim().split('\n');
     const results = text('claims/results.jsonl').trim().split('\n');
     assert.deepEqual(
-      results.map((line) => BigInt(JSON.parse(line).calldata[3][3])).sort(),
+      results.map((line) => BigInt(JSON.parse(line).calldata[3][2])).sort(),
       rows.map((row) => BigInt(row.split(',')[1] ?? '')).sort(),
     );
     assert.match(text('Verifier.sol'), /contract Groth16Verifier/);

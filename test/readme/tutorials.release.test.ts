@@ -13,7 +13,9 @@ import { Application } from '../package/application.ts';
 import { Anvil } from '../support/anvil.ts';
 import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
 import { FREE_PORTS } from '../support/cli.ts';
+import { freePort } from '../support/free-port.ts';
 import { TestProcess } from '../support/network/process.ts';
+import { startBackend } from './backend.ts';
 import { blocksOf } from './blocks.ts';
 import { startPoll, vote } from './poll.ts';
 
@@ -47,27 +49,47 @@ describe('the tutorials', () => {
     app.remove();
   });
 
-  it('four commands lead from a CSV file to calldata, and the contract pays each row once', async (t) => {
-    const blocks = codeBlocks('allocation', 'sh');
-    const correction = blocks.pop() ?? '';
-    const toCalldataCommands = blocks.slice(0, -1).join('');
-    assert.match(toCalldataCommands, /^(zkraft .*\n){4}$/);
-    await shell(toCalldataCommands);
-    assert.equal(`${await shell(blocks.at(-1) ?? '')}\n`, codeBlocks('allocation', 'text')[0]);
-    const [, ...rows] = text('examples/allocation/allocation.csv')
+  it('the allocation contract pays each address once, on demand and from a job, while the list changes', async (t) => {
+    const port = await freePort();
+    const variables = { ZKRAFT_URL: network.ready.gateway_url ?? '', PORT: `${port}` };
+    const outputs = codeBlocks('allocation', 'text');
+    let backend: TestProcess | undefined;
+    t.after(() => backend?.stop());
+    // The reader's terminal keeps its variables and functions from one block to the next.
+    let definitions = `export ZKRAFT_URL=${variables.ZKRAFT_URL}\n`;
+    for (const block of codeBlocks('allocation', 'sh').map((code) => code.replaceAll(':3000', `:${port}`))) {
+      if (block.includes('backend.ts')) {
+        await backend?.stop();
+        backend = await startBackend(block.trim().split(' ').slice(2), app.directory, variables);
+        continue;
+      }
+      const output = await shell(`${definitions}${block}echo "$CONTRACT" > contract.txt`);
+      definitions += `CONTRACT=${text('contract.txt')}${block.match(/^\w+\(\) .*\n/gm)?.join('') ?? ''}`;
+      if (/\bsend\b/.test(block))
+        assert.equal(output.match(/^(paid|reverted|not on).*/gm)?.join('\n'), outputs.shift()?.trim());
+    }
+    assert.deepEqual(outputs, []);
+    const rows = text('list-2.csv')
       .trim()
       .split('\n')
+      .slice(1)
       .map((line) => line.split(','));
-    for (const [address, amount = ''] of rows)
-      assert.equal(BigInt(await chain.rpc('eth_getBalance', address, 'latest')), BigInt(amount));
+    const balances = rows.map(async ([address]) => BigInt(await chain.rpc('eth_getBalance', address, 'latest')));
+    assert.deepEqual(
+      await Promise.all(balances),
+      [50n, 75n, 200n, 10n, 30n].map((cents) => cents * 10n ** 16n),
+    );
 
-    await t.test('someone who knows the list can neither inflate a claim nor change its nullifier', async () => {
-      const client = createClient({ url: network.ready.gateway_url ?? '' });
+    await t.test('someone who knows the list can neither alter a claim nor set the root', async () => {
+      const client = createClient({ url: variables.ZKRAFT_URL });
       const [recipient = '', amount = '', salt = ''] = rows[0] ?? [];
-      const { root, leaf, siblings } = await client.treePath('allocation', 0);
-      assert.equal(leaf, String(poseidon3([recipient, amount, salt])));
+      const {
+        root,
+        siblings,
+        leaf_index: index,
+      } = await client.lookupLeaf('allocation', poseidon3([recipient, amount, salt]));
       const prove = (changes: object) =>
-        client.prove({ circuit_id: 'claim', input: { recipient, amount, salt, index: 0, siblings, ...changes } });
+        client.prove({ circuit_id: 'claim', input: { recipient, amount, salt, index, siblings, ...changes } });
       const verifier = await chain.deploy(compile(text('Verifier.sol'), 'Groth16Verifier'));
       const contract = compile(text('examples/allocation/Allocation.sol'), 'Allocation');
       const allocation = await chain.deploy(contract, verifier.address, root);
@@ -76,21 +98,31 @@ describe('the tutorials', () => {
         const { proof, public_signals: signals } = await prove(changes);
         return toCalldata(proof, signals);
       };
+      const [, stranger = ''] = await chain.accounts();
 
-      for (const changes of [{ amount: 2n * BigInt(amount) }, { recipient: verifier.address }, { index: 1 }]) {
+      for (const changes of [{ amount: 2n * BigInt(amount) }, { recipient: stranger }, { index: 1 }]) {
         await assert.rejects(allocation.send('claim', ...(await calldataOf(changes))), /unknown root/);
       }
       await assert.rejects(prove({ index: 2 ** 16 }), /Num2Bits/);
-      const [a, b, c, signals] = await calldataOf({});
-      await allocation.send('claim', a, b, c, signals);
-      const aliased = signals.map((signal, i) => BigInt(signal) + (i === 1 ? R : 0n));
-      await assert.rejects(allocation.send('claim', a, b, c, aliased), /invalid proof/);
-    });
+      const [a, b, c] = await calldataOf({});
+      for (const signals of [
+        [root, stranger, amount],
+        [root, recipient, 2n * BigInt(amount)],
+        [root, recipient, BigInt(amount) + R],
+      ])
+        await assert.rejects(allocation.send('claim', a, b, c, signals), /invalid proof/);
+      const data = allocation.encode('setRoot', 0);
+      await assert.rejects(chain.transact({ from: stranger, to: allocation.address, data }), /not the owner/);
 
-    await t.test('a new contract pays the corrected list, without the row that was left out', async () => {
-      assert.match(await shell(correction), /0 added, 1 changed, 3 moved, 1 removed/);
-      assert.match(await shell(blocks.at(-1) ?? ''), /Paid 4 rows; 0 wei remain/);
-      assert.equal(BigInt(await chain.rpc('eth_getBalance', rows[2]?.[0], 'latest')), (70n + 75n) * 10n ** 16n);
+      // These rows would be valid if the owner published their roots.
+      for (const [changes, reason] of [
+        [{ amount: 0 }, /no amount/],
+        [{ recipient: BigInt(recipient) + 2n ** 160n }, /not an address/],
+      ] as const) {
+        const calldata = await calldataOf(changes);
+        await allocation.send('setRoot', calldata[3][0]);
+        await assert.rejects(allocation.send('claim', ...calldata), reason);
+      }
     });
   });
 
