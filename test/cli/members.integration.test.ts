@@ -81,8 +81,8 @@ describe('the members of a stored tree', () => {
     const list = file('many.txt', `# members\n${rows.join('\n')}`);
     const message = await refusal('duplicate_leaf', `trees import listed --start 2 --leaves ${list}`);
     const lines = message.split('\n').map((line) => line.match(/(?<=line )\d+/g)?.join());
-    assert.deepEqual(lines.filter(Boolean), ['3', '2004,2', '2005,4', '2006,5', '2007,6']);
-    assert.match(message, /7 leaves are duplicates/);
+    assert.deepEqual(lines.filter(Boolean), ['2004,2', '2005,4', '2006,5', '2007,6', '2008,7']);
+    assert.match(message, /6 leaves are duplicates/);
     const other = `trees import listed --leaves ${list} --allow-duplicates`;
     assert.match(await refusal('tree_version_conflict', other), /line 2 differs/);
   });

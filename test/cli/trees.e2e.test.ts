@@ -16,7 +16,7 @@ import { listen } from '../support/listen.ts';
 import { until } from '../support/polling.ts';
 import { startHost } from '../support/static-host.ts';
 import { devNetwork } from './dev-network.ts';
-import { ENTRIES, LEAVES, leavesOf, OTHER_ENTRY, referenceRoot } from './tree-samples.ts';
+import { LEAVES, leavesOf, referenceRoot } from './tree-samples.ts';
 
 const { dir, file, run, cli, spawn, throughProxy, killAtSecond, startNetwork, stopNetwork } = devNetwork('trees');
 let network: DevProcess;
@@ -210,19 +210,18 @@ describe('stored trees', () => {
     );
   });
 
-  it('an import appends nothing from a file that is invalid, too large or modified after validation', async () => {
+  it('an import appends nothing from a file that is invalid or too large, and stores a file as it was validated', async () => {
     await client.createTree({ name: 'small', depth: 2 });
     const command = 'trees import small --append-size 1 --leaves';
     assert.match((await cli(`${command} ${file('bad.txt', '1\n2\n\nx\n')}`)).error.message, /line 4/);
     assert.equal((await cli(`${command} leaves.txt`)).error.code, 'tree_full');
     // The command creates the tree between the validation and the first append.
-    const modified = throughProxy(
+    await throughProxy(
       `trees import modified --depth 2 --leaves ${file('edited.txt', '1\n2\n')}`,
       (request) => request.startsWith('POST') && file('edited.txt', '3\n'),
     );
-    await assert.rejects(modified, /changed while it was being read/);
     assert.equal((await client.getTree('small')).version, 0);
-    await assert.rejects(client.getTree('modified'), { code: 'tree_not_found' });
+    assert.deepEqual(await leavesOf(client, 'modified'), ['1', '2']);
   });
 
   it('an import orders rows by their index column, and refuses to ignore one', async () => {
@@ -279,17 +278,6 @@ describe('stored trees', () => {
     }
   });
 
-  it('the last append of an import fails if another client changed a leaf after the root was checked', async () => {
-    await client.createTree({ name: 'edited', depth: 4 });
-    const racing = interceptingClient(async (send, count) => {
-      if (count === 2) await client.removeLeaves('edited', [0]);
-      return await send();
-    });
-    const options = { appendLeavesMax: 5, resulting_root: await referenceRoot(LEAVES) };
-    await assert.rejects(racing.importLeaves('edited', LEAVES, options), { code: 'tree_root_mismatch' });
-    assert.equal((await client.getTree('edited')).size, 5);
-  });
-
   it("the export of a tree library supplies a local tree's shape, and must match a stored tree's", async () => {
     const { _nodes } = new IMT(poseidon2, 3, 9n, 2, [1n, 2n, 3n]) as unknown as { _nodes: bigint[][] };
     const levels = _nodes.map((level) => level.map(String));
@@ -305,7 +293,7 @@ describe('stored trees', () => {
   it('an import that is killed between a commit and its response resumes without repeating leaves', async () => {
     await client.createTree({ name: 'killed', depth: 4 });
     await killAtSecond(/^POST/, 'trees import killed --leaves leaves.txt --append-size 3');
-    await assert.rejects(client.importLeaves('killed', LEAVES.with(4, '7')), /leaves\[4\] differs.*only new/);
+    await assert.rejects(client.importLeaves('killed', LEAVES.with(4, '7')), /leaves\[4\] differs.*abandon/);
     const { appended, skipped, root } = await cli('trees import killed --leaves leaves.txt');
     assert.deepEqual([appended, skipped, root], [4, 6, await referenceRoot(LEAVES)]);
     assert.equal((await client.importLeaves('killed', LEAVES)).appended, 0);
@@ -384,62 +372,6 @@ describe('stored trees', () => {
     assert.equal(asEntries.error.code, 'wrong_tree_kind');
   });
 
-  it("an import of entries with a wrong root restores the entries, but undoes no other client's change [mutant:import-undoes-others]", async () => {
-    const { tree: before } = await client.importEntries({ name: 'undone' }, [{ key: 0n, value: 5n }]);
-    await assert.rejects(client.importEntries('undone', ENTRIES, { merge: true, resulting_root: 7n }), {
-      code: 'tree_root_mismatch',
-      message: /same entries as before/,
-    });
-    assert.equal((await client.getTree('undone')).root, before.root);
-    const racing = interceptingClient(async (send, count) => {
-      if (count === 2) await client.changeEntries('undone', { set: [OTHER_ENTRY] });
-      return await send();
-    });
-    await assert.rejects(
-      racing.importEntries('undone', ENTRIES, { merge: true, resulting_root: 7n }),
-      /after version 4 remain/,
-    );
-    assert.equal((await client.lookupKey('undone', OTHER_ENTRY.key)).exists, true);
-  });
-
-  it('a failed import of entries does not claim to have undone a change whose response was lost', async () => {
-    await client.importEntries({ name: 'unanswered' }, [{ key: 0n, value: 5n }]);
-    const lossy = interceptingClient(async (send, count) => {
-      const response = await send();
-      // The SDK treats repeatedly lost connections like this response.
-      return count === 1 ? new Response('', { status: 413 }) : response;
-    });
-    await assert.rejects(
-      lossy.importEntries('unanswered', ENTRIES, { merge: true, resulting_root: 7n }),
-      /entries of version 2, but the import began at version 1/,
-    );
-  });
-
-  it('an import of entries tolerates another writer, but fails if a rollback removes its entries', async () => {
-    const importWith = (name: string, interfere: () => Promise<unknown>) =>
-      interceptingClient(async (send, count) => {
-        if (count === 3) await interfere();
-        return await send();
-      }).importEntries({ name }, ENTRIES);
-    const { tree } = await importWith('busy', () => client.changeEntries('busy', { set: [OTHER_ENTRY] }));
-    assert.equal(tree.size, ENTRIES.length + 1);
-    await assert.rejects(
-      importWith('lost', () => client.rollbackTree('lost', 0, { restore_members: true })),
-      { code: 'tree_version_conflict' },
-    );
-  });
-
-  it('an import of entries fails if another client deletes an entry that it has skipped [mutant:import-skipped-lost]', async () => {
-    await client.importEntries({ name: 'skipped' }, [{ key: 1n }]);
-    const racing = interceptingClient(async (send) => {
-      await client.changeEntries('skipped', { delete: [1n] });
-      return await send();
-    });
-    await assert.rejects(racing.importEntries('skipped', [{ key: 1n }, { key: 2n }]), {
-      code: 'tree_version_conflict',
-    });
-  });
-
   it('a tree change is applied only once when the SDK retries after a lost response', async () => {
     const lossy = interceptingClient(async (send, count) => {
       const response = await send();
@@ -450,21 +382,6 @@ describe('stored trees', () => {
     const { version, size } = await lossy.removeLeaves('lossy', [1]);
     assert.deepEqual({ version, size }, { version: 2, size: 10 });
     await lossy.deleteTree('lossy');
-  });
-
-  it('an import continues after an outage or a concurrent append of the same leaves, but fails if the appended leaves differ', async () => {
-    await client.createTree({ name: 'raced', depth: 4 });
-    const racing = interceptingClient(async (send, count) => {
-      if (count <= 10) throw new TypeError('fetch failed');
-      if (count === 11) await client.appendLeaves('raced', LEAVES.slice(0, 2));
-      if (count === 13) await client.appendLeaves('raced', ['7']);
-      return await send();
-    });
-    await assert.rejects(racing.importLeaves('raced', LEAVES, { appendLeavesMax: 3 }), {
-      code: 'tree_version_conflict',
-      message: /leaves\[3\] differs/,
-    });
-    assert.deepEqual(await leavesOf(client, 'raced'), [...LEAVES.slice(0, 3), '7']);
   });
 
   it('the default tree depth is one of the default depths of zkraft cluster up', async () => {

@@ -18,15 +18,17 @@ describe('stored trees', () => {
   after(stopNetwork);
 
   it('an import of entries that is killed resumes, and sends only what is missing or different', async () => {
-    const command = `trees import many --kind sparse --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
+    const command = `trees import many --kind sparse --depth 64 --entries ${file('many.txt', ENTRIES.map(({ key }) => key).join('\n'))}`;
     await killAtSecond(/^PATCH/, command);
+    assert.equal((await cli('trees root many')).error?.code, 'tree_syncing');
+    assert.equal((await cli(command)).skipped, 8192);
     await client.changeEntries('many', { set: [{ key: 0n, value: 2n }, OTHER_ENTRY], delete: [4096n] });
-    const { written, skipped, root } = await cli(`${command} --merge`);
+    const { written, skipped, root } = await cli(`${command} --merge --yes`);
     const expected = await SparseMerkleTree.build({ entries: [...ENTRIES, OTHER_ENTRY] });
-    assert.deepEqual([written, skipped, root], [10, 8190, String(expected.root)]);
+    assert.deepEqual([written, skipped, root], [2, 8198, String(expected.root)]);
     const again = await client.importEntries('many', client.treeEntries('many'), { resulting_root: root });
-    assert.deepEqual([again.written, again.tree.version], [0, 4]);
-    await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /and 1 others/);
+    assert.deepEqual([again.written, again.tree.version], [0, 5]);
+    await assert.rejects(client.importEntries('many', ENTRIES, { merge: true, resulting_root: 7n }), /size of 8201/);
     const colliding = client.importEntries('many', [{ key: 9000n }, { key: OTHER_ENTRY.key + 2n ** 63n }], {
       merge: true,
     });
@@ -38,7 +40,7 @@ describe('stored trees', () => {
 
   it('a sync that is killed blocks new jobs until it is run again', async () => {
     await client.importLeaves({ name: 'half', depth: 4 }, LEAVES.slice(1, 4));
-    const sync = 'trees import half --leaves leaves.txt --append-size 2 --sync --yes';
+    const sync = 'trees import half --leaves leaves.txt --append-size 2 --sync --move-members --yes';
     const job = `submit --tree half --items ${file('half.csv', 'leaf_index,external_hash\n0,1\n')} --out half`;
     await killAtSecond(/^POST/, sync);
     for (const command of [job, 'trees root half', 'trees export half --out half.txt'])

@@ -18,6 +18,7 @@ import { fc } from '../support/fast-check.ts';
 import { ReferenceTree } from '../support/reference-trees.ts';
 import { scaled } from '../support/scale.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { dyingClient } from './intercepting.ts';
 
 const SHAPES = {
   fixed: { kind: 'fixed', depth: 8, zero_value: 9n },
@@ -64,19 +65,9 @@ describe('importing a changed list', () => {
 
   /** Runs a sync that stops for good once the gateway has committed `changes` changes, without seeing the last response. */
   async function interrupt(kind: Kind, id: string, rows: readonly bigint[], changes: number, appendLeavesMax = 2) {
-    const stop = new AbortController();
-    let left = changes;
-    const dying = createClient({
-      url: fixture.gateway.url,
-      async fetch(url, init) {
-        const response = await fetch(url, init);
-        if (init?.method !== 'GET' && --left === 0) stop.abort();
-        stop.signal.throwIfAborted();
-        return response;
-      },
-    });
-    await store(dying, kind, id, rows, { sync: true, appendLeavesMax, signal: stop.signal }).catch((error) => {
-      if (!stop.signal.aborted) throw error;
+    const { client: dying, signal } = dyingClient(fixture.gateway.url, changes);
+    await store(dying, kind, id, rows, { sync: true, appendLeavesMax, signal }).catch((error) => {
+      if (!signal.aborted) throw error;
     });
     return await client.getTree(id);
   }

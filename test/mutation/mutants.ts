@@ -871,7 +871,7 @@ export const MUTANTS: readonly Mutant[] = [
     description: 'An import leaves the resulting root to its last append, after the earlier ones are stored.',
     edits: [
       {
-        file: 'src/client/tree-import/import.ts',
+        file: 'src/client/tree-import/leaf-source.ts',
         find: 'if (builder) checkRoot(',
         replace: 'if (builder && count < 0) checkRoot(',
       },
@@ -894,13 +894,30 @@ export const MUTANTS: readonly Mutant[] = [
   {
     id: 'import-undoes-others',
     description: "The rollback of a failed import also undoes another client's change.",
-    edits: [{ file: 'src/client/tree-import/import.ts', find: ', expected_version: base + changes', replace: '' }],
+    edits: [
+      { file: 'src/client/tree-import/plan.ts', find: 'base, { ...call, ...unchanged(tree) }', replace: 'base, call' },
+    ],
+  },
+  {
+    id: 'import-replaced',
+    description: 'An import succeeds although another client has replaced the leaves that it stored.',
+    edits: [
+      {
+        file: 'src/client/tree-import/leaves.ts',
+        find: 'if (await compare(after, page, from)) return false;',
+        replace: '',
+      },
+    ],
   },
   {
     id: 'import-skipped-lost',
     description: 'An import succeeds although another client has deleted an entry that it skipped.',
     edits: [
-      { file: 'src/client/tree-import/import.ts', find: 'skipped > 0 ? comparedVersion : base', replace: 'base' },
+      {
+        file: 'src/client/tree-import/entry-diff.ts',
+        find: '?.length !== 0) return false',
+        replace: '?.length === -1) return false',
+      },
     ],
   },
   {

@@ -115,9 +115,9 @@ interface NamedTree {
   readonly name: string | null;
 }
 
-/** Returns the command that undoes or abandons an import or a sync, which began at the version `base`. */
-export const rollbackCommand = (tree: NamedTree, base: number): string =>
-  `zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${base}`;
+/** Returns the command that undoes or abandons an import or a sync, which began at `version`. */
+export const rollbackCommand = (tree: NamedTree, version: number): string =>
+  `zkraft trees rollback ${tree.name ?? tree.tree_id} --to-version ${version}`;
 
 /** Throws `tree_syncing` for an intermediate version of an import or a sync. */
 export function checkSynced(tree: NamedTree & { version: number; sync_base?: number | undefined }): void {

@@ -30,21 +30,21 @@ export const importFile = gatewayCommand(
       .option('zero-value', { ...stringOption('Value of the empty leaves [default: 0]'), implies: 'depth' })
       .option('sync', {
         type: 'boolean',
-        describe: "Make the file's rows the only members: also change and remove rows",
+        describe: 'Make the tree match the file: also change and remove rows',
         conflicts: ['start', 'merge'],
       })
       .option('keep-positions', {
         type: 'boolean',
-        describe: 'Sync so that members keep their indices, and append the new ones',
+        describe: 'Sync without moving members, and append the new ones',
         implies: 'sync',
         conflicts: 'move-members',
       })
       .option('move-members', {
         type: 'boolean',
-        describe: "Sync to the file's order, even if members get other indices",
+        describe: "Sync to the file's order, even if members move",
         implies: 'sync',
       })
-      .option('yes', { type: 'boolean', describe: 'Do not ask before changing, removing or restoring members' })
+      .option('yes', { type: 'boolean', describe: 'Change, remove or restore members without asking' })
       .option('row-length', {
         ...ROW_LENGTH_OPTION,
         conflicts: 'hash-columns',
@@ -56,6 +56,8 @@ export const importFile = gatewayCommand(
       .showHidden('help-all', 'Show help including advanced options')
       .hide('append-size')
       .hide('merge')
+      .hide('start')
+      .hide('zero-value')
       .hide('row-length')
       .hide('allow-duplicates')
       .conflicts('entries', [
