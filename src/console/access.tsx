@@ -7,13 +7,23 @@
 import { QueryCache, QueryClient, QueryClientProvider } from '@tanstack/react-query';
 import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
 import { createClient, type Identity, ZkraftError } from '../client/index.ts';
-import { AccessContext, LATE_MS, POLL_MS } from './api.ts';
+import { AccessContext, LATE_MS, POLL_MS, reportPreparing } from './api.ts';
 import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
 import { Field } from './forms.tsx';
 import { HealthBanner, useHealth } from './health.tsx';
 import { load, store } from './storage.ts';
 
 const REQUEST_TIMEOUT_MS = 15_000;
+
+/**
+ * Asks the gateway to report after a second that it is generating keys. The client omits this header in a web page,
+ * because another origin would have to allow it.
+ */
+function fetchPromptly(url: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+  const headers = new Headers(init?.headers);
+  headers.set('prefer', 'wait=1');
+  return fetch(url, { ...init, headers });
+}
 
 export function AccessProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
   const [apiKey, setApiKey] = useState(() => load('sessionStorage', 'key'));
@@ -43,7 +53,13 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
     }
     return {
       onError,
-      client: createClient({ url: location.href, timeoutMs: REQUEST_TIMEOUT_MS, ...(apiKey && { apiKey }) }),
+      client: createClient({
+        url: location.href,
+        timeoutMs: REQUEST_TIMEOUT_MS,
+        ...(apiKey && { apiKey }),
+        fetch: fetchPromptly,
+        onPreparing: reportPreparing,
+      }),
       queries: new QueryClient({
         queryCache: new QueryCache({ onError }),
         // A gateway on this machine is reachable even if the browser is offline.

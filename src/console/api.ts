@@ -2,6 +2,7 @@
 import { keepPreviousData, useQuery, useQueryClient } from '@tanstack/react-query';
 import { createContext, useContext, useEffect, useRef, useState } from 'react';
 import { type CallOptions, type Client, type GatewayHealth, type Identity, ZkraftError } from '../client/index.ts';
+import { consoleError } from './errors.ts';
 import { navigate } from './location.ts';
 
 /** The client, and what the current API key may do with it. */
@@ -30,6 +31,8 @@ export interface Reading<T> {
   readonly error: ZkraftError | undefined;
   /** The time at which `data` was read, if it may be out of date. */
   readonly staleSince: string | undefined;
+  /** Whether `data` belongs to an earlier key, because the current one is still loading. */
+  readonly isPrevious: boolean;
   retry(): void;
 }
 
@@ -56,7 +59,7 @@ export function useReading<T>(
   // A query without data clears its error during each retry. Keep the error, so that the view does not flicker.
   const lastError = useRef<ZkraftError>(undefined);
   if (query.error || (query.isSuccess && !query.isPlaceholderData))
-    lastError.current = query.error ? ZkraftError.from(query.error) : undefined;
+    lastError.current = query.error ? consoleError(query.error) : undefined;
   // The data of the previous key has no time in this query.
   const readAtMs = useRef(0);
   readAtMs.current = query.dataUpdatedAt || readAtMs.current;
@@ -64,7 +67,8 @@ export function useReading<T>(
   const isLate = Date.now() - readAtMs.current > (intervalOf(query.data) || Number.POSITIVE_INFINITY) + LATE_MS;
   const isStale = query.data !== undefined && (isLate || lastError.current !== undefined || health?.healthy === false);
   const staleSince = isStale ? new Date(readAtMs.current).toISOString() : undefined;
-  return { data: query.data, error: lastError.current, staleSince, retry: () => void query.refetch() };
+  const { data, isPlaceholderData: isPrevious } = query;
+  return { data, error: lastError.current, staleSince, isPrevious, retry: () => void query.refetch() };
 }
 
 /** Whether the enclosing `Loaded` shows data that may be out of date. */
@@ -97,12 +101,28 @@ export interface ActionContext {
 /** An action. If it resolves to a string, the console goes to that path. Otherwise it refreshes the current view. */
 export type Action = (context: ActionContext) => unknown;
 
+/** A function for each running action. The client does not say which of its calls waits for keys. */
+const preparingListeners = new Set<(progress: string) => void>();
+
+/** Tells the running actions how far the gateway is with generating the keys of a circuit. */
+export function reportPreparing(progress: string): void {
+  for (const listener of preparingListeners) listener(progress);
+}
+
+interface ActionState {
+  readonly isRunning?: true;
+  readonly progress?: ActionProgress;
+  /** The progress of the key generation for which the action waits. */
+  readonly preparing?: string;
+  readonly error?: ZkraftError;
+}
+
 /** Runs one action at a time, and tracks its progress and its error. */
 export function useAction() {
   const { client } = useAccess();
   const queries = useQueryClient();
   const running = useRef<AbortController>(undefined);
-  const [state, setState] = useState<{ isRunning?: true; progress?: ActionProgress; error?: ZkraftError }>({});
+  const [state, setState] = useState<ActionState>({});
   useEffect(() => () => running.current?.abort(), []);
 
   async function run(action: Action): Promise<void> {
@@ -110,16 +130,19 @@ export function useAction() {
     running.current = new AbortController();
     const { signal } = running.current;
     setState({ isRunning: true });
+    const onPreparing = (preparing: string): void => setState((current) => ({ ...current, preparing }));
+    preparingListeners.add(onPreparing);
     try {
       const path = await action({ client, signal, report: (progress) => setState({ isRunning: true, progress }) });
       if (typeof path === 'string') navigate(path);
       else void queries.invalidateQueries();
       setState({});
     } catch (thrown) {
-      setState(signal.aborted ? {} : { error: ZkraftError.from(thrown) });
+      setState(signal.aborted ? {} : { error: consoleError(thrown) });
       // An interrupted action, such as an import, may have taken effect in part.
       void queries.invalidateQueries();
     } finally {
+      preparingListeners.delete(onPreparing);
       running.current = undefined;
     }
   }

@@ -12,6 +12,7 @@ import {
 import { Link } from 'wouter';
 import type { CallOptions, Client, ZkraftError } from '../client/index.ts';
 import { type Reading, StaleContext, useReading } from './api.ts';
+import { titleOf } from './errors.ts';
 import { abbreviate, formatCount, formatTime, labelOf, shortId } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
 import { taskPath } from './location.ts';
@@ -104,8 +105,8 @@ export interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => ReactNode;
   /**
-   * `number` aligns the column to the right, and `wide` gives it half of the table. On a narrow screen, `minor` hides
-   * it, and `wide` and `sentence` give it a whole line without a label.
+   * `number` aligns the column to the right, `wide` gives it half of the table, and `name` breaks long words. On a
+   * narrow screen, `minor` hides it, and `wide` and `sentence` give it a whole line without a label.
    */
   readonly className?: string;
 }
@@ -359,7 +360,7 @@ export function Focused({ children }: { children: ReactNode }) {
 }
 
 export const ErrorNotice = ({ error, action }: { error: ZkraftError; action?: ReactNode }) => (
-  <Notice tone="bad" title={labelOf(error.code)} action={action}>
+  <Notice tone="bad" title={titleOf(error)} action={action}>
     <Lines text={error.message} />
   </Notice>
 );

@@ -26,6 +26,12 @@ export function formatTime(at: string): string {
 export const abbreviate = (text: string, kept = 8): string =>
   text.length <= kept + 7 ? text : `${text.slice(0, kept)}…${text.slice(-6)}`;
 
+/** Joins the first `shownMax` values with commas, and counts the others. */
+export function formatList(values: readonly unknown[], shownMax: number): string {
+  const hidden = values.length - shownMax;
+  return `${values.slice(0, shownMax).join(', ')}${hidden > 0 ? ` and ${formatCount(hidden)} more` : ''}`;
+}
+
 /** Returns what a kind of tree holds. */
 export const contentsOf = (kind: string | undefined): string => (kind === 'sparse' ? 'entries' : 'leaves');
 

@@ -22,10 +22,16 @@ interface LabelProps {
   hint?: ReactNode;
 }
 
-/** The error of the enclosing form, the name of the control that it is about, if any, and a function that clears it. */
-export const FormError = createContext<{ error: ZkraftError; name: string | undefined; dismiss(): void } | undefined>(
-  undefined,
-);
+interface FormFailure {
+  readonly error: ZkraftError;
+  /** The name of the control that shows the error. If it is undefined, the form shows the error below its controls. */
+  readonly name: string | undefined;
+  /** Removes the error from the form. */
+  dismiss(): void;
+}
+
+/** Tells the controls of a `Form` why its last submission failed. The value is undefined while there is no error. */
+export const FormError = createContext<FormFailure | undefined>(undefined);
 
 function Labelled(props: LabelProps & { name?: string | undefined; children(attributes: object): ReactNode }) {
   const { label, hint, name, children } = props;
@@ -66,16 +72,17 @@ export const TextArea = ({ label, hint, ...input }: LabelProps & ComponentProps<
 );
 
 interface SelectProps extends LabelProps {
+  name?: string;
   value: string;
   /** The label of each value. */
   options: Readonly<Record<string, string>>;
   onChange(value: string): void;
 }
 
-export const Select = ({ label, hint, value, options, onChange }: SelectProps) => (
+export const Select = ({ label, hint, name, value, options, onChange }: SelectProps) => (
   <Labelled {...{ label, hint }}>
     {(attributes) => (
-      <select {...attributes} value={value} onChange={(event) => onChange(event.target.value)}>
+      <select {...attributes} name={name} value={value} onChange={(event) => onChange(event.target.value)}>
         {Object.entries(options).map(([option, text]) => (
           <option key={option} value={option}>
             {text}
@@ -85,6 +92,16 @@ export const Select = ({ label, hint, value, options, onChange }: SelectProps) =
     )}
   </Labelled>
 );
+
+export function Checkbox(props: { label: string; isChecked: boolean; onChange(isChecked: boolean): void }) {
+  const { label, isChecked, onChange } = props;
+  return (
+    <label className="check">
+      <input type="checkbox" checked={isChecked} onChange={({ target }) => onChange(target.checked)} />
+      {label}
+    </label>
+  );
+}
 
 /** An area that takes one file, by drag and drop or from the file chooser. */
 export function FileDrop(props: { prompt: string; hint: string; file?: File | undefined; onFile(file: File): void }) {
@@ -139,6 +156,12 @@ export function takeFields(event: FormEvent<HTMLFormElement>): FieldValue {
   };
 }
 
+const Preparing = ({ progress }: { progress: string }) => (
+  <Notice tone="busy" title="Generating keys">
+    The gateway is {progress}. Only the first proof of a circuit waits for this.
+  </Notice>
+);
+
 interface FormProps {
   submitLabel: string;
   isDestructive?: boolean;
@@ -155,7 +178,7 @@ interface FormProps {
  * API field `x` or `x[3]` appears at the control with the name `x`. Every error takes the focus.
  */
 export function Form({ submitLabel, isDestructive, isWaiting, onSubmit, footer, children }: FormProps) {
-  const { run, cancel, dismiss, isRunning, progress, error } = useAction();
+  const { run, cancel, dismiss, isRunning, progress, preparing, error } = useAction();
   const [names, setNames] = useState<readonly string[]>([]);
   const name = names.find((name) => name === error?.field || name === error?.field?.replace(/\[\d+\]$/, ''));
   function submit(event: FormEvent<HTMLFormElement>): void {
@@ -174,6 +197,11 @@ export function Form({ submitLabel, isDestructive, isWaiting, onSubmit, footer, 
           <span role="status">{progress.text}</span>
           <Bar label={progress.text} total={1} parts={{ busy: progress.fraction ?? 0 }} />
         </div>
+      )}
+      {preparing && (
+        <Focused>
+          <Preparing progress={preparing} />
+        </Focused>
       )}
       {progress?.failure && (
         <Focused>
@@ -205,7 +233,7 @@ export function Form({ submitLabel, isDestructive, isWaiting, onSubmit, footer, 
 /** A button that runs an action. While the action reports progress, the button shows the progress and cancels it. */
 export function ActionButton(props: { action: Action; icon?: IconName; isPrimary?: boolean; children: ReactNode }) {
   const { action, icon, isPrimary, children } = props;
-  const { run, cancel, dismiss, isRunning, progress, error } = useAction();
+  const { run, cancel, dismiss, isRunning, progress, preparing, error } = useAction();
   return (
     <>
       <Button
@@ -216,6 +244,11 @@ export function ActionButton(props: { action: Action; icon?: IconName; isPrimary
         {icon && <Icon name={icon} />}
         {progress ? `Stop (${progress.text})` : children}
       </Button>
+      {preparing && (
+        <div className="toast">
+          <Preparing progress={preparing} />
+        </div>
+      )}
       {error && <ErrorToast error={error} onClose={dismiss} />}
     </>
   );
@@ -272,18 +305,25 @@ export function Dialog({ title, onClose, children }: { title: string; onClose():
   );
 }
 
-/** A button that opens a dialog with the same title. */
-export function DialogButton(props: { title: string; isPrimary?: boolean; children(close: () => void): ReactNode }) {
-  const { title, isPrimary, children } = props;
-  const [isOpen, setOpen] = useState(false);
-  const close = (): void => setOpen(false);
+interface DialogButtonProps {
+  title: string;
+  /** A shorter text for the button, whose accessible name is still the title. */
+  label?: string;
+  isPrimary?: boolean;
+  children(close: () => void): ReactNode;
+}
+
+/** A button that opens a dialog with the same title. An open dialog keeps its title if the button gets another. */
+export function DialogButton({ title, label, isPrimary, children }: DialogButtonProps) {
+  const [openTitle, setOpenTitle] = useState<string>();
+  const close = (): void => setOpenTitle(undefined);
   return (
     <>
-      <Button isPrimary={isPrimary} onClick={() => setOpen(true)}>
-        {title}
+      <Button isPrimary={isPrimary} aria-label={label && title} onClick={() => setOpenTitle(title)}>
+        {label ?? title}
       </Button>
-      {isOpen && (
-        <Dialog title={title} onClose={close}>
+      {openTitle && (
+        <Dialog title={openTitle} onClose={close}>
           {children(close)}
         </Dialog>
       )}

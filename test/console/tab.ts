@@ -70,11 +70,15 @@ export class Tab {
   }
 
   /**
-   * Locates a button, in the dialog if one is open. One selector covers both cases, because a dialog can close while
-   * Playwright waits for the button.
+   * Locates the dialog if one is open, and otherwise the page. One selector covers both cases, because a dialog can close
+   * while Playwright waits for an element.
    */
+  #front(): Locator {
+    return this.page.locator('dialog, body:not(:has(dialog))');
+  }
+
   button(name: string): Locator {
-    return this.page.locator('dialog, body:not(:has(dialog))').getByRole('button', { name, exact: true });
+    return this.#front().getByRole('button', { name, exact: true });
   }
 
   click(name: string): Promise<void> {
@@ -86,7 +90,7 @@ export class Tab {
   }
 
   async choose(field: string, label: string): Promise<void> {
-    await this.page.getByRole('combobox', { name: field, exact: true }).selectOption({ label });
+    await this.#front().getByRole('combobox', { name: field, exact: true }).selectOption({ label });
   }
 
   /** Goes to a path of the console without loading a document. */
@@ -107,6 +111,12 @@ export class Tab {
     return this.page.unrouteAll({ behavior: 'ignoreErrors' });
   }
 
+  /** Presses Escape, and waits until the console has aborted the append that a route holds back. */
+  async escapeImport(): Promise<void> {
+    const aborted = this.page.waitForEvent('requestfailed', (request) => request.method() === 'POST');
+    await Promise.all([aborted, this.page.keyboard.press('Escape')]);
+  }
+
   /** Waits until `text` is visible. */
   see(text: string | RegExp, within: Locator | Page = this.page): Promise<void> {
     return within.getByText(text).filter({ visible: true }).first().waitFor();
@@ -120,6 +130,13 @@ export class Tab {
   async download(name: string): Promise<string> {
     const [download] = await Promise.all([this.page.waitForEvent('download'), this.click(name)]);
     return await readFile(await download.path(), 'utf8');
+  }
+
+  /** Clicks a button, saves the file in `directory` under the name that the console gives it, and returns that name. */
+  async save(name: string, directory: string): Promise<string> {
+    const [download] = await Promise.all([this.page.waitForEvent('download'), this.click(name)]);
+    await download.saveAs(join(directory, download.suggestedFilename()));
+    return download.suggestedFilename();
   }
 
   /** Returns the text of the element that has the keyboard focus. */

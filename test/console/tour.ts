@@ -529,7 +529,8 @@ const proveKeys: Step = async (tab, { client }) => {
   page.on('request', (request) => urls.push(request.url(), page.url()));
   async function lookUp(key: string, version: string, answer: string): Promise<void> {
     await lookup.getByLabel('Key', { exact: true }).fill(key);
-    await lookup.getByLabel('Version').fill(version);
+    await tab.choose('Version', version ? 'By number' : 'Current');
+    if (version) await lookup.getByLabel('Version number').fill(version);
     await lookup.getByRole('status').waitFor({ state: 'detached' });
     await tab.click('Look up');
     await tab.see(answer, lookup);
@@ -540,6 +541,7 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.choose('Kind', 'Sparse (keys and values)');
   await tab.see('20, 30');
   await tab.see('circuits for depth 4.');
+  await page.getByLabel('Depth').fill('4');
   await tab.click('Create tree');
   await tab.see(/as the "Key"/, page.getByRole('alert'));
   await tab.choose('Key', 'Column account');
@@ -609,6 +611,7 @@ const proveKeys: Step = async (tab, { client }) => {
   await tab.follow('Trees');
   await tab.drop('Drop a file to create a tree', 'long.txt', `${key}\n`);
   await tab.choose('Kind', 'Sparse (keys and values)');
+  await page.getByLabel('Depth').fill('4');
   await tab.click('Create tree');
   await tab.see('separates keys only by their low 3 bits');
   await tab.click('Done');
@@ -632,6 +635,7 @@ const proveByValue: Step = async (tab, { client, depth }) => {
   await tab.click('Look up');
   await tab.see('is not in version 2');
   assert.match(tab.errors.splice(0).join(), /^[^,]*404[^,]*$/);
+  await tab.choose('Version', 'By root');
   await page.getByLabel('Root', { exact: true }).fill(root);
   await tab.click('Look up');
   await tab.see('It is at index 1.');
@@ -650,7 +654,8 @@ const proveByValue: Step = async (tab, { client, depth }) => {
     await tab.choose('Select by', by);
     if (by === 'Value') await page.getByLabel('Leaf values').fill(member);
     else await tab.drop('Drop or choose a file of items', 'items.csv', `leaf,external_hash\n${member},7\n`);
-    await page.getByRole('dialog').getByLabel('Root').fill(root);
+    await tab.choose('Version', 'By root');
+    await page.getByRole('dialog').getByLabel('Root', { exact: true }).fill(root);
     if (by !== 'Value') await tab.inspect('prove-items');
     await tab.click('Submit batch');
     await tab.see('1 of 1 proved');
@@ -689,7 +694,7 @@ const useRows: Step = async (tab, { client, depth }) => {
   await tab.click('Create tree');
   await tab.see('2 values', tab.card('Details'));
 
-  // A tree of rows offers to hash a file, and warns if the user declines.
+  // A tree of rows offers to hash a file, and takes other leaves only if they are declared as hashes.
   await tab.click('Add leaves');
   await tab.drop('Drop or choose a file of leaves', 'more.csv', 'Tier,Wallet\n3,12\n');
   await tab.see('The last import in this browser hashed wallet, tier');
@@ -707,9 +712,12 @@ const useRows: Step = async (tab, { client, depth }) => {
   await tab.drop('Drop or choose a file of leaves', 'plain.txt', '13\n');
   await tab.choose('Leaf', 'The value of each row');
   await tab.click('Add leaves');
-  await tab.see('stored without hashing');
-  await tab.inspect('import-warning');
-  await tab.click('Done');
+  await tab.seeFocused(/holds hashes of rows of 2 values.* "Already hashed"/);
+  await tab.inspect('undeclared-leaves');
+  assert.equal(tab.errors.splice(0).filter((text) => !text.includes('400')).length, 0);
+  await page.getByLabel('Already hashed').check();
+  await tab.click('Add leaves');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
 
   await lookup.getByLabel('Row', { exact: true }).fill(`"${wallet}";2`);
   await tab.click('Look up');
@@ -782,14 +790,21 @@ const keepChoices: Step = async (tab, { client, depth }) => {
   await tab.click('Create tree');
   await tab.seeFocused(/has changed .* choose the file again/);
   await chooseFile();
-  const leaves = [11n, 12n, BigInt(mistyped)].map((value) => poseidon1([value]));
+  await tab.click('Create tree');
+  await tab.seeFocused(/line 4: .*EIP-55 checksum/);
+  assert.equal(await page.getByRole('checkbox').count(), 0);
+
+  const addresses = [`0x${'ab'.repeat(20)}`, `0x${'cd'.repeat(20)}`, `0x${'ef'.repeat(19)}`];
+  save(`wallet\n${addresses.join('\n')}\n`);
+  await chooseFile();
+  const leaves = addresses.map((value) => poseidon1([value]));
   await tab.card(PREVIEW).getByTitle(String(leaves[2])).waitFor();
   await tab.see('line 1 was read as the header', tab.card(PREVIEW));
 
   // Neither a second Enter nor a second submission accepts a warning.
   for (let i = 0; i < 2; i++) {
     await tab.button('Create tree').press('Enter');
-    await tab.seeFocused(/wrong EIP-55 checksum/);
+    await tab.seeFocused(/an address may be mistyped/);
     await page.keyboard.press('Enter');
   }
   assert.ok((await client.trees()).trees.every(({ name }) => name !== 'final-list'));
@@ -819,8 +834,9 @@ const proveFiles: Step = async (tab, { client, depth }) => {
   await tab.follow('Trees');
   await tab.drop('Drop a file to create a tree', 'payout.csv', 'key,value\n');
   await tab.choose('Kind', 'Sparse (keys and values)');
+  await page.getByLabel('Depth').fill('4');
   await page.getByLabel('Resulting root').fill('7');
-  for (const text of [/has no rows/, /No entry was stored/]) {
+  for (const text of [/has no rows/, /not the "Resulting root", so nothing was changed/]) {
     await tab.click('Create tree');
     await tab.seeFocused(text);
     await assert.rejects(client.getTree('payout'), { code: 'tree_not_found' });
@@ -884,7 +900,7 @@ const resumeImport: Step = async (tab, { client, depth }) => {
   }
   assert.match(await tab.page.evaluate('location.hash'), /^#\/trees$/);
   await tab.click('Stop');
-  await tab.see('The import is incomplete');
+  await tab.see('The tree "resumed" has an unfinished import');
   await tab.inspect('stopped-import');
   assert.equal((await client.getTree('resumed')).size, 2_048);
   await tab.page.unrouteAll();
@@ -897,14 +913,15 @@ const resumeImport: Step = async (tab, { client, depth }) => {
   await tab.click('Add leaves');
   await tab.see('Imported 0 of 1 leaves');
   tab.page.once('dialog', (question) => question.accept());
-  await tab.page.keyboard.press('Escape');
+  await tab.escapeImport();
   await tab.page.getByRole('dialog').waitFor({ state: 'detached' });
   await tab.page.unrouteAll();
   await tab.click('Add leaves');
   await tab.drop('Drop or choose a file of leaves', 'more.json', '["7", "0x08"]');
   await tab.inspect('add-leaves');
   await tab.click('Add leaves');
-  await tab.seeFocused(/already in the tree at index 6.* zkraft trees import .* choose "Add them again"/s);
+  await tab.seeFocused(/in the tree at index [67].* choose "Add them again"/s);
+  assert.equal(tab.errors.splice(0).filter((text) => !/409|422/.test(text)).length, 0);
   await tab.choose('Duplicates of earlier leaves', 'Add them again');
   await tab.click('Add leaves');
   const expected = new IMT(poseidon2, depth, 0n, 2, [...leaves, 7n, 8n]);

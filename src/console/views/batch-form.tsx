@@ -1,6 +1,6 @@
 /** The form that proves a batch of a stored tree's members. Each way to select them has its fields and its parser. */
 import { type ReactNode, useState } from 'react';
-import { type MerkleBatchRequest, type Tree, ZkraftError } from '../../client/index.ts';
+import { type Tree, ZkraftError } from '../../client/index.ts';
 import { parseElement } from '../../common/core/index.ts';
 import { parseIndices } from '../../common/inputs/core.ts';
 import { hasExternalHashes, itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
@@ -8,10 +8,12 @@ import { entryColumnsOf } from '../../common/inputs/leaf-text.ts';
 import { parsePastedRow, parsePastedValue } from '../../common/inputs/pasted-rows.ts';
 import type { RowTable } from '../../common/inputs/rows.ts';
 import { type ActionContext, useAccess } from '../api.ts';
+import { useConfirmations } from '../confirmations.tsx';
 import { rowFileOf } from '../files.ts';
 import { formatCount } from '../format.ts';
 import { Field, type FieldValue, FileDrop, Form, Select, TextArea } from '../forms.tsx';
 import { taskPath } from '../location.ts';
+import { type Item, type NamedItem, submitBatch } from './batch-submission.ts';
 import {
   type Choices,
   ColumnSelect,
@@ -22,22 +24,21 @@ import {
   useColumns,
 } from './columns.tsx';
 import { hashedColumnsOf, hashHint, rowHint } from './members.tsx';
-import { PUBLIC_KEY_NOTE, RootField } from './path.tsx';
+import { PUBLIC_KEY_NOTE } from './path.tsx';
 import { FileError } from './stored-rows.tsx';
+import { selectedVersion, VersionFields } from './version-fields.tsx';
 
 const ITEMS_MAX = 1_000;
 const LIMIT = `Up to ${formatCount(ITEMS_MAX)}`;
 /** The name of the control that lists the members. */
 const SELECTED = 'selected';
 
-type Items = NonNullable<MerkleBatchRequest['items']>;
-
 /** A way to select the members of a batch. */
 interface Way {
   readonly label: string;
   readonly fields: ReactNode;
   readonly isWaiting?: boolean | undefined;
-  select(field: FieldValue): Promise<{ items: Items } | { leaf_indices: number[]; external_hash: bigint }>;
+  select(field: FieldValue): Promise<NamedItem[]>;
 }
 
 export const ExternalHashField = () => (
@@ -59,35 +60,37 @@ const byIndex = ({ size }: Tree): Way => ({
         label="Leaf indices"
         name={SELECTED}
         required
-        defaultValue={`0-${Math.min(size, 100) - 1}`}
+        defaultValue={size > 0 ? `0-${Math.min(size, 100) - 1}` : undefined}
         hint={`${LIMIT} leaves, as indices and ranges such as 0-99, 250 or 0..99.`}
       />
       <ExternalHashField />
     </>
   ),
-  select: async (field) => ({
-    leaf_indices: parseIndices(field(SELECTED) ?? '', SELECTED, ITEMS_MAX, 'the list'),
-    external_hash: externalHashOf(field),
-  }),
+  async select(field) {
+    const bound = { external_hash: externalHashOf(field) };
+    const indices = parseIndices(field(SELECTED) ?? '', SELECTED, ITEMS_MAX, 'the list');
+    return indices.map((index) => ({ item: { leaf_index: index, ...bound }, name: `leaf ${index}` }));
+  },
 });
 
 /** Returns a way with one member on each line of a text area. `parse` gets the line and its name. */
 function byLines(
   label: string,
   area: { label: string; hint: string },
-  parse: (text: string, name: string) => Promise<Omit<Items[number], 'external_hash'>>,
+  parse: (text: string, name: string) => Promise<Omit<Item, 'external_hash'>>,
 ): Way {
   async function select(field: FieldValue) {
     const bound = { external_hash: externalHashOf(field) };
-    const items: Items[number][] = [];
+    const items: NamedItem[] = [];
     for (const [i, line] of (field(SELECTED, { isRaw: true }) ?? '').split('\n').entries()) {
       if (line.trim() === '') continue;
-      const member = await parse(line, `line ${i + 1}`).catch(({ code, message }: ZkraftError) => {
+      const name = `line ${i + 1}`;
+      const member = await parse(line, name).catch(({ code, message }: ZkraftError) => {
         throw new ZkraftError(code, message, { field: SELECTED });
       });
-      items.push({ ...member, ...bound });
+      items.push({ item: { ...member, ...bound }, name });
     }
-    return { items };
+    return items;
   }
   const fields = (
     <>
@@ -142,11 +145,10 @@ function useFileWay(tree: Tree, canRead: boolean): Way {
     const externalHash = hasHashes ? undefined : externalHashOf(field);
     const items = await readBatchItems(rowFileOf(file), ITEMS_MAX, { ...choices, externalHash, wording: FORM_WORDING });
     // The reader calls the value of a chosen column a leaf.
-    return {
-      items: items.map((item) =>
-        isSparse && 'leaf' in item ? { key: item.leaf, external_hash: item.external_hash } : item,
-      ),
-    };
+    return items.map((item, i) => ({
+      item: isSparse && 'leaf' in item ? { key: item.leaf, external_hash: item.external_hash } : item,
+      name: `data row ${i + 1} of ${file.name}`,
+    }));
   }
 
   const members = canRead ? `such as the list that created the tree` : 'with the column leaf_index';
@@ -191,12 +193,11 @@ export function BatchForm({ tree }: { tree: Tree }) {
   const ways = [...typed, useFileWay(tree, canRead)];
   const [label, setLabel] = useState(tree.row_length ? 'Row' : undefined);
   const way = ways.find((candidate) => candidate.label === label) ?? (ways[0] as Way);
-  async function prove({ client, signal }: ActionContext, field: FieldValue) {
-    const request = { tree_id: tree.tree_id, root: field('root'), ...(await way.select(field)) };
-    return taskPath((await client.submitMerkleBatch(request, { signal })).task_id);
-  }
+  const { ask, footer } = useConfirmations();
+  const prove = async (context: ActionContext, field: FieldValue): Promise<string> =>
+    taskPath(await submitBatch(context, tree.tree_id, selectedVersion(field), await way.select(field), ask));
   return (
-    <Form submitLabel="Submit batch" onSubmit={prove} isWaiting={way.isWaiting}>
+    <Form submitLabel="Submit batch" onSubmit={prove} isWaiting={way.isWaiting} footer={footer}>
       <Select
         label="Select by"
         value={way.label}
@@ -205,7 +206,7 @@ export function BatchForm({ tree }: { tree: Tree }) {
         hint={!canRead && 'Selecting by value or by row requires an API key with the leaves scope.'}
       />
       {way.fields}
-      <RootField />
+      <VersionFields tree={tree} />
     </Form>
   );
 }

@@ -30,6 +30,7 @@ const LABELS: Readonly<Record<string, string>> = {
   depth: '"Depth"',
   'zero-value': '"Zero value"',
   start: `"Index of the file's first leaf"`,
+  'row-length': '"Already hashed"',
   'allow-duplicates': '"Add them again"',
 };
 
@@ -39,7 +40,7 @@ export const FORM_WORDING: Wording = {
   rerun: (mode) =>
     mode.startsWith('start')
       ? `set ${mode.replace('start', `${LABELS.start} to`)}. `
-      : `import it with the command zkraft trees import and its flag --${mode}. `,
+      : 'sync the tree, which requires the command line or the SDK. ',
   canMerge: false,
 };
 

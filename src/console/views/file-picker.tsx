@@ -1,12 +1,13 @@
 /** The fields that choose the file of an import, say how its rows become leaves or entries, and show the result. */
-import { useState } from 'react';
+import { useMemo, useState } from 'react';
 import type { Tree } from '../../client/index.ts';
 import { hashRowsInBigInt, ZkraftError } from '../../common/core/index.ts';
 import { entryColumnsOf, openEntries, openLeaves } from '../../common/inputs/leaf-text.ts';
 import { columnLabel, type RowTable } from '../../common/inputs/rows.ts';
+import { useConfirmations } from '../confirmations.tsx';
 import { rowFileOf, useFileReading } from '../files.ts';
-import { contentsOf } from '../format.ts';
-import { Field, FileDrop, Select } from '../forms.tsx';
+import { contentsOf, plural } from '../format.ts';
+import { Checkbox, Field, FileDrop, Select } from '../forms.tsx';
 import {
   type Choices,
   EntryColumns,
@@ -23,8 +24,6 @@ import { firstEntries, firstLeaves, Preview } from './stored-rows.tsx';
 
 export const FILE_FORMATS = "One value per line, CSV, JSON, JSON Lines or a tree library's export.";
 const ENTRY_FORMATS = 'One key per line, or keys and values in CSV, JSON or JSON Lines.';
-/** The `field` of an error that the user may overrule. */
-const DOUBT = 'doubt';
 
 /** Returns the choices that apply until the user makes others. `known` names the columns that the tree's rows had. */
 function defaultsOf({ table, exported }: Layout, isSparse: boolean, tree?: Tree, known?: readonly string[]): Choices {
@@ -61,7 +60,7 @@ function isReordered(names: readonly string[], known: readonly string[]): boolea
 interface PickerOptions {
   readonly dropped?: File | undefined;
   /** The tree that the file extends, and the index of the file's first leaf. */
-  readonly tree?: Tree;
+  readonly tree?: Tree | undefined;
   readonly start?: number;
 }
 
@@ -72,14 +71,18 @@ interface PickerOptions {
 export function useFilePicker(kind: string | undefined, { dropped, tree, start = 0 }: PickerOptions) {
   const isSparse = kind === 'sparse';
   const [file, setFile] = useState(dropped);
-  const [accepted, setAccepted] = useState<readonly string[]>([]);
-  const [known] = useState(() => tree && hashedColumnsOf(tree.tree_id));
+  const { ask, footer, forget } = useConfirmations();
+  const [isHashed, setHashed] = useState(false);
+  const treeId = tree?.tree_id;
+  const known = useMemo(() => (treeId === undefined ? undefined : hashedColumnsOf(treeId)), [treeId]);
   const { layout, chosen, choose, fields: layoutFields } = useColumns(file, isSparse, isSparse ? ['key'] : undefined);
   const { table, exported } = layout.data ?? {};
   const choices: Choices = { ...(layout.data && defaultsOf(layout.data, isSparse, tree, known)), ...chosen };
   const options = { ...choices, wording: FORM_WORDING };
   const used = isSparse ? [choices.keyColumn, choices.valueColumn] : (choices.hashColumns ?? [choices.column]);
   const missing = table && (missingChoice(table, choices, isSparse) ?? headerAdvice(table, used, choices));
+  // The length that the user can declare for leaves that were hashed elsewhere.
+  const declarable = choices.hashColumns ? undefined : (tree?.row_length ?? undefined);
   const names = isSparse ? undefined : hashedNames(table, choices);
   const stored = useFileReading(table && !missing ? file : undefined, [choices, isSparse, start], (source, signal) => {
     const stoppable = { ...options, onRead: () => signal.throwIfAborted() };
@@ -89,22 +92,9 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
   // The form closes after a successful submission, which would hide a warning. It is an error until the user accepts it.
   function onWarning(message: string): void {
     const problem = message.replace(/\.$/, '');
-    if (accepted.includes(problem)) return;
-    throw new ZkraftError('file_invalid', problem, { field: DOUBT, remedy: 'if it is right, tick the box below' });
+    const answer = 'I have checked this; import it';
+    ask({ problem, remedy: 'if it is right, tick the box below', answer });
   }
-  const footer = ({ field, problem }: ZkraftError) =>
-    field === DOUBT && (
-      <label className="check">
-        <input
-          type="checkbox"
-          checked={accepted.includes(problem)}
-          onChange={({ target }) =>
-            setAccepted(target.checked ? [...accepted, problem] : accepted.filter((other) => other !== problem))
-          }
-        />
-        I have checked this; import it
-      </label>
-    );
 
   /** Returns the readers of the file as leaves and as entries. Throws unless the choices are complete. */
   function prepare(source: File, onRead: Choices['onRead']) {
@@ -131,7 +121,7 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
         file={file}
         onFile={(next) => {
           setFile(next);
-          setAccepted([]);
+          forget();
         }}
       />
       {layoutFields}
@@ -143,6 +133,13 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
             none={columnProps.table.columns.length > 1 ? 'Choose…' : 'The value of each row'}
             hint={tree && hashHint(tree, known)}
           />
+          {declarable && (
+            <Checkbox
+              label={`Already hashed: each leaf is the hash of a row of ${plural(declarable, 'value')}`}
+              isChecked={isHashed}
+              onChange={setHashed}
+            />
+          )}
           <OrderColumn {...columnProps} />
         </>
       )}
@@ -167,7 +164,9 @@ export function useFilePicker(kind: string | undefined, { dropped, tree, start =
     fields,
     formProps: { isWaiting: layout.isPending || stored.isPending, footer },
     exported: (!choices.leavesOnly && exported) || {},
+    rowLength: isHashed ? declarable : undefined,
     prepare,
-    rememberColumns: (treeId: string) => names && setHashedColumns(treeId, names),
+    ask,
+    rememberColumns: (id: string) => names && setHashedColumns(id, names),
   };
 }

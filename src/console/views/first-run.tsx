@@ -34,6 +34,8 @@ export function FirstRun() {
       return <Status status="unknown" />;
     return isMissing ? <Badge tone="bad">Missing</Badge> : <Status status="ready" />;
   }
+  const keysState = state(circuits && ((circuits.length === 0 && depth === undefined) || lacks('no_circuit_key')));
+  const awaitsKeys = health?.generates_keys && circuits?.length === 0;
   const proveExample: Action = async ({ client, signal }) =>
     taskPath((await client.submitMerkleTask({ leaves: ['11', '22'], leaf_index: 1, depth }, { signal })).task_id);
   const url = new URL('.', location.href).href.replace(/\/$/, '');
@@ -45,9 +47,7 @@ export function FirstRun() {
             'Coordinator majority': state(lacks('no_majority')),
             // Only a leader knows the workers.
             Worker: state(lacks('no_majority') ? undefined : lacks('no_worker')),
-            'Circuit with keys': state(
-              circuits && ((circuits.length === 0 && depth === undefined) || lacks('no_circuit_key')),
-            ),
+            'Circuit with keys': awaitsKeys ? <Badge tone="neutral">Generated on first use</Badge> : keysState,
           }}
         />
         {health?.can_prove === false && <p>The top of the page says how to add what is missing.</p>}

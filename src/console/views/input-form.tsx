@@ -13,7 +13,10 @@ type Signal = NonNullable<Circuit['inputs']>[number];
 /** Number of values above which a circuit's input is entered only as JSON. */
 const VALUES_MAX = 4_096;
 
-/** The limit of `--input`. No network accepts a witness of this size. */
+/**
+ * Size of the largest input or witness file that the console reads into memory. A gateway accepts at most about
+ * 2 MB for each input or witness, so this limit only keeps a wrongly chosen file from freezing the page.
+ */
 const FILE_MIB_MAX = 64;
 
 async function readWhole(file: File): Promise<Uint8Array> {

@@ -1,6 +1,6 @@
 /** What the forms that name members share, and the removal of a member. */
 import type { Tree, TreePath } from '../../client/index.ts';
-import { abbreviate, formatCount, plural, treeName } from '../format.ts';
+import { abbreviate, formatList, plural, treeName } from '../format.ts';
 import { Dialog, Form } from '../forms.tsx';
 import { load, store } from '../storage.ts';
 
@@ -33,9 +33,7 @@ export function rowHint({ tree_id: treeId, row_length: length }: Tree): string {
 /** Formats positions as `index 4`, or as `3 positions: 4, 7, 9`. A long list is cut. */
 export function formatPositions(indices: readonly number[]): string {
   if (indices.length === 1) return `index ${indices[0]}`;
-  const hidden = indices.length - POSITIONS_SHOWN;
-  const shown = indices.slice(0, POSITIONS_SHOWN).join(', ');
-  return `${plural(indices.length, 'position')}: ${shown}${hidden > 0 ? ` and ${formatCount(hidden)} more` : ''}`;
+  return `${plural(indices.length, 'position')}: ${formatList(indices, POSITIONS_SHOWN)}`;
 }
 
 interface RemovalProps {

@@ -1,6 +1,7 @@
 /** The lookup of a leaf by its index, value or row, or of a key in a sparse tree, with a drawing of its Merkle path. */
 import { type FormEvent, useRef, useState } from 'react';
 import { flushSync } from 'react-dom';
+import { Link } from 'wouter';
 import type { SparsePath, Tree, TreePath } from '../../client/index.ts';
 import { TREE_LEAVES_MAX } from '../../common/core/index.ts';
 import { parsePastedRow } from '../../common/inputs/pasted-rows.ts';
@@ -11,12 +12,20 @@ import { abbreviate, contentsOf, plural } from '../format.ts';
 import { ActionButton, Field, Select, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 import { formatPositions, type Removal, RemovalDialog, rowHint } from './members.tsx';
+import { type SelectedVersion, selectedVersion, VersionFields } from './version-fields.tsx';
 
 export const PUBLIC_KEY_NOTE = 'The key and its value are public in the proof.';
 
+const hasBuiltInCircuit = ({ kind, zero_value: zeroValue }: Tree): boolean => kind !== 'lean' && zeroValue === '0';
+
+/** Returns whether a complete version of `tree` may have leaves or entries. An earlier version can have more than the current one. */
+const hasContents = ({ version, sync_base: base = version }: Tree): boolean => base > 0;
+
 /** Returns whether the caller can prove something about `tree` with a built-in circuit. */
-export const canProve = ({ kind, zero_value: zeroValue, size }: Tree, can: Access['can']): boolean =>
-  can('submit') && (kind === 'sparse' ? can('leaves') : kind === 'fixed' && zeroValue === '0' && size > 0);
+export function canProve(tree: Tree, can: Access['can']): boolean {
+  const hasSubject = tree.kind === 'sparse' ? can('leaves') && tree.sync_base !== 0 : hasContents(tree);
+  return can('submit') && hasBuiltInCircuit(tree) && hasSubject;
+}
 
 export function PathCard({ tree }: { tree: Tree }) {
   const canRead = useAccess().can('leaves');
@@ -31,24 +40,19 @@ export function PathCard({ tree }: { tree: Tree }) {
           Reading {contents} and paths requires an API key with the <code>leaves</code> scope.
         </Empty>
       )}
+      {!hasBuiltInCircuit(tree) && (
+        <p className="muted">
+          No built-in circuit proves {tree.kind === 'lean' ? 'a lean tree' : 'a tree whose zero value is not 0'}, so
+          this page has no Prove button. Use its paths as inputs of a <Link href="/circuits">registered circuit</Link>.
+        </p>
+      )}
     </Card>
   );
 }
 
-export const RootField = () => (
-  <Field
-    label="Root"
-    name="root"
-    placeholder="Current"
-    hint="Optional. Selects the newest retained version that has this root."
-  />
-);
-
 /** A leaf index, a string with the value of a leaf or a key, or the text of a row, and the version in which to find it. */
-interface Query {
+interface Query extends SelectedVersion {
   readonly target: number | string | { row: string };
-  readonly version?: number | undefined;
-  readonly root?: string | undefined;
 }
 
 const ELEMENT_FORMAT = 'Decimal, or hexadecimal with 0x';
@@ -56,11 +60,13 @@ const ELEMENT_FORMAT = 'Decimal, or hexadecimal with 0x';
 function Lookup({ tree }: { tree: Tree }) {
   const isSparse = tree.kind === 'sparse';
   const [by, setBy] = useState(isSparse ? 'value' : tree.row_length ? 'row' : 'index');
-  const [query, setQuery] = useState<Query | undefined>(by === 'index' ? { target: 0 } : undefined);
+  const showsFirstLeaf = by === 'index' && tree.size > 0 && tree.sync_base === undefined;
+  const [query, setQuery] = useState<Query | undefined>(showsFirstLeaf ? { target: 0 } : undefined);
   const [removing, setRemoving] = useState<TreePath>();
   const [removal, setRemoval] = useState<Removal>();
   const lookUp = useRef<HTMLButtonElement>(null);
-  if (!isSparse && tree.size === 0) return <Empty icon="trees" title="The tree has no leaves" />;
+  if (tree.sync_base === 0) return <Empty icon="trees" title="No paths until the import is complete" />;
+  if (!isSparse && !hasContents(tree)) return <Empty icon="trees" title="The tree has no leaves" />;
   function show(next: Query | undefined, result?: Removal): void {
     setQuery(next);
     setRemoving(undefined);
@@ -75,8 +81,7 @@ function Lookup({ tree }: { tree: Tree }) {
     const field = takeFields(event);
     const text = field(by) ?? '';
     const target = by === 'index' ? Number(text) : by === 'row' ? { row: text } : text;
-    const version = field('version');
-    show({ target, version: version === undefined ? undefined : Number(version), root: field('root') });
+    show({ target, ...selectedVersion(field) });
   }
   return (
     <>
@@ -108,9 +113,8 @@ function Lookup({ tree }: { tree: Tree }) {
           <Field label={isSparse ? 'Key' : 'Leaf value'} name="value" required placeholder={ELEMENT_FORMAT} />
         )}
         {by === 'row' && <Field label="Row" name="row" required hint={rowHint(tree)} />}
-        <RootField />
-        <div className="filters">
-          <Field label="Version" name="version" type="number" min={0} max={tree.version} placeholder="Current" />
+        <VersionFields tree={tree} />
+        <div className="actions">
           <button ref={lookUp} type="submit" className="button">
             Look up
           </button>
@@ -127,15 +131,15 @@ function Lookup({ tree }: { tree: Tree }) {
   );
 }
 
-function Path({ tree, target, version, root, onRemove }: Query & { tree: Tree; onRemove(path: TreePath): void }) {
+function Path({ tree, target, version, root, tag, onRemove }: Query & { tree: Tree; onRemove(path: TreePath): void }) {
   const { can } = useAccess();
   const isProvable = canProve(tree, can);
-  const isRemovable = can('trees') && version === undefined && root === undefined;
+  const isRemovable = can('trees') && (version ?? root ?? tag) === undefined;
   const { tree_id: treeId } = tree;
   const reading = useReading<TreePath | SparsePath>(
-    ['path', treeId, version ?? tree.version, root, target],
+    ['path', treeId, version ?? tree.version, root, tag, tag && tree.tags[tag], target],
     async (client, call) => {
-      const options = { version, root, ...call };
+      const options = { version, root, tag, ...call };
       if (typeof target === 'number') return client.treePath(treeId, target, options);
       if (typeof target === 'object') {
         return client.lookupLeaf(treeId, { row: await parsePastedRow(target.row, 'the row') }, options);
@@ -158,6 +162,9 @@ function Path({ tree, target, version, root, onRemove }: Query & { tree: Tree; o
         const isEmpty = path.kind !== 'sparse' && path.leaf === path.zero_value;
         return (
           <>
+            {reading.isPrevious && (
+              <p className="stale">This is the answer for version {path.version}. Loading the new one…</p>
+            )}
             {path.kind === 'sparse' ? <KeyAnswer path={path} /> : <LeafAnswer {...path} />}
             <div className="actions">
               {isProvable && !isEmpty && <ActionButton action={prove}>Prove {claim}</ActionButton>}
@@ -198,6 +205,11 @@ function LeafAnswer(path: TreePath) {
       {positions && (
         <Notice tone="good" title={`A member in version ${version}`}>
           It is at {formatPositions(positions)}.{positions.length > 1 && ' The path is that of the first.'}
+        </Notice>
+      )}
+      {leaf === path.zero_value && (
+        <Notice tone="neutral" title={`Index ${leafIndex} is empty in version ${version}`}>
+          Its member was removed, or it was imported as the zero value. It has a path, but no member to prove.
         </Notice>
       )}
       <Drawing root={root} steps={steps} end={{ name: `leaf ${leafIndex}`, value: leaf }} />

@@ -9,9 +9,10 @@ import {
   type VerificationKey,
   ZkraftError,
 } from '../../client/index.ts';
+import { shellWord } from '../../common/core/index.ts';
 import type { ProofLike, ProofVerifier } from '../../prover/verifier/index.ts';
 import type { Action, ActionContext } from '../api.ts';
-import { Button, Card, type Column, Notice, Table, Value } from '../components.tsx';
+import { Button, Card, type Column, Commands, Notice, Table, Value } from '../components.tsx';
 import { formatJson, parseJson, saveFile } from '../files.ts';
 import { abbreviate, formatCount, plural, shortId } from '../format.ts';
 import { ActionButton, TextArea } from '../forms.tsx';
@@ -109,16 +110,41 @@ export const SignalValues = ({ named_public_signals: named }: CompletedTask) => 
   />
 );
 
-export function Proof({
-  task_id: taskId,
-  circuit_id: circuitId,
-  circuit_version: circuitVersion,
-  proof,
-  public_signals: publicSignals,
-  link,
-  calldata,
-}: CompletedTask) {
-  const original = { proof: formatJson(proof), signals: formatJson(publicSignals) };
+type CircuitVersion = Pick<CompletedTask, 'circuit_id' | 'circuit_version'>;
+
+/** The name includes the version, so that the keys of several circuits can share a download folder. */
+const keyFileOf = ({ circuit_id: id, circuit_version: version }: CircuitVersion): string =>
+  `${id}-${shortId(version)}-verification_key.json`;
+
+function KeyButton({ circuit }: { circuit: CircuitVersion }) {
+  const { circuit_id: id, circuit_version: version } = circuit;
+  const save: Action = async ({ client, signal }) =>
+    saveFile(keyFileOf(circuit), formatJson(await client.verificationKey(id, version, { signal })));
+  return (
+    <ActionButton icon="download" action={save}>
+      verification_key.json
+    </ActionButton>
+  );
+}
+
+/** Shows the command that verifies downloaded files. `files` are its arguments, without the key. */
+const VerifyCommand = ({ circuit, files }: { circuit: CircuitVersion; files: string }) => (
+  <div className="field">
+    <span className="muted">To verify the downloads, run this in their folder:</span>
+    <Commands lines={[`zkraft verify ${files} --vkey ${shellWord(keyFileOf(circuit))}`]} />
+  </div>
+);
+
+/** Returns the start of the names of a task's files, which says which leaf or item they prove. */
+function filePrefixOf({ task_id: taskId, leaf_index: leafIndex, position }: CompletedTask): string {
+  const item = position === undefined ? '' : `-item-${position}`;
+  return `${shortId(taskId)}${item}${leafIndex === undefined ? '' : `-leaf-${leafIndex}`}`;
+}
+
+export function Proof(task: CompletedTask) {
+  const { task_id: taskId, circuit_id: circuitId, circuit_version: circuitVersion, proof, link, calldata } = task;
+  const prefix = filePrefixOf(task);
+  const original = { proof: formatJson(proof), signals: formatJson(task.public_signals) };
   const [texts, setTexts] = useState(original);
   // A verdict is shown only for the texts that were verified.
   const [result, setResult] = useState<{ texts: object; verdict: Verdict }>();
@@ -141,19 +167,20 @@ export function Proof({
     setResult({ texts, verdict: { tone: 'good', title: 'Proof is valid', children } });
   };
   const saveCalldata: Action = async ({ client, signal }) =>
-    saveFile('calldata.txt', calldata ?? formatCalldata(await client.taskCalldata(taskId, { signal })));
+    saveFile(`${prefix}-calldata.txt`, calldata ?? formatCalldata(await client.taskCalldata(taskId, { signal })));
 
   const downloads = (
     <>
-      <ActionButton icon="download" action={() => saveFile('proof.json', original.proof)}>
+      <ActionButton icon="download" action={() => saveFile(`${prefix}-proof.json`, original.proof)}>
         proof.json
       </ActionButton>
-      <ActionButton icon="download" action={() => saveFile('public.json', original.signals)}>
+      <ActionButton icon="download" action={() => saveFile(`${prefix}-public.json`, original.signals)}>
         public.json
       </ActionButton>
       <ActionButton icon="download" action={saveCalldata}>
         calldata.txt
       </ActionButton>
+      <KeyButton circuit={task} />
     </>
   );
   return (
@@ -183,12 +210,22 @@ export function Proof({
           <span className="muted">Change a digit to see the verifier reject the proof.</span>
         )}
       </div>
+      <VerifyCommand circuit={task} files={`--proof ${prefix}-proof.json --public ${prefix}-public.json`} />
+      {task.leaf_index !== undefined && (
+        <p className="muted">
+          The proof hides its leaf, but the file names do not. Rename the files before you share them.
+        </p>
+      )}
     </Card>
   );
 }
 
 /** The actions on all the proofs of a finished batch. */
-export function BatchProofs({ task_id: taskId, circuit_id: circuitId, size }: Batch) {
+export function BatchProofs(batch: Batch) {
+  const { task_id: taskId, circuit_id: circuitId, size } = batch;
+  const resultsFile = `results-${shortId(taskId)}.jsonl`;
+  // The links of a transition chain have different keys, which their own pages offer.
+  const hasOneKey = !/^merkle-(append|update)-\d+-\d+$/.test(circuitId);
   const [verdict, setVerdict] = useState<Verdict>();
   async function* results({ client, signal, report }: ActionContext): AsyncGenerator<BatchResult, void> {
     for await (const result of client.batchResults(taskId, { signal })) {
@@ -230,14 +267,11 @@ export function BatchProofs({ task_id: taskId, circuit_id: circuitId, size }: Ba
   const save: Action = async (context) => {
     const lines: string[] = [];
     for await (const result of results(context)) {
-      // Write the field names of the HTTP API.
-      const fields = Object.entries(result).map(([name, value]) => [
-        name.replaceAll(/[A-Z]/g, '_$&').toLowerCase(),
-        value,
-      ]);
-      lines.push(`${JSON.stringify(Object.fromEntries(fields))}\n`);
+      // `zkraft verify` requires a proof or an error on each line.
+      const error = result.error ?? (result.proof ? undefined : result.status);
+      lines.push(`${JSON.stringify({ ...result, error })}\n`);
     }
-    saveFile(`results-${shortId(taskId)}.jsonl`, lines.join(''));
+    saveFile(resultsFile, lines.join(''));
   };
   return (
     <>
@@ -249,7 +283,9 @@ export function BatchProofs({ task_id: taskId, circuit_id: circuitId, size }: Ba
         <ActionButton icon="download" action={save}>
           All results
         </ActionButton>
+        {hasOneKey && <KeyButton circuit={batch} />}
       </div>
+      {hasOneKey && <VerifyCommand circuit={batch} files={resultsFile} />}
     </>
   );
 }

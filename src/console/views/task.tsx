@@ -47,7 +47,7 @@ export function TaskView({ taskId }: { taskId: string }) {
   // The ID of an item starts like that of its batch, so name an item by its position.
   const heading = data?.batch_id
     ? {
-        title: `Item ${data.position}`,
+        title: `Item ${data.position}${data.leaf_index === undefined ? '' : ` (leaf ${data.leaf_index})`}`,
         parent: { label: `Batch ${shortId(data.batch_id)}`, path: taskPath(data.batch_id) },
       }
     : {
@@ -177,6 +177,7 @@ function TaskFacts(task: TaskOrBatch) {
         Circuit: <Link href={circuitPath(task.circuit_id, task.circuit_version)}>{task.circuit_id}</Link>,
         'Circuit version': <Value value={task.circuit_version} label="circuit version" />,
         Tree: treeLinks(task),
+        'Leaf index': task.leaf_index,
         'Merkle root': task.merkle_root && <Value value={task.merkle_root} label="Merkle root" />,
         ...(task.link && linkFacts(task.link)),
         Metadata:
@@ -295,6 +296,8 @@ function BatchItems(task: Batch) {
   );
 }
 
+const LEAF_COLUMN = { title: 'Leaf', cell: ({ leaf_index: index }: TaskSummary) => index };
+
 function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undefined }) {
   return (
     <Paged
@@ -309,6 +312,7 @@ function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undef
           keyOf={({ task_id: taskId }) => taskId}
           columns={[
             { title: 'Item', cell: (item) => <TaskLink {...item} /> },
+            ...(tasks.some((item) => item.leaf_index !== undefined) ? [LEAF_COLUMN] : []),
             TASK_COLUMNS.status,
             { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
             { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },

@@ -3,31 +3,22 @@
  * the first change, so an invalid row changes nothing.
  */
 import { useState } from 'react';
+import { Link } from 'wouter';
 import { type ImportOptions, type NewTree, type Tree, ZkraftError } from '../../client/index.ts';
-import { SPARSE_DEPTH_DEFAULT, SPARSE_DEPTH_MAX } from '../../common/inputs/core.ts';
-import { type ActionContext, type ActionProgress, useAccess, useCircuits } from '../api.ts';
-import { Button, Focused, Notice } from '../components.tsx';
-import { contentsOf, formatCount } from '../format.ts';
+import { type ActionContext, type ActionProgress, useReading } from '../api.ts';
+import { Button, Focused, Loaded, Notice } from '../components.tsx';
+import { consoleError } from '../errors.ts';
+import { contentsOf, formatCount, treeName } from '../format.ts';
 import { Field, type FieldValue, Form, Select } from '../forms.tsx';
 import { askingBeforeLeaving, navigate, treePath } from '../location.ts';
 import { FORM_WORDING } from './columns.tsx';
+import { useDepthField } from './depth-field.tsx';
 import { useFilePicker } from './file-picker.tsx';
 
 const KINDS = { fixed: 'Fixed depth', lean: 'Lean (Semaphore v4)', sparse: 'Sparse (keys and values)' };
-/** The depths that a kind of tree allows, and the type of its built-in circuits. */
-const DEPTHS = {
-  fixed: { min: 1, max: 32, usual: 20, circuitType: 'merkle', note: '' },
-  sparse: {
-    min: 2,
-    max: SPARSE_DEPTH_MAX,
-    usual: SPARSE_DEPTH_DEFAULT,
-    circuitType: 'merkle-sparse',
-    note: 'Keys must differ in their low (depth − 1) bits, so use 161 for addresses. ',
-  },
-};
 /** A file of full-length leaves is divided into about ten appends, so that the progress is visible. */
 const APPEND_LEAVES = { min: 2 ** 11, max: 2 ** 16, perFileByte: 1 / 700 };
-const LEAVING = 'The import has not finished. If you leave now, it stops, and the tree stays incomplete. Leave anyway?';
+const LEAVING = 'The import has not finished. If you leave now, it stops until you resume it. Leave anyway?';
 
 /** Returns a valid name for the tree of a file, or an empty one. */
 const suggestName = (fileName: string): string =>
@@ -44,7 +35,7 @@ const suggestName = (fileName: string): string =>
 /** Imports the chosen file. `onTree` receives the tree as soon as it exists. */
 async function importFile(
   { client, signal, ...context }: ActionContext,
-  { file, prepare, rememberColumns }: ReturnType<typeof useFilePicker>,
+  { file, prepare, rememberColumns, rowLength, ask }: ReturnType<typeof useFilePicker>,
   kind: string,
   field: FieldValue,
   destination: string | NewTree,
@@ -68,9 +59,18 @@ async function importFile(
     mustCreate: true,
     wording: FORM_WORDING,
     ...mode,
+    confirm({ places }) {
+      const rows = [...places.added, ...places.changed].join('; ');
+      ask({
+        problem: `the file could bring back entries that were deleted or replaced. Its new or changed rows include: ${rows}`,
+        remedy: 'remove those that must not return or, to set them all, tick the box below',
+        answer: 'Set these entries, even if they were deleted or replaced',
+      });
+      return true;
+    },
     onCompare: (compared, total) => report({ text: 'Comparing with the tree', fraction: compared / total }),
     signal,
-    onFailure: (failure) => context.report({ ...progress, failure }),
+    onFailure: (failure) => context.report({ ...progress, failure: consoleError(failure) }),
     onProgress({ imported, count = 0, tree }) {
       isChecked = true;
       onTree?.(tree);
@@ -86,19 +86,44 @@ async function importFile(
       ? client.importEntries(destination, entries, options)
       : client.importLeaves(destination, leaves, {
           ...options,
+          rowLength,
           start: Number(field('start') ?? 0),
           appendLeavesMax: Math.min(max, Math.max(min, Math.ceil(file.size * perFileByte))),
         }),
   );
 }
 
-/** Says that an import has stopped after it began to store its file. */
-const Incomplete = ({ kind, start }: { kind: string; start: number }) => (
-  <Notice tone="warning" title="The import is incomplete">
-    The tree keeps any {contentsOf(kind)} that were stored. To resume later, add the same file
-    {kind === 'sparse' ? '' : ` from the index ${start}`}.
-  </Notice>
-);
+/** Says what an import that has stopped has left in `tree`. `start` is the index of its first leaf. */
+function Stopped({ tree, start }: { tree: Tree; start: number }) {
+  // Each change of a tree that proves its transitions is a complete version.
+  const isPartlyVisible = tree.prove_transitions && tree.size > start;
+  if (tree.sync_base === undefined && !isPartlyVisible) return undefined;
+  return (
+    <Notice tone="warning" title="The import is unfinished">
+      {isPartlyVisible
+        ? `The tree keeps the leaves that were stored. To resume later, add the same file from the index ${start}.`
+        : "Nothing that it has stored can be proved yet. Resume it now, or resume or abandon it later on the tree's page."}
+    </Notice>
+  );
+}
+
+/** Says which existing tree the form for a new tree will import into. */
+function Target({ tree, onReject }: { tree: Tree; onReject: (() => void) | undefined }) {
+  const state = tree.sync_base === undefined ? 'is empty' : 'has an unfinished import';
+  return (
+    <Notice tone="warning" title={`The tree "${treeName(tree)}" ${state}`}>
+      <span className="line">
+        Resuming continues it with this file, as a {tree.kind} tree{tree.kind !== 'lean' && ` of depth ${tree.depth}`}.
+        You can also resume or abandon an import later, on <Link href={treePath(tree.tree_id)}>the tree's page</Link>.
+      </span>
+      {onReject && (
+        <span className="line">
+          <Button onClick={onReject}>Use another name</Button>
+        </span>
+      )}
+    </Notice>
+  );
+}
 
 /** Returns the field that says whether an import may store a duplicate, and its value. */
 function useDuplicates() {
@@ -130,37 +155,24 @@ const ImportWarning = ({ warning, onDone }: { warning: string; onDone(): void })
 
 export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   const [chosenKind, setKind] = useState<Tree['kind']>();
-  const picker = useFilePicker(chosenKind, { dropped });
+  // The tree of an interrupted import, of this form or of an earlier one. Submitting the form again resumes the import.
+  const [target, setTarget] = useState<{ tree: Tree; isEarlier: boolean }>();
+  const picker = useFilePicker(chosenKind, { dropped, tree: target?.isEarlier ? target.tree : undefined });
   const { file, exported } = picker;
   const { select, allowDuplicates } = useDuplicates();
-  const [depthText, setDepthText] = useState<string>();
-  // The tree of an interrupted import. Submitting the form again resumes the import.
-  const [created, setCreated] = useState<Tree>();
   const [warned, setWarned] = useState<{ warning: string; path: string }>();
-  const circuits = useCircuits().data ?? [];
   const hasOnlyRoot = exported.root !== undefined && exported.depth === undefined;
-  const kind = chosenKind ?? exported.kind ?? (hasOnlyRoot ? 'lean' : 'fixed');
-  const { min, max, usual, circuitType, note } = DEPTHS[kind === 'sparse' ? kind : 'fixed'];
-  const depths = circuits
-    .flatMap(({ circuit_type: type, depth }) => (type === circuitType && depth ? [depth] : []))
-    .sort((a, b) => a - b);
-  const generatesKeys = useAccess().health?.generates_keys;
-  const available = generatesKeys ? 'any depth' : depths.length > 0 ? `depth ${depths.join(', ')}` : 'no depth';
-  const usualDepth = generatesKeys || depths.includes(usual) ? usual : (depths.at(-1) ?? usual);
-  const depth = depthText ?? String(exported.depth ?? usualDepth);
+  const kind = target?.tree.kind ?? chosenKind ?? exported.kind ?? (hasOnlyRoot ? 'lean' : 'fixed');
+  const { depth, field: depthField } = useDepthField(kind, exported.depth);
 
   async function create(context: ActionContext, field: FieldValue): Promise<string | undefined> {
     const { client, signal } = context;
-    const shape = {
-      kind,
-      ...(kind !== 'lean' && { depth: Number(depth) }),
-      ...(kind === 'fixed' && { zero_value: field('zero_value') }),
-    };
     const name = field('name');
-    if (file === undefined) return treePath((await client.createTree({ name, ...shape }, { signal })).tree_id);
+    const described = { name, kind, depth, ...(kind === 'fixed' && { zero_value: field('zero_value') }) };
+    if (file === undefined) return treePath((await client.createTree(described, { signal })).tree_id);
     let started: Tree | undefined;
     try {
-      const destination = created?.tree_id ?? { name, ...shape };
+      const destination = target?.tree.tree_id ?? described;
       const onTree = (tree: Tree) => (started = tree);
       const { tree, warning } = await importFile(context, picker, kind, field, destination, {
         onTree,
@@ -171,33 +183,42 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
       setWarned({ warning, path });
       return undefined;
     } catch (error) {
-      // The import deletes its new tree if it is refused before anything is stored.
-      const isDeleted = (thrown: unknown): boolean => ZkraftError.from(thrown).code === 'tree_not_found';
-      const check = (tree: Tree) =>
-        client.getTree(tree.tree_id, { signal, retriesMax: 0 }).then(() => false, isDeleted);
-      if (started) setCreated((await check(started)) ? undefined : started);
+      if (name !== undefined && ZkraftError.from(error).code === 'tree_name_taken') {
+        const tree = await client.getTree(name, { signal });
+        // An import that was abandoned, or interrupted before its first change, has left an empty tree.
+        const isResumable = tree.sync_base !== undefined || tree.size === 0;
+        if (!isResumable || contentsOf(tree.kind) !== contentsOf(kind)) throw error;
+        setTarget({ tree, isEarlier: true });
+        return undefined;
+      }
+      const tree = started ?? target?.tree;
+      if (tree === undefined) throw error;
+      // A refused import deletes the tree that it has created.
+      const unlessDeleted = (thrown: unknown) =>
+        ZkraftError.from(thrown).code === 'tree_not_found' ? undefined : tree;
+      const left = await client.getTree(tree.tree_id, { signal, retriesMax: 0 }).catch(unlessDeleted);
+      setTarget(left && { tree: left, isEarlier: target?.isEarlier ?? false });
       throw error;
     }
   }
   if (warned) return <ImportWarning warning={warned.warning} onDone={() => navigate(warned.path)} />;
   return (
-    <Form submitLabel={created ? 'Resume import' : 'Create tree'} onSubmit={create} {...picker.formProps}>
-      {!created && (
+    <Form submitLabel={target ? 'Resume import' : 'Create tree'} onSubmit={create} {...picker.formProps}>
+      {!target && (
         <Select
           label="Kind"
           value={kind}
           options={KINDS}
-          onChange={(value) => {
-            setKind(value as Tree['kind']);
-            setDepthText(undefined);
-          }}
+          onChange={(value) => setKind(value as Tree['kind'])}
           hint={kind === 'lean' && 'Proving the leaves of a lean tree requires a registered circuit.'}
         />
       )}
       {picker.fields}
       {file && kind !== 'sparse' && select}
-      {created ? (
-        <Incomplete kind={kind} start={0} />
+      {target ? (
+        <Focused>
+          <Target tree={target.tree} onReject={target.isEarlier ? () => setTarget(undefined) : undefined} />
+        </Focused>
       ) : (
         <>
           <Field
@@ -207,18 +228,7 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
             defaultValue={file && suggestName(file.name)}
             hint="Optional. Letters, digits, dots, hyphens and underscores, starting with a letter or digit."
           />
-          {kind !== 'lean' && (
-            <Field
-              label="Depth"
-              type="number"
-              min={min}
-              max={max}
-              required
-              value={depth}
-              onChange={(event) => setDepthText(event.target.value)}
-              hint={`${note}This network has ${circuitType} circuits for ${available}.`}
-            />
-          )}
+          {depthField}
           {kind === 'fixed' && (exported.zeroValue ?? exported.groupZeroValue) !== undefined && (
             <Field
               key={exported.zeroValue}
@@ -238,57 +248,72 @@ export function NewTreeForm({ dropped }: { dropped: File | undefined }) {
   );
 }
 
-export function AddForm({ tree, onDone }: { tree: Tree; onDone(): void }) {
+interface AddProps {
+  tree: Tree;
+  onDone(): void;
+}
+
+/** Adds a file to a tree or, if the tree has an unfinished import when the form opens, resumes that import. */
+export function AddForm(props: AddProps) {
+  const [base] = useState(props.tree.sync_base);
+  return base === undefined ? <ExtendForm {...props} size={props.tree.size} /> : <ResumeForm {...props} base={base} />;
+}
+
+function ResumeForm({ base, ...props }: AddProps & { base: number }) {
+  const { tree_id: treeId } = props.tree;
+  const reading = useReading(
+    ['version', treeId, base],
+    (client, call) => client.treeVersion(treeId, base, call),
+    false,
+  );
+  return <Loaded reading={reading}>{({ size }) => <ExtendForm {...props} size={size} isResuming />}</Loaded>;
+}
+
+/** `size` is that of the tree's last complete version. */
+function ExtendForm({ tree, onDone, size, isResuming }: AddProps & { size: number; isResuming?: boolean }) {
   // Keep the initial size while the tree grows, so that submitting the form again resumes the import.
-  const [startText, setStartText] = useState(String(tree.size));
+  const [startText, setStartText] = useState(String(size));
   const start = /^\d+$/.test(startText) ? Number(startText) : 0;
   const picker = useFilePicker(tree.kind, { tree, start });
   const { select, allowDuplicates } = useDuplicates();
   const [warning, setWarning] = useState<string>();
-  // The index from which an interrupted import has changed the tree.
-  const [stoppedFrom, setStoppedFrom] = useState<number>();
+  const [hasStopped, setStopped] = useState(false);
   async function add(context: ActionContext, field: FieldValue): Promise<void> {
-    let isChanged = false;
-    const result = await importFile(context, picker, tree.kind, field, tree.tree_id, {
-      merge: tree.kind === 'sparse',
-      allowDuplicates,
-      onTree: ({ version }) => (isChanged = version > tree.version),
-    }).catch((error: unknown) => {
-      // A refused import of entries undoes its changes, and says so.
-      const isInterrupted = context.signal.aborted || ZkraftError.from(error).retryable;
-      if (isChanged && isInterrupted) setStoppedFrom(start);
+    setStopped(false);
+    const mode = { merge: tree.kind === 'sparse', allowDuplicates };
+    const result = await importFile(context, picker, tree.kind, field, tree.tree_id, mode).catch((error: unknown) => {
+      setStopped(true);
       throw error;
     });
     if (result.warning === undefined) onDone();
     else setWarning(result.warning);
   }
   if (warning) return <ImportWarning {...{ warning, onDone }} />;
+  const resumes = isResuming || (hasStopped && tree.sync_base !== undefined);
   return (
-    <Form submitLabel={`Add ${contentsOf(tree.kind)}`} onSubmit={add} {...picker.formProps}>
+    <Form submitLabel={resumes ? 'Resume import' : `Add ${contentsOf(tree.kind)}`} onSubmit={add} {...picker.formProps}>
+      {isResuming && <p>Choose the file of the unfinished import again. What it has already stored is skipped.</p>}
       {picker.fields}
-      {tree.kind === 'sparse' ? (
+      {tree.kind === 'sparse' && (
         <p className="muted">
           A key that is already in the tree gets the value in the file. Keys that the file lacks stay in the tree.
         </p>
-      ) : (
-        <>
-          <Field
-            label="Index of the file's first leaf"
-            name="start"
-            type="number"
-            min={0}
-            required
-            value={startText}
-            onChange={(event) => setStartText(event.target.value)}
-            hint="To resume an earlier import, enter the index at which it started. Stored leaves are compared and skipped."
-          />
-          {select}
-        </>
       )}
-      <p className="muted">
-        To make the tree equal to a corrected list, run <code>zkraft trees import</code> with <code>--sync</code>.
-      </p>
-      {stoppedFrom !== undefined && <Incomplete kind={tree.kind} start={stoppedFrom} />}
+      {tree.kind !== 'sparse' && !(isResuming && size === 0) && (
+        <Field
+          label="Index of the file's first leaf"
+          name="start"
+          type="number"
+          min={0}
+          required
+          value={startText}
+          onChange={(event) => setStartText(event.target.value)}
+          hint="Keep this for a file of new leaves. Enter 0 if the file is the complete list; stored leaves are compared and skipped."
+        />
+      )}
+      {tree.kind !== 'sparse' && select}
+      <p className="muted">To make the tree equal to a corrected list, sync it with the command line or the SDK.</p>
+      {hasStopped && !isResuming && <Stopped tree={tree} start={start} />}
     </Form>
   );
 }

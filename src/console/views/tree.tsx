@@ -2,55 +2,75 @@
 import { Link } from 'wouter';
 import type { Tree, TreeVersion } from '../../client/index.ts';
 import { type Action, POLL_MS, useAccess, useReading } from '../api.ts';
-import { Card, Facts, Loaded, Page, Paged, Table, Time, Value } from '../components.tsx';
+import { Badge, Card, Facts, Loaded, Notice, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId, treeName } from '../format.ts';
 import { DialogButton, Form } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 import { BatchForm } from './batch-form.tsx';
 import { setHashedColumns } from './members.tsx';
 import { canProve, PathCard } from './path.tsx';
+import { TagsCard } from './tags.tsx';
 import { AddForm } from './tree-import.tsx';
 
 const VERSIONS_PER_PAGE = 10;
 
 export function TreeView({ treeId }: { treeId: string }) {
   const reading = useReading(['tree', treeId], (client, call) => client.getTree(treeId, call), POLL_MS);
-  const { data } = reading;
+  // The page of a deleted tree keeps its name, but offers no actions.
+  const current = reading.error?.retryable === false ? undefined : reading.data;
   return (
     <Page
-      title={data?.name ?? `Tree ${shortId(treeId)}`}
+      title={reading.data?.name ?? `Tree ${shortId(treeId)}`}
       parent={{ label: 'Trees', path: '/trees' }}
-      actions={data && <TreeActions tree={data} />}
+      badge={current?.sync_base !== undefined && <Badge tone="warning">Unfinished import</Badge>}
+      actions={current && <TreeActions tree={current} />}
     >
       <Loaded reading={reading}>
         {(tree) => (
-          <div className="columns with-aside">
-            <div className="stack">
-              <Card title="Details">
-                <Facts
-                  facts={{
-                    ID: <Value value={tree.tree_id} label="ID" />,
-                    Root: tree.root ? <Value value={tree.root} label="root" /> : undefined,
-                    Kind: `${tree.kind}, depth ${tree.depth}`,
-                    Members: tree.member_count === undefined ? undefined : formatCount(tree.member_count),
-                    [labelOf(contentsOf(tree.kind))]: describeSize(tree),
-                    'Row length': tree.row_length ? plural(tree.row_length, 'value') : undefined,
-                    Version: tree.sync_base === undefined ? tree.version : `${tree.version} (partly synced)`,
-                    Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
-                    'Zero value':
-                      tree.zero_value === '0' ? undefined : <Value value={tree.zero_value} label="zero value" />,
-                    Storage: formatBytes(tree.storage_bytes),
-                    Created: <Time at={tree.created_at} />,
-                  }}
-                />
-              </Card>
-              <RootHistory {...tree} />
+          <>
+            {tree.sync_base !== undefined && <Unfinished {...tree} />}
+            <div className="columns with-aside">
+              <div className="stack">
+                <Details {...tree} />
+                <TagsCard tree={tree} />
+                <RootHistory {...tree} />
+              </div>
+              <PathCard tree={tree} />
             </div>
-            <PathCard tree={tree} />
-          </div>
+          </>
         )}
       </Loaded>
     </Page>
+  );
+}
+
+const Unfinished = ({ sync_base: base }: Tree) => (
+  <Notice tone="warning" title="An import into this tree has not finished">
+    {base === 0 ? 'The tree has no usable root yet.' : `The last complete version is v${base}.`} Unless the import or
+    sync is still running elsewhere, resume it with the same file, or abandon it.
+  </Notice>
+);
+
+function Details(tree: Tree) {
+  const isComplete = tree.sync_base === undefined;
+  return (
+    <Card title="Details">
+      <Facts
+        facts={{
+          ID: <Value value={tree.tree_id} label="ID" />,
+          Root: isComplete && tree.root ? <Value value={tree.root} label="root" /> : undefined,
+          Kind: `${tree.kind}, depth ${tree.depth}`,
+          Members: isComplete && tree.member_count !== undefined ? formatCount(tree.member_count) : undefined,
+          [labelOf(contentsOf(tree.kind))]: isComplete ? describeSize(tree) : `${formatCount(tree.size)} so far`,
+          'Row length': tree.row_length ? plural(tree.row_length, 'value') : undefined,
+          Version: isComplete ? tree.version : `${tree.version} (partial)`,
+          Cursor: tree.cursor ? <Value value={tree.cursor} label="cursor" /> : undefined,
+          'Zero value': tree.zero_value === '0' ? undefined : <Value value={tree.zero_value} label="zero value" />,
+          Storage: formatBytes(tree.storage_bytes),
+          Created: <Time at={tree.created_at} />,
+        }}
+      />
+    </Card>
   );
 }
 
@@ -62,7 +82,7 @@ function describeSize({ size, member_count: members = size, public_leaves: isPub
 
 function TreeActions({ tree }: { tree: Tree }) {
   const { can } = useAccess();
-  const { tree_id: treeId } = tree;
+  const { tree_id: treeId, sync_base: base } = tree;
   const remove: Action = async ({ client, signal }) => {
     await client.deleteTree(treeId, { signal });
     setHashedColumns(treeId, undefined);
@@ -81,17 +101,40 @@ function TreeActions({ tree }: { tree: Tree }) {
               </Form>
             )}
           </DialogButton>
-          <DialogButton title={`Add ${contentsOf(tree.kind)}`}>
+          {base !== undefined && (
+            <DialogButton title="Abandon import">
+              {(close) => <AbandonForm {...{ tree, base }} onDone={close} />}
+            </DialogButton>
+          )}
+          {/* One button serves both purposes, so that its dialog stays open while its own import is unfinished. */}
+          <DialogButton
+            title={base === undefined ? `Add ${contentsOf(tree.kind)}` : 'Resume import'}
+            isPrimary={base !== undefined}
+          >
             {(close) => <AddForm tree={tree} onDone={close} />}
           </DialogButton>
         </>
       )}
       {canProve(tree, can) && (
-        <DialogButton title="Prove a batch" isPrimary>
+        <DialogButton title="Prove a batch" isPrimary={base === undefined}>
           {() => <BatchForm tree={tree} />}
         </DialogButton>
       )}
     </>
+  );
+}
+
+function AbandonForm({ tree, base, onDone }: { tree: Tree; base: number; onDone(): void }) {
+  const abandon: Action = ({ client, signal }) =>
+    client.rollbackTree(tree.tree_id, base, { expected_version: tree.version, signal }).then(onDone);
+  return (
+    <Form submitLabel="Abandon import" isDestructive onSubmit={abandon}>
+      <p>
+        This discards what the import has stored, and{' '}
+        {base === 0 ? 'leaves the tree empty' : `returns the tree to its last complete version, v${base}`}. An import
+        that is still running elsewhere then stops with an error.
+      </p>
+    </Form>
   );
 }
 
@@ -113,11 +156,27 @@ const CURSOR_COLUMN = {
   cell: ({ cursor }: TreeVersion) => cursor && <Value value={cursor} label="cursor" />,
 };
 
-function RootHistory({ tree_id: treeId, version }: Tree) {
+const VersionName = ({ version, tags }: TreeVersion) => (
+  <div className="tags">
+    <b>v{version}</b>
+    {tags.map((tag) => (
+      <Badge key={tag} tone="busy">
+        {tag}
+      </Badge>
+    ))}
+  </div>
+);
+
+/** The root of a partial version is not shown, because nothing can be proved for it. */
+const describeRoot = ({ root, sync_base: base }: TreeVersion) =>
+  base === undefined ? root && <Value value={root} label="root" /> : <span className="muted">Partial import</span>;
+
+function RootHistory({ tree_id: treeId, version, tags, oldest_version: oldest }: Tree) {
+  const note = oldest > 0 && `versions before v${oldest} have expired, unless a tag retains them`;
   return (
-    <Card title="Root history">
+    <Card title="Root history" note={note}>
       <Paged
-        readKey={['versions', treeId, version]}
+        readKey={['versions', treeId, version, oldest, tags]}
         read={(client, call) => client.treeVersions(treeId, { limit: VERSIONS_PER_PAGE, ...call })}
         pollMs={false}
       >
@@ -126,8 +185,8 @@ function RootHistory({ tree_id: treeId, version }: Tree) {
             rows={versions}
             keyOf={(row) => row.version}
             columns={[
-              { title: 'Version', cell: (row) => <b>v{row.version}</b> },
-              { title: 'Root', cell: ({ root }) => root && <Value value={root} label="root" /> },
+              { title: 'Version', cell: (row) => <VersionName {...row} /> },
+              { title: 'Root', cell: describeRoot },
               { title: 'Change', cell: describeChange },
               ...(versions.some((row) => row.cursor) ? [CURSOR_COLUMN] : []),
               { title: 'Time', className: 'number', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },

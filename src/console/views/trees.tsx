@@ -1,13 +1,19 @@
 /** The Trees page: the owner's stored trees, and the creation of a tree from a file. */
-import { useState } from 'react';
+import { type ReactNode, useState } from 'react';
 import { Link } from 'wouter';
+import type { Tree } from '../../client/index.ts';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
-import { Button, Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
+import { Badge, Button, Card, Empty, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { formatBytes, formatSize, plural, treeName } from '../format.ts';
 import { Dialog, FileDrop } from '../forms.tsx';
 import { treePath } from '../location.ts';
 import { FILE_FORMATS } from './file-picker.tsx';
 import { NewTreeForm } from './tree-import.tsx';
+
+function describeContents(tree: Tree): ReactNode {
+  if (tree.sync_base !== undefined) return <Badge tone="warning">Unfinished import</Badge>;
+  return tree.member_count === undefined ? formatSize(tree) : plural(tree.member_count, 'member');
+}
 
 export function TreesView() {
   const canCreate = useAccess().can('trees');
@@ -31,7 +37,11 @@ export function TreesView() {
               rows={trees}
               keyOf={({ tree_id: treeId }) => treeId}
               columns={[
-                { title: 'Tree', cell: (tree) => <Link href={treePath(tree.tree_id)}>{treeName(tree)}</Link> },
+                {
+                  title: 'Tree',
+                  className: 'name',
+                  cell: (tree) => <Link href={treePath(tree.tree_id)}>{treeName(tree)}</Link>,
+                },
                 {
                   title: 'Kind',
                   cell: ({ kind, depth, row_length: length }) =>
@@ -40,13 +50,13 @@ export function TreesView() {
                 {
                   title: 'Root',
                   className: 'minor',
-                  cell: ({ root }) => root && <Value value={root} label="root" />,
+                  cell: ({ root, sync_base: base }) =>
+                    root && base === undefined ? <Value value={root} label="root" /> : undefined,
                 },
                 {
                   title: 'Contents',
                   className: 'number',
-                  cell: (tree) =>
-                    tree.member_count === undefined ? formatSize(tree) : plural(tree.member_count, 'member'),
+                  cell: describeContents,
                 },
                 { title: 'Version', className: 'number', cell: ({ version }) => version },
                 {
