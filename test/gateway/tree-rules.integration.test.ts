@@ -59,11 +59,12 @@ describe('the rules of a change', () => {
           const target = history[pick % history.length] as (typeof history)[number];
           const restored = new Set(target.leaves.filter((it) => it !== 0n && !complete.includes(it))).size;
           const outcome = await outcomeOf(client.rollbackTree(id, target.version, { restore_members: isAllowed }));
-          assert.equal(outcome instanceof ZkraftError, restored > 0 && !isAllowed);
+          const repeats = target.leaves.some((it) => it !== 0n && count(target.leaves, it) > count(complete, it));
+          assert.equal(outcome instanceof ZkraftError, repeats && !isAllowed);
           if (outcome instanceof ZkraftError) {
             assert.match(
               `${outcome.code} ${outcome.message}`,
-              RegExp(`^rollback_restores_members.* back ${restored} `),
+              RegExp(`^rollback_restores_members.* back ${restored || 'a'} `),
             );
             continue;
           }
@@ -114,6 +115,12 @@ describe('the rules of a change', () => {
     await client.rollbackTree(id, 1);
     await client.truncateTree(id, 71);
     await assert.rejects(client.rollbackTree(id, 1), /bring back 71 /);
+  });
+
+  it('bring back a removed duplicate only if asked', async () => {
+    const id = await create([5n, 6n, 5n]);
+    await client.removeLeaves(id, [2]);
+    await assert.rejects(client.rollbackTree(id, 1), { code: 'rollback_restores_members' });
   });
 
   it('store one of many simultaneous appends of a leaf, and replay it', async () => {

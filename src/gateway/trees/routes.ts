@@ -499,11 +499,11 @@ function addWriteRoutes(
   api.put(
     '/trees/:id/tags/:tag',
     {
-      config: { scope: 'trees', addsToLogs: true },
+      config: { scope: 'trees', addsToLogs: true, isBodyOptional: true },
       schema: {
         operationId: 'tagTree',
         summary: 'Name a version of a tree, and retain it',
-        description: `Moves the tag if it exists. A tree has at most ${TAGS_MAX} tags. The body is optional.`,
+        description: `Moves the tag if it exists. A tree has at most ${TAGS_MAX} tags.`,
         tags,
         params: schemas.tagParams,
         querystring: noQuery,

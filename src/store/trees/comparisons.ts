@@ -32,16 +32,14 @@ export class OpenVersion {
   }
 }
 
-/**
- * Rejects with `duplicate_leaf` if a member has several positions in `after`, and more than it had in `before`. `written`
- * lists the pages that may differ. The error names the positions only if `showsPositions` is set.
- */
-export async function checkNoNewDuplicate(
+type Positions = readonly [other: number, written: number];
+
+/** Finds a member that has several positions in `after`, and more than in `before`. `written` lists the pages that may differ. */
+async function findNewDuplicate(
   before: OpenVersion,
   after: OpenVersion,
   written: readonly PageId[],
-  showsPositions: boolean,
-): Promise<void> {
+): Promise<Positions | undefined> {
   // From the end of the tree, so that the error blames the later position.
   for await (const page of after.index.pagesWithRepeats(written.toSorted((a, b) => b - a))) {
     const old = await before.leavesOf(page);
@@ -56,28 +54,38 @@ export async function checkNoNewDuplicate(
       const hasOnlyMoved = positions.length <= Math.min(UPDATES_MAX, (await before.positionsOf(leaf)).length);
       if (hasOnlyMoved) continue;
       const index = page * PAGE_LEAVES + i;
-      throw duplicateError(showsPositions ? [positions.find((other) => other !== index) as number, index] : undefined);
+      return [positions.find((other) => other !== index) as number, index];
     }
   }
+  return undefined;
 }
 
-function duplicateError(indices: readonly [other: number, written: number] | undefined): ZkraftError {
-  const where = indices ? `at index ${indices[0]} and at index ${indices[1]}` : 'twice';
-  return new ZkraftError('duplicate_leaf', `the tree would have one leaf ${where}, so nothing was changed`, {
+/** Rejects with `duplicate_leaf` if `after` has a new duplicate. The error names its positions only if `showsPositions` is set. */
+export async function checkNoNewDuplicate(
+  before: OpenVersion,
+  after: OpenVersion,
+  written: readonly PageId[],
+  showsPositions: boolean,
+): Promise<void> {
+  const indices = await findNewDuplicate(before, after, written);
+  if (indices === undefined) return;
+  const where = showsPositions ? `at index ${indices[0]} and at index ${indices[1]}` : 'twice';
+  throw new ZkraftError('duplicate_leaf', `the tree would have one leaf ${where}, so nothing was changed`, {
     remedy: 'leave that leaf out or, to store it twice, set allow_duplicates',
-    details: indices && { leaf_indices: indices },
+    details: showsPositions ? { leaf_indices: indices } : {},
   });
 }
 
-/** Rejects with `rollback_restores_members` if `past` has a member that `present` lacks, or other entries. */
+/** Rejects with `rollback_restores_members` if `past` has a member or a duplicate that `present` lacks, or other entries. */
 export async function checkRestoresNoMember(present: OpenVersion, past: OpenVersion): Promise<void> {
   if (present.tree.root === past.tree.root && present.tree.size === past.tree.size) return;
   const { version, shape } = past.tree;
   let effect = 'drop the entries that were set since then, and bring back those that were deleted or replaced';
   if (shape.kind !== 'sparse') {
-    const count = await past.index.countAbsentFrom(present.index, await present.pages.writtenSince(version));
-    if (count === 0) return;
-    effect = `bring back ${plural(count, 'removed or replaced member')}`;
+    const written = await present.pages.writtenSince(version);
+    const count = await past.index.countAbsentFrom(present.index, written);
+    if (count === 0 && (await findNewDuplicate(present, past, written)) === undefined) return;
+    effect = `bring back ${count > 0 ? plural(count, 'removed or replaced member') : 'a removed duplicate of a member'}`;
   }
   throw new ZkraftError('rollback_restores_members', `a rollback to version ${version} would ${effect}`, {
     field: 'restore_members',

@@ -13,7 +13,7 @@ export function taggedVersion({ tags }: Pick<StoredTree, 'tags'>, tag: string, f
   const listed = names.slice(0, 10).join(', ') + (names.length > 10 ? ' and others' : '');
   throw new ZkraftError('tree_version_not_found', `the tree has no tag ${tag}`, {
     field,
-    remedy: `${names.length > 0 ? `use one of its tags (${listed}), or ` : ''}set the tag with zkraft trees tag`,
+    remedy: `${names.length > 0 ? `use one of its tags (${listed}), or ` : ''}set the tag with zkraft trees tag TREE TAG`,
   });
 }
 
