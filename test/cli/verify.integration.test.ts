@@ -121,7 +121,7 @@ describe('zkraft verify DIRECTORY', () => {
     for (const [i, [files, code, output]] of (
       [
         [{ 'results.jsonl': [failed, ...Array(70).fill(good)] }, 1, /Verified 70 proofs.*1 result without a proof/s],
-        [{ 'results-0123abcd.jsonl': [good] }, 0, /Verified/],
+        [{ 'results-0123abcd.jsonl': [good] }, 0, /The proof verifies/],
         [{ 'results.jsonl': [good], 'job.json': { row_count: 3 } }, 1, /Verified 1 proof, .* incomplete.* 2 of 3/],
         [{ '1/proof.json': proof, '1/public.json': [] }, 1, /Verified 1 proof, .* incomplete.* 1 of 2/],
         [{ 'proofs.ndjson': [good, bad, ...Array(70).fill(good)] }, 3, /line 2 of .* does NOT/],
