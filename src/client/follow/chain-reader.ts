@@ -15,7 +15,7 @@ import {
   reorganized,
 } from './evm-node.ts';
 import { type Change, type CompiledMapping, type ContractSource, invalidOption } from './mapping.ts';
-import { Mismatch, mismatchAt, rollbackCommand } from './mismatch.ts';
+import { Mismatch, mismatchAt, undoCommand } from './mismatch.ts';
 
 /** Blocks this close to the head are read one at a time, by hash. Every node is assumed to have the older ones. */
 export const RECENT_BLOCKS = 64;
@@ -274,7 +274,7 @@ export class ChainReader {
   #checkLastEvent(logs: readonly Log[], cursor: Cursor): void {
     if (this.#mapping.rootCall !== undefined || cursor.events !== this.#stored.events) return;
     if (logs.some((log) => comparePositions(log, cursor) === 0 && digestOf(log) === cursor.digest)) return;
-    const command = rollbackCommand(this.#stored.tree, cursor.version - 1);
+    const command = undoCommand(this.#stored.tree, cursor.version - 1);
     const message = `the node does not report the tree's last event, at block ${cursor.block.number} and log index ${cursor.logIndex}; use a node that has all logs, or, if an earlier node was wrong, undo the event with ${command}`;
     throw new Mismatch('tree_diverged', message);
   }

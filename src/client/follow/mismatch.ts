@@ -1,6 +1,6 @@
 /** The errors that say that a tree differs from its contract. */
 import { type ErrorCode, ZkraftError } from '../../common/core/index.ts';
-import { shapeFlags } from '../../common/inputs/core.ts';
+import { rollbackCommand, shapeFlags } from '../../common/inputs/core.ts';
 import type { Tree } from '../api-types.ts';
 import type { Log } from './evm-node.ts';
 
@@ -22,8 +22,8 @@ export function rootCauses({ kind, depth, zero_value: zeroValue }: Tree): string
 
 export const placeOf = ({ block, transactionHash, logIndex }: Log): string =>
   `block ${block.number}, transaction ${transactionHash}, log index ${logIndex}`;
-export const rollbackCommand = ({ name, tree_id: treeId }: Tree, version: number): string =>
-  `zkraft trees rollback ${name ?? treeId} --to-version ${version} --yes`;
+/** Returns the command that undoes the changes after `version`, even if they removed members. */
+export const undoCommand = (tree: Tree, version: number): string => `${rollbackCommand(tree, version)} --yes`;
 
 export function mismatchAt(
   log: Log,

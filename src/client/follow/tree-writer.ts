@@ -10,7 +10,7 @@ import { RECENT_BLOCKS, type Step, type StoredTree, VERSIONS_PER_PAGE } from './
 import { type Cursor, digestOf, formatCursor, isIntact, type Position, parseCursor, shortHash } from './cursor.ts';
 import type { BlockId } from './evm-node.ts';
 import { type CompiledMapping, invalidOption, rootMissing } from './mapping.ts';
-import { callMismatch, mismatchAt, placeOf, rollbackCommand, rootCauses } from './mismatch.ts';
+import { callMismatch, mismatchAt, placeOf, rootCauses, undoCommand } from './mismatch.ts';
 
 /** Least number of blocks without events that justify a version that only advances the cursor. */
 const CHECKPOINT_BLOCKS = 5_000;
@@ -89,7 +89,7 @@ export class TreeWriter implements StoredTree {
       const { value: current } = await this.versions().next();
       if (!current || !isIntact(current, cursor)) {
         const message = `another client changed the tree after version ${cursor.version}`;
-        const remedy = `undo that with ${rollbackCommand(tree, cursor.version)}, and follow again`;
+        const remedy = `undo that with ${undoCommand(tree, cursor.version)}, and follow again`;
         throw new ZkraftError('tree_diverged', message, { remedy });
       }
     }
