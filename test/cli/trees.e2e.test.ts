@@ -493,7 +493,7 @@ describe('stored trees', () => {
 
   it("a job reports an item as failed if the leaf was appended after the job's tree version", async () => {
     const { tree_id: treeId } = await client.createTree({ depth: 4 });
-    await client.importLeaves(treeId, LEAVES, { appendLeavesMax: 5 });
+    for (const leaves of [LEAVES.slice(0, 5), LEAVES.slice(5)]) await client.appendLeaves(treeId, leaves);
     const items = [0, 7, 8].map((leafIndex) => ({ leaf_index: leafIndex, external_hash: 1n }));
     const request = { tree_id: treeId, version: 1, items, out: join(dir, 'old-job') };
     const { proved, failed } = await proveItems(client, request, { batchRows: 2 });
