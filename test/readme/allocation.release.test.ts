@@ -126,6 +126,12 @@ describe('an allocation of 20,000 wallets', () => {
     assert.equal(paid.size, 10);
   });
 
+  it('the backend serves the tagged list during an unfinished sync', async () => {
+    await client.removeLeaves('allocation', [0], { syncing: true });
+    await calldataOf(row(0));
+    await client.rollbackTree('allocation', { tag: 'list-1' });
+  });
+
   it('the backend serves the tagged list after a sync that removes 1 row, changes 2 and adds 100', async () => {
     list.delete(REMOVED);
     for (const wallet of [REMOVED, PAID_THEN_CHANGED, CHANGED]) oracle.delete(wallet);
