@@ -126,10 +126,10 @@ describe('keys of sparse trees', () => {
     const writer = await clientWith(['read', 'trees']);
     const keys = Array.from({ length: 4097 }, (_, i) => ({ key: BigInt(i) }));
     const last = 2n ** 20n - 1n;
-    const { tree } = await writer.importEntries({ name: 'blind' }, [{ key: 0n }, { key: last }]);
+    const { tree } = await writer.importEntries({ name: 'blind', depth: 64 }, [{ key: 0n }, { key: last }]);
     await assert.rejects(writer.importEntries('blind', [...keys, { key: last + 2n ** 63n }], { merge: true }), {
       code: 'key_collision',
-      message: /^the key of entries\[4097\] and a key in the tree.* same entries as before/,
+      message: /^the key of entries\[4097\] and a key in the tree.* again has the contents of version 1$/,
     });
     const undone = await writer.getTree('blind');
     assert.deepEqual([undone.root, undone.version], [tree.root, 3]);
@@ -138,10 +138,13 @@ describe('keys of sparse trees', () => {
     assert.deepEqual([written, skipped], [2, 0]);
     let changes = 0;
     const disturbed = await clientWith(['read', 'trees'], async (url, init) => {
-      if (init?.method === 'PATCH' && ++changes === 2) await writer.changeEntries('blind', { delete: [0n] });
+      if (init?.method === 'PATCH' && ++changes === 2)
+        await writer.changeEntries('blind', { delete: [0n] }, { syncing: false });
       return await fetch(url, init);
     });
-    await assert.rejects(disturbed.importEntries('blind', keys, { merge: true }), { code: 'tree_version_conflict' });
+    await assert.rejects(disturbed.importEntries('blind', keys, { merge: true, confirm: () => true }), {
+      code: 'tree_version_conflict',
+    });
   });
 
   test('an import of a few entries does not download a large tree', async () => {
