@@ -80,21 +80,22 @@ test(
     const retention = { versionsKept: 1, versionRetentionMs: 720 * HOUR_MS };
     const versionsOf = async (client: Client) =>
       (await client.treeVersions('t')).versions.map(({ version }) => version);
-    let bytesBeforeSparing = 0;
     await withTrees(url, async (client, store) => {
       await client.createTree({ name: 't', depth: 4 });
       for (const leaf of [1n, 2n, 3n, 4n]) await client.appendLeaves('t', [leaf]);
       await client.tagTree('t', 'live', { version: 1 });
       while (await store.trees.prune({ versionsKept: 2, versionRetentionMs: 0 }));
-      bytesBeforeSparing = (await client.getTree('t')).storage_bytes;
+      const bytesBeforeSparing = (await client.getTree('t')).storage_bytes;
       await execute(url, "UPDATE tree_versions SET created_at = created_at - interval '2 days'");
       while (await store.trees.prune(retention));
       assert.ok((await client.getTree('t')).storage_bytes < bytesBeforeSparing);
       assert.deepEqual(await versionsOf(client), [4, 3, 1]);
     });
     await migrate(url, 'down', { to: TAGS_SCHEMA - 1 });
-    const [tree] = await execute(url, 'SELECT storage_bytes::int AS bytes FROM trees');
-    assert.equal(tree?.bytes, bytesBeforeSparing);
+    const accounts = `SELECT (SELECT count(*)::int FROM tree_pages WHERE page_id = 0) AS leaf_pages,
+      (storage_bytes - (SELECT sum(length(content)) FROM tree_pages) - 256 * (SELECT count(*) FROM tree_versions))::int AS uncounted
+      FROM trees`;
+    assert.deepEqual(await execute(url, accounts), [{ leaf_pages: 2, uncounted: 0 }]);
     await migrate(url, 'up');
 
     await withTrees(url, async (client, store) => {
