@@ -38,8 +38,8 @@ const INLINING_MODULES = [
   'src/api/typebox.ts',
   'src/common/inputs/text.ts',
   'src/common/x509/libraries.ts',
-  // Browsers load `zkraft/verifier` from `dist/src`.
-  'src/prover/circuits/transition/keccak.ts',
+  // Browsers load `zkraft/verifier` and `zkraft/client` from `dist/src`.
+  'src/common/core/keccak.ts',
 ];
 
 /** The files that the gateway serves unchanged at `/assets`, by name. Paths are relative to the repository root. */

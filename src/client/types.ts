@@ -770,7 +770,7 @@ export interface TreeClient {
    * the call rejects with `invalid_leaf`, unless it is a sync.
    *
    * An array, or a `LeafFile` of `zkraft/prover` (which selects, hashes and orders columns), is validated before the first
-   * change, and held in memory at about 40 bytes per leaf. Any other source is validated as it is read.
+   * change. A sync holds it in memory, at about 40 bytes per leaf. Any other source is validated as it is read.
    *
    * If `tree` describes a tree, the client creates it after that validation, unless a tree of that name exists. Rejects
    * with `invalid_request` if the existing tree has another kind, depth or zero value. A refused import leaves no new tree

@@ -536,8 +536,8 @@ describe('SDK client', () => {
       loaded.add(file.href);
       const text = await readFile(file, 'utf8');
       for (const [, specifier = ''] of text.matchAll(/^(?:import|export) .*?from '([^']+)'/gms)) {
-        // The build inlines @exodus/bytes.
-        if (specifier === 'eventsource-parser' || specifier.startsWith('@exodus/bytes/')) continue;
+        // The build inlines @exodus/bytes and @noble/hashes.
+        if (specifier === 'eventsource-parser' || /^@(exodus\/bytes|noble\/hashes)\//.test(specifier)) continue;
         assert.match(specifier, /^\.\.?\//, `${file.pathname} imports ${specifier}`);
         pending.push(new URL(specifier, file));
       }

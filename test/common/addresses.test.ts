@@ -3,12 +3,10 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { keccak_256 } from '@noble/hashes/sha3';
 import { addr } from 'micro-eth-signer';
 import { checkRows } from '../../src/client/job/rows.ts';
 import { bindTemplate, rowRef } from '../../src/client/job/template.ts';
 import { leafLines } from '../../src/client/values.ts';
-import { keccakOfShortText } from '../../src/common/core/keccak.ts';
 import { hashLeaf, hashRowsInBigInt, openEntries, openLeaves, openRowFile, sha256Hex } from '../../src/common/index.ts';
 import { bindItems } from '../../src/common/inputs/items.ts';
 import { parsePastedRow, parsePastedValue } from '../../src/common/inputs/pasted-rows.ts';
@@ -53,13 +51,6 @@ it('correct checksums, addresses in one case and other numbers give no warning',
 });
 
 const TYPO = `0x0${THIRD.slice(3)}`;
-
-it('Keccak agrees with @noble/hashes for every length of one block', () => {
-  for (let length = 0; length < 136; length++) {
-    const text = sha256Hex(String(length)).repeat(3).slice(0, length);
-    assert.deepEqual(keccakOfShortText(text), keccak_256(text));
-  }
-});
 
 it('each reader refuses wrong checksums, and names the first five by line and column without their values', async () => {
   writeFileSync(path, `key,external_hash\n${THIRD},5\n${`${TYPO},5\n`.repeat(6)}`);

@@ -99,7 +99,7 @@ it('the arithmetic, the file formats and all that they import use no Node API, a
   const entries = sourceFiles()
     .map(({ path }) => path)
     .filter((path) => portable.test(path));
-  const { files, outside } = walk(entries, ({ specifier }) => !specifier.startsWith('@exodus/bytes/'));
+  const { files, outside } = walk(entries, isNotInlined);
   assert.ok(files.includes('src/prover/backends/wasm/quotient.ts'));
   assert.deepEqual(outside, []);
   const nodeGlobals = /(?<![.\w])(Buffer\b|NodeJS\.|process\.\w|setImmediate\b|require\()/;

@@ -1,6 +1,6 @@
 /**
  * Holds the leaves of a source outside the JavaScript heap, in 32 bytes each, and finds them with a hash table of 6 bytes
- * per leaf. The source is thus read and hashed only once, and every comparison is between complete leaves.
+ * per leaf. Every comparison is between complete leaves.
  *
  * The ID of a leaf is its first position in the list, so two leaves of the list are equal exactly if their IDs are.
  */
@@ -16,8 +16,7 @@ const SLOTS_PER_LEAF = 1.5;
 
 export class LeafList {
   size = 0;
-  /** The number of positions that have the zero value. */
-  zeros = 0;
+  #hasZero = false;
   readonly #zero: bigint;
   readonly #blocks: Int32Array[] = [];
   /** One leaf, as limbs and as words of the same memory. */
@@ -36,7 +35,7 @@ export class LeafList {
 
   add(leaf: bigint): void {
     if (this.size % BLOCK_LEAVES === 0) this.#blocks.push(new Int32Array(BLOCK_LEAVES * WORDS));
-    if (leaf === this.#zero) this.zeros += 1;
+    this.#hasZero ||= leaf === this.#zero;
     this.#encode(leaf);
     this.#blockOf(this.size).set(this.#words, offsetOf(this.size));
     this.size += 1;
@@ -50,7 +49,7 @@ export class LeafList {
       this.#load(position);
       const slot = this.#slot();
       this.#slots[slot] ||= position + 1;
-      const id = this.zeros > 0 && this.leaf(position) === this.#zero ? EMPTY : (this.#slots[slot] as number) - 1;
+      const id = this.#hasZero && this.leaf(position) === this.#zero ? EMPTY : (this.#slots[slot] as number) - 1;
       if (id !== position) this.#distances[position] = position - id;
     }
   }

@@ -17,6 +17,38 @@ import { PLACES_MAX } from './comparison.ts';
 import { EMPTY, LeafList } from './leaf-list.ts';
 
 const CHECKED_BATCH_LEAVES = 1024;
+/** The largest prime below 2^53. */
+const FINGERPRINT_MODULUS = 2n ** 53n - 111n;
+
+export interface CheckedLeaves {
+  readonly count: number;
+  /** The number of positions that have the zero value, and the first of them. */
+  readonly zeros: { readonly count: number; readonly first: number };
+  /** For a sync, all leaves. */
+  readonly list: LeafList | undefined;
+}
+
+/** Shows in 8 bytes per leaf that a source has no duplicate, which is the usual case. */
+class Fingerprints {
+  #values = new Float64Array(CHECKED_BATCH_LEAVES);
+  #count = 0;
+
+  add(leaf: bigint): void {
+    if (this.#count === this.#values.length) {
+      const old = this.#values;
+      this.#values = new Float64Array(2 * old.length);
+      this.#values.set(old);
+    }
+    this.#values[this.#count++] = Number(leaf % FINGERPRINT_MODULUS);
+  }
+
+  /** Whether two leaves may be equal. Ends the use of this object. */
+  mayRepeat(): boolean {
+    const sorted = this.#values.subarray(0, this.#count).sort();
+    this.#values = new Float64Array();
+    return sorted.some((value, i) => value === sorted[i + 1]);
+  }
+}
 
 export function openArray(source: LeafSource): OpenLeaves {
   async function* batches(): AsyncGenerator<bigint[], void> {
@@ -29,14 +61,14 @@ export function openArray(source: LeafSource): OpenLeaves {
  * Reads all leaves, and checks the capacity, the duplicates within the source and the root. `base` is the complete
  * version that the source continues from `options.start`.
  */
-export async function readLeaves(
+export async function checkLeaves(
   client: TreeClient,
   base: Tree | undefined,
   shape: Shape,
   leaves: OpenLeaves,
   resultingRoot: bigint | undefined,
   options: ImportOptions,
-): Promise<LeafList> {
+): Promise<CheckedLeaves> {
   const { start = 0, wording = FLAG_WORDING } = options;
   checkExportedShape(leaves, shape, wording);
   let builder = (resultingRoot ?? leaves.exported.root) === undefined ? undefined : new RootBuilder(leaves.hashRows);
@@ -47,24 +79,41 @@ export async function readLeaves(
     builder = new RootBuilder(leaves.hashRows, start - 1, lefts);
     await builder.add([BigInt(path.leaf)]);
   }
-  const list = new LeafList(shape.zeroValue ?? 0n);
+  const zero = shape.zeroValue ?? 0n;
+  const zeros = { count: 0, first: 0 };
+  // A sync compares all leaves. An import needs them in memory only to name its duplicates.
+  let kept = options.sync ? new LeafList(zero) : undefined;
+  const fingerprints = kept || options.allowDuplicates ? undefined : new Fingerprints();
   let count = 0;
   for await (const batch of leaves.batches()) {
     options.signal?.throwIfAborted();
     count += batch.length;
     // The rest of a source that is too long is only counted, for the error.
     if (start + count > capacityOf(shape)) continue;
-    for (const leaf of batch) list.add(leaf);
+    if (zeros.count === 0) zeros.first = count - batch.length + batch.indexOf(zero);
+    for (const leaf of batch) {
+      kept?.add(leaf);
+      if (leaf === zero) zeros.count += 1;
+      else fingerprints?.add(leaf);
+    }
     await builder?.add(batch);
   }
   checkCapacity(shape, start, count);
-  list.index();
-  if (!options.allowDuplicates) {
+  kept?.index();
+  if (fingerprints?.mayRepeat()) {
+    kept = new LeafList(zero);
+    for await (const batch of leaves.batches()) {
+      options.signal?.throwIfAborted();
+      for (const leaf of batch) kept.add(leaf);
+    }
+    kept.index();
+  }
+  if (kept && !options.allowDuplicates) {
     const listed: Duplicate[] = [];
     let duplicates = 0;
     // A leaf at an index that the tree already has is not new.
     for (let position = (base?.size ?? 0) - start; position < count; position++) {
-      const id = list.idAt(position);
+      const id = kept.idAt(position);
       if (id === position || id === EMPTY) continue;
       duplicates += 1;
       if (duplicates <= PLACES_MAX) listed.push({ index: start + position, first: start + id });
@@ -73,7 +122,7 @@ export async function readLeaves(
   }
   if (builder)
     checkRoot(leaves, { ...shape, root: await builder.root(shape), size: start + count }, resultingRoot, wording);
-  return list;
+  return { count, zeros, list: options.sync ? kept : undefined };
 }
 
 export const capacityOf = ({ depth = Number.POSITIVE_INFINITY }: Shape): number =>

@@ -15,7 +15,7 @@ import {
 } from '../../common/inputs/core.ts';
 import type { NewTree, Tree } from '../api-types.ts';
 import type { ChangeOptions, ImportOptions, ImportResult, LeafSource, TreeClient } from '../types.ts';
-import { checkInteger, hexOf } from '../values.ts';
+import { checkInteger } from '../values.ts';
 import {
   differs,
   duplicateError,
@@ -27,8 +27,7 @@ import {
   undeclaredRows,
 } from './advice.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, shapeOf, withTree } from './destination.ts';
-import { EMPTY, type LeafList } from './leaf-list.ts';
-import { checkCapacity, chunksOf, openArray, readLeaves } from './leaf-source.ts';
+import { type CheckedLeaves, checkCapacity, checkLeaves, chunksOf, openArray } from './leaf-source.ts';
 import { type LeafWriter, syncLeaves } from './leaf-sync.ts';
 import { patientCall, runPlan, type Step } from './plan.ts';
 
@@ -75,10 +74,17 @@ export async function importLeaves(
   if (leaves && !existing && shape.kind === 'fixed') checkZeroValueKnown(leaves, settings.zero_value, wording);
   const stated = leaves?.exported.root;
   // If the tree keeps its positions, the source alone does not determine the root, so the gateway checks it.
-  const list =
+  const checked =
     leaves &&
-    (await readLeaves(client, base, shape, leaves, keepPositions && stated === undefined ? undefined : given, options));
-  if (leaves && list?.size === 0) checkEmptySource(source, leaves.name, existing, options);
+    (await checkLeaves(
+      client,
+      base,
+      shape,
+      leaves,
+      keepPositions && stated === undefined ? undefined : given,
+      options,
+    ));
+  if (leaves && checked?.count === 0) checkEmptySource(source, leaves.name, existing, options);
 
   /** Says in terms of the source why the gateway has refused a change. */
   async function explain(thrown: unknown, tree: Tree): Promise<unknown> {
@@ -109,13 +115,13 @@ export async function importLeaves(
   };
   const created = { ...(settings as NewTree), row_length: rowLength ?? settings.row_length ?? undefined };
   const result = await withTree(client, existing, created, options, (tree) => {
-    if (sync && list) return syncLeaves(client, tree, list, writer, options);
-    const chunks = list ? linesOf(list, appendLeavesMax) : chunksOf(source as LeafSource, appendLeavesMax);
-    return addLeaves(client, tree, { chunks, leaves, count: list?.size ?? options.count }, writer, options);
+    if (checked?.list) return syncLeaves(client, tree, checked.list, writer, options);
+    const chunks = chunksOf(leaves?.batches() ?? (source as LeafSource), appendLeavesMax);
+    return addLeaves(client, tree, { chunks, leaves, count: checked?.count ?? options.count }, writer, options);
   });
 
   const warnings = [
-    list?.zeros && isReader(source) && !keepPositions && zeroWarning(list, leaves?.name, start),
+    checked?.zeros.count && isReader(source) && !keepPositions && zeroWarning(checked, leaves?.name, start),
     base?.row_length === null &&
       rowLength !== undefined &&
       start > 0 &&
@@ -144,17 +150,9 @@ function rowLengthOf(
   return length;
 }
 
-function zeroWarning(list: LeafList, name: string | undefined, start: number): string {
-  let first = 0;
-  while (list.idAt(first) !== EMPTY) first += 1;
-  const place = `${list.zeros > 1 ? 'the first ' : ''}at index ${start + first}`;
-  return `${name} has ${plural(list.zeros, 'row')} with the tree's zero value, ${place}. Such a row is an empty position, and not a member.`;
-}
-
-function* linesOf(list: LeafList, size: number): Generator<string[], void> {
-  for (let at = 0; at < list.size; at += size) {
-    yield Array.from({ length: Math.min(size, list.size - at) }, (_, i) => hexOf(list.leaf(at + i)));
-  }
+function zeroWarning({ zeros }: CheckedLeaves, name: string | undefined, start: number): string {
+  const place = `${zeros.count > 1 ? 'the first ' : ''}at index ${start + zeros.first}`;
+  return `${name} has ${plural(zeros.count, 'row')} with the tree's zero value, ${place}. Such a row is an empty position, and not a member.`;
 }
 
 /**

@@ -2,13 +2,13 @@
 import type { ErrorCode } from './error-table.ts';
 import { ZkraftError } from './errors.ts';
 import { parseElement } from './field.ts';
-import { keccakOfShortText } from './keccak.ts';
+import { keccakOfAscii } from './keccak.ts';
 
 /** Whether text is an address in mixed case whose EIP-55 checksum is wrong. An address in one case has no checksum. */
 function hasWrongChecksum(text: string): boolean {
   if (text.length !== 42 || !/^0x(?=.*[a-f])(?=.*[A-F])[0-9a-fA-F]{40}$/.test(text)) return false;
   const digits = text.slice(2);
-  const hash = keccakOfShortText(digits.toLowerCase());
+  const hash = keccakOfAscii(digits.toLowerCase());
   const isCapital = (i: number): boolean => ((hash[i >> 1] as number) & (i % 2 === 0 ? 0x80 : 0x08)) !== 0;
   for (let i = 0; i < digits.length; i++) {
     const digit = digits.charAt(i);

@@ -12,6 +12,7 @@ export * from './errors.ts';
 export * from './fair-cache.ts';
 export * from './field.ts';
 export * from './file-formats.ts';
+export { keccakOfHex, selectorOf } from './keccak.ts';
 export * from './limits.ts';
 export * from './lines.ts';
 export * from './merkle.ts';

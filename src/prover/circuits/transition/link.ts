@@ -2,10 +2,9 @@
  * A link is one step of a tree transition: the public statement of one append or update proof. This module validates
  * links and derives their public signals and calldata. It is browser-safe. See docs/design/trees.md.
  */
-import { parseElement, R, toCalldata, ZkraftError } from '../../../common/core/index.ts';
+import { keccakOfHex, parseElement, R, selectorOf, toCalldata, ZkraftError } from '../../../common/core/index.ts';
 import type { ProofLike } from '../../claims.ts';
 import { type TransitionCircuit, transitionCircuit } from './ids.ts';
-import { keccakOfHex, selectorOf } from './keccak.ts';
 
 /** A link as JSON. Field elements are decimal or `0x` strings. */
 export type TransitionLink = {
