@@ -78,6 +78,7 @@ describe('tags and retention', () => {
         'untag',
         'prune',
         'spare',
+        'abandon',
       ),
       pick: fc.nat(),
       count: fc.constantFrom(1, 3, 70),
@@ -113,8 +114,20 @@ describe('tags and retention', () => {
         else if (type === 'spare') {
           await age(id, 25);
           await prune(MONTH_MS);
-          kept = await retained(id);
+          kept = (await retained(id)).filter((it) => kept.includes(it));
           await assertNothingLeaks(id);
+        } else if (type === 'abandon' && leaves.length > 0) {
+          const syncing = { syncing: true };
+          await client.updateLeaves(id, [{ leaf_index: pick % leaves.length, leaf: 0n }], syncing);
+          await client.truncateTree(id, Math.min(count, leaves.length), syncing);
+          const { version: last } = await client.appendLeaves(id, range(70, 10_000), syncing);
+          await age(id, 25);
+          await prune(MONTH_MS);
+          await client.rollbackTree(id, last - 3);
+          await assert.rejects(client.treeLeaves(id, { version: last }).next(), { code: 'tree_version_not_found' });
+          await assertNothingLeaks(id);
+          history.push([], [], [], leaves);
+          kept = (await retained(id)).filter((it) => kept.includes(it) || it > last);
         } else if (type === 'rollback') {
           next = history[version];
           await client.rollbackTree(id, version, { restore_members: true });
@@ -168,6 +181,8 @@ describe('tags and retention', () => {
     const id = await grown(1);
     await client.appendLeaves(id, [2n], { syncing: true });
     await assert.rejects(client.tagTree(id, 'live'), { code: 'tree_syncing' });
+    await client.appendLeaves(id, [3n], { syncing: false });
+    await assert.rejects(client.treePath(id, 0, { version: 2 }), { code: 'tree_syncing', remedy: /^(?!.*rollback)/ });
     for (const number of range(100)) await client.tagTree(id, `t${number}`, { version: 1 });
     await assert.rejects(client.tagTree(id, 'live', { version: 1 }), /100 tags/);
     assert.equal((await client.tagTree(id, 't1', { version: 0 })).tags.t1, 0);
@@ -192,6 +207,38 @@ describe('tags and retention', () => {
     await age(id, 2);
     await prune(MONTH_MS);
     assert.deepEqual(await retained(id), [4]);
+  });
+
+  it('charge no more for a month of moving tags than for a day of them', async () => {
+    const charged: number[] = [];
+    for (const retentionMs of [24 * HOUR_MS, MONTH_MS]) {
+      const id = await grown(1);
+      for (const leaf of range(6, 2)) {
+        await client.tagTree(id, 'live');
+        await client.updateLeaves(id, [{ leaf_index: 0, leaf }]);
+        await age(id, 25);
+        await prune(retentionMs);
+      }
+      await assertNothingLeaks(id);
+      charged.push((await client.getTree(id)).storage_bytes);
+      await client.deleteTree(id);
+    }
+    assert.ok((charged[1] as number) <= (charged[0] as number), `${charged}`);
+  });
+
+  it('free what a sync stored if the quota refuses it', async (t) => {
+    const id = await create();
+    const { storage_bytes: before, root } = await client.appendLeaves(id, range(1000));
+    const usedBytes = await fixture.store.owners.storedBytes('anonymous');
+    const full = await gatewayOn(fixture.store, { 'server.storage_bytes_max': usedBytes + before / 2 });
+    t.after(() => full.close());
+    const options = { sync: true, moveMembers: true, appendLeavesMax: 100 };
+    await client.truncateTree(id, 1000, { syncing: true });
+    const syncing = createClient({ url: full.url }).importLeaves(id, range(999, 2), options);
+    await assert.rejects(syncing, { code: 'storage_quota_exceeded', message: /again has the contents of version 1/ });
+    const tree = await client.getTree(id);
+    assert.deepEqual([tree.root, tree.storage_bytes], [root, before + 256 * (tree.version - 1)]);
+    await client.deleteTree(id);
   });
 
   it('keep versions for 30 days without charging for more than one, and drop the oldest beyond a share of the quota', async (t) => {

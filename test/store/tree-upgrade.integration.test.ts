@@ -93,7 +93,7 @@ test(
     });
     await migrate(url, 'down', { to: TAGS_SCHEMA - 1 });
     const accounts = `SELECT (SELECT count(*)::int FROM tree_pages WHERE page_id = 0) AS leaf_pages,
-      (storage_bytes - (SELECT sum(length(content)) FROM tree_pages) - 256 * (SELECT count(*) FROM tree_versions))::int AS uncounted
+      (storage_bytes - (SELECT sum(length(content)) FROM tree_pages) - 256 * (SELECT count(*) FROM tree_versions WHERE pruned_at IS NULL))::int AS uncounted
       FROM trees`;
     assert.deepEqual(await execute(url, accounts), [{ leaf_pages: 2, uncounted: 0 }]);
     await migrate(url, 'up');

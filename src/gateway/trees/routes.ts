@@ -472,7 +472,7 @@ function addWriteRoutes(
         operationId: 'rollbackTree',
         summary: 'Return a tree to a retained version',
         description:
-          'Creates a new version with the leaves or entries, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable. ' +
+          'Creates a new version with the leaves or entries, size, root, sequence and, unless the request gives one, cursor of to_version. The versions in between stay readable, except those of an unfinished sync, whose contents are deleted. ' +
           'A rollback may exceed your storage quota, within a reserve. It is rejected for a tree with prove_transitions.',
         tags,
         params: schemas.params,
@@ -695,6 +695,13 @@ function addLeafRoutes(api: HttpServer, { trees, hasher }: TreeRouteDependencies
           tag: request.query.tag,
         });
         checkTreeKind(tree.shape, contents, 'tree');
+        if (tree.isAbandoned) {
+          const problem = `version ${tree.version} belongs to a sync that was rolled back, so its ${contents} are gone`;
+          throw new ZkraftError('tree_version_not_found', problem, {
+            field: 'version',
+            remedy: `use version ${tree.syncBase}`,
+          });
+        }
         const start = numberOf(request.query.start) ?? 0;
         // Fastify reads the response stream even for a HEAD request, so use an empty stream in that case.
         const end =

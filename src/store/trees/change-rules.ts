@@ -1,12 +1,5 @@
 /** The rules that a change must meet, and that need no page of the tree. comparisons.ts has the others. */
-import {
-  checkRowLength,
-  checkSynced,
-  checkTreeKind,
-  plural,
-  SPARSE_DEPTH_MAX,
-  ZkraftError,
-} from '../../common/index.ts';
+import { checkRowLength, checkSynced, checkTreeKind, fittingDepth, plural, ZkraftError } from '../../common/index.ts';
 import { capacityOf, depthOf, type EntryChanges, type TreeState, zeroValueOf } from '../../prover/internal.ts';
 import { countOthers } from './member-counts.ts';
 import { type ChangeRequest, changeCount, type StoredTree } from './types.ts';
@@ -23,8 +16,15 @@ export function checkResult({ root, size }: TreeState, { resultingRoot }: Change
   );
 }
 
-export const checkComplete = ({ id, name, version, syncBase }: StoredTree): void =>
+export function checkComplete({ id, name, version, syncBase, isReplaced }: StoredTree): void {
+  if (isReplaced) {
+    // The sync may have ended long ago, and a rollback would then undo all later changes.
+    throw new ZkraftError('tree_syncing', `version ${version} of the tree is only a step of an import or a sync`, {
+      remedy: `use version ${syncBase}, which precedes it, or a later version without a sync_base`,
+    });
+  }
   checkSynced({ tree_id: id, name, version, sync_base: syncBase });
+}
 
 export function checkVersion(version: number, expected: number | undefined): void {
   if (expected === undefined || expected === version) return;
@@ -105,7 +105,7 @@ function checkKeysFit(tree: StoredTree, { set }: EntryChanges): void {
   const bits = set.map(({ key }) => key.toString(2).length);
   const at = bits.findIndex((length) => length >= depth);
   if (at < 0) return;
-  const fitting = Math.min(SPARSE_DEPTH_MAX, Math.max(...bits) + 1);
+  const fitting = fittingDepth(Math.max(...bits));
   const field = `set[${at}].key`;
   const problem = `${field} has more than ${depth - 1} bits, so it could collide with another key in a tree of the default depth, ${depth}`;
   throw new ZkraftError('key_collision', problem, {

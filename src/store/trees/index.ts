@@ -52,7 +52,7 @@ import { type CountingOptions, MemberCounter, memberCountAfter, removedCount } f
 import { findMembers, type Replacements, removalUpdates, replacementsOf } from './members.ts';
 import { VersionPages, versionRemoved } from './pages.ts';
 import { drawReserve, reserveBytes } from './reserve.ts';
-import { pruneVersions, VERSION_BYTES } from './retention.ts';
+import { abandonSync, pruneVersions, VERSION_BYTES } from './retention.ts';
 import { releaseTag, setTag, TAGS, taggedVersion } from './tags.ts';
 import {
   type ChainPlanner,
@@ -119,6 +119,7 @@ interface VersionColumns {
   transition_id: string | null;
   needs_proof: boolean;
   sync_base: string | null;
+  is_abandoned: boolean;
   member_count: number | null;
   row_length: number | null;
   removed_count: number | null;
@@ -126,7 +127,7 @@ interface VersionColumns {
 }
 
 const VERSION_COLUMNS = sql`version, size, root, cursor, change_type, change_count, to_version, sequence, transition_id,
-  needs_proof, sync_base, member_count, row_length, removed_count, created_at AS changed_at`;
+  needs_proof, sync_base, is_abandoned, member_count, row_length, removed_count, created_at AS changed_at`;
 
 interface TreeColumns {
   id: string;
@@ -289,11 +290,13 @@ export class TreeStore {
         open(tree.syncBase === undefined ? tree : (await this.#open(run, owner, id, tree.syncBase)).tree);
 
       let state: StoredTree;
+      let { storageBytes } = tree;
       if (type === 'rollback') {
         state = (await this.#open(run, owner, id, change.toVersion, 'to_version')).tree;
         checkComplete(state);
         checkResult(state, change);
         if (!change.restoreMembers) await checkRestoresNoMember(await lastComplete(), open(state));
+        if (tree.syncBase !== undefined) storageBytes = await abandonSync(run, id, tree.syncBase);
         await pages.restore(change.toVersion, admit);
       } else {
         await admit(content.length);
@@ -361,7 +364,7 @@ export class TreeStore {
         version,
         cursor,
         rowLength,
-        storageBytes: tree.storageBytes + addedBytes,
+        storageBytes: storageBytes + addedBytes,
         ...transition,
         ...sync,
       };
@@ -486,7 +489,7 @@ export class TreeStore {
   ): Promise<TreeVersion & { updates?: LeafUpdate[]; entries?: EntryChanges }> {
     return this.#inSnapshot(async (run) => {
       const { key, row } = await this.#open(run, owner, reference, version);
-      if (!['update', 'entries'].includes(row.change_type)) return versionOf(row, key);
+      if (!['update', 'entries'].includes(row.change_type) || row.is_abandoned) return versionOf(row, key);
       const [stored] = await run(sql<{ updates: Buffer | null }>`
         SELECT updates FROM tree_versions WHERE tree_id = ${row.id} AND version = ${version}`);
       const content = key.decrypt(updatesIdentity(row.id, version), stored?.updates as Buffer);
@@ -514,7 +517,8 @@ export class TreeStore {
     const key = await this.#keyring.get(tree.id);
     const rows = await this.#read(sql<{ version: string; size: number; change_type: string; updates: Buffer | null }>`
       SELECT version, size, change_type, updates FROM tree_versions
-      WHERE tree_id = ${tree.id} AND version > ${tree.version} AND version <= ${toVersion} AND pruned_at IS NULL ORDER BY version`);
+      WHERE tree_id = ${tree.id} AND version > ${tree.version} AND version <= ${toVersion}
+        AND pruned_at IS NULL AND NOT is_abandoned ORDER BY version`);
     if (rows.length !== toVersion - tree.version) throw versionRemoved(tree.version);
     const changes: LeafChange[] = [];
     let { size } = tree;
@@ -920,7 +924,11 @@ function shapeOf({ depth, zero_value: zeroValue }: TreeColumns): TreeShape {
 function stateOf(row: TreeVersionColumns): Omit<VersionState, 'root' | 'cursor'> {
   const shape = shapeOf(row);
   const transition = row.transition_id && { transition: { taskId: row.transition_id, isProved: !row.needs_proof } };
-  const sync = row.sync_base !== null && { syncBase: Number(row.sync_base) };
+  const sync = row.sync_base !== null && {
+    syncBase: Number(row.sync_base),
+    ...(row.version !== row.newest_version && { isReplaced: true }),
+    ...(row.is_abandoned && { isAbandoned: true }),
+  };
   return {
     shape,
     version: Number(row.version),

@@ -97,7 +97,7 @@ interface Uncounted {
 /** Selects the first uncounted version of the trees whose IDs satisfy `condition`. */
 const selectUncounted = (condition: Sql) => sql<Uncounted>`
 SELECT t.id, owner, v.version FROM tree_versions v JOIN trees t ON t.id = v.tree_id
-WHERE member_count IS NULL AND pruned_at IS NULL AND deleted_at IS NULL AND tree_id ${condition}
+WHERE member_count IS NULL AND pruned_at IS NULL AND NOT is_abandoned AND deleted_at IS NULL AND tree_id ${condition}
 ORDER BY tree_id, v.version LIMIT 1`;
 
 /**

@@ -37,8 +37,11 @@ export const newestRow = (pageId: Sql, { treeId, version }: VersionParameters): 
 
 /** Builds the condition that a version is retained. If it is not, cleanup may already have removed some of its pages. */
 export const isRetained = ({ treeId, version }: VersionParameters): Sql =>
-  sql`(SELECT deleted_at IS NULL AND (oldest_version <= ${version}
-    OR EXISTS (SELECT FROM tree_tags WHERE tree_id = ${treeId} AND version = ${version})) FROM trees WHERE id = ${treeId})`;
+  sql`(SELECT deleted_at IS NULL AND CASE
+    WHEN t.version <= ${version} THEN true
+    WHEN oldest_version <= ${version} THEN NOT (SELECT is_abandoned FROM tree_versions WHERE tree_id = t.id AND version = ${version})
+    ELSE EXISTS (SELECT FROM tree_tags WHERE tree_id = t.id AND version = ${version}) END
+  FROM trees t WHERE id = ${treeId})`;
 
 /** Builds a query for the pages that may differ between two retained versions. */
 const writtenBetween = ({ treeId, version }: VersionParameters, other: Sql) => sql<{ id: PageId }>`

@@ -64,7 +64,7 @@ const oldestMax = (versionsKept: Sql): Sql => sql`least(t.version - ${versionsKe
   (SELECT min(retained_version) FROM task_trees WHERE tree_id = t.id AND retained_version >= t.oldest_version
     AND retained_version <> ALL (ARRAY(SELECT version FROM tree_tags WHERE tree_id = t.id))))`;
 
-/** The oldest version of tree `t` that is not spare. */
+/** The oldest version of tree `t` whose spare bytes must be measured. */
 const SPARE_END = sql`greatest(t.spare_end, t.oldest_version)`;
 
 /** Builds an expression for the time at which a version of tree `t` was replaced. */
@@ -244,7 +244,7 @@ async function pruneTree(run: Run, id: string, retention: TreeRetention): Promis
 
 /**
  * Stops charging the quota for the versions that are past their guaranteed time: for the version's row, and for the page
- * rows that its successor replaced, unless a tag needs them.
+ * rows that its successor replaced, unless a tag needs them. A version is measured again after such a tag has gone.
  */
 async function spareVersions(run: Run, id: string, retention: TreeRetention): Promise<void> {
   if ((await run(sql`SELECT FROM trees t WHERE id = ${id} AND ${canSpare(retention)}`)).length === 0) return;
@@ -254,7 +254,10 @@ async function spareVersions(run: Run, id: string, retention: TreeRetention): Pr
   const treeId = param(id);
   const from = Number(due[0]?.version);
   await run(sql`
-    WITH spared AS (
+    WITH earlier AS (
+      SELECT coalesce(sum(spare_bytes), 0) AS bytes FROM tree_versions
+      WHERE tree_id = ${treeId} AND version >= ${from} AND version < ${from + due.length}
+    ), spared AS (
       UPDATE tree_versions v SET spare_bytes = least(${spareBytesMax(retention)}::bigint, ${ROW_BYTES} + (
         SELECT coalesce(sum(p.bytes), 0) FROM tree_versions successor, unnest(successor.pages) AS written (id), LATERAL (
           SELECT version, octet_length(content) AS bytes FROM tree_pages
@@ -264,13 +267,14 @@ async function spareVersions(run: Run, id: string, retention: TreeRetention): Pr
       WHERE tree_id = ${treeId} AND version >= ${from} AND version < ${from + due.length} RETURNING spare_bytes
     )
     UPDATE trees SET spare_end = ${from + due.length}, spare_bytes = spare_bytes + bytes, storage_bytes = storage_bytes - bytes
-    FROM (SELECT sum(spare_bytes) AS bytes FROM spared) total WHERE id = ${treeId}`);
+    FROM (SELECT sum(spare_bytes) - (TABLE earlier) AS bytes FROM spared) total WHERE id = ${treeId}`);
 }
 
 /** Deletes a former tag, and its version if nothing else retains that. */
 async function dropReleased(run: Run, id: string, version: string, retention: TreeRetention): Promise<void> {
   if ((await run(selectReleased(retention, sql`t.id = ${id} AND g.version = ${version}`))).length === 0) return;
   await run(sql`DELETE FROM tree_tags WHERE tree_id = ${id} AND version = ${version} AND tag IS NULL`);
+  await run(sql`UPDATE trees SET spare_end = least(spare_end, ${version}) WHERE id = ${id}`);
   // This is the version itself or an earlier one, unless the version is no longer retained.
   const { next } = onlyRow(
     await run(sql<{ next: string }>`
@@ -279,4 +283,31 @@ async function dropReleased(run: Run, id: string, version: string, retention: Tr
   );
   if (Number(next) <= Number(version)) return;
   await run(removeVersions({ treeId: param(id), from: param(version), to: param(next) }));
+}
+
+/**
+ * Deletes the contents of the versions after `syncBase`, and returns the bytes that the tree then counts against the quota.
+ * No task or tag can use those versions. The tree must be locked, and get a new version in the same transaction.
+ */
+export async function abandonSync(run: Run, id: string, syncBase: number): Promise<number> {
+  const [treeId, base] = [param(id), param(syncBase)];
+  const statement = sql<{ storage_bytes: string }>`
+    WITH span AS (
+      SELECT version, pages, spare_bytes, octet_length(updates) AS bytes FROM tree_versions WHERE tree_id = ${treeId} AND version >= ${base}
+    ), pages AS (
+      DELETE FROM tree_pages WHERE ctid = ANY (ARRAY(
+        SELECT p.ctid FROM (SELECT DISTINCT unnest(pages) AS id FROM span WHERE version > ${base}) written, LATERAL (
+          SELECT ctid FROM tree_pages WHERE tree_id = ${treeId} AND page_id = written.id AND version > ${base} OFFSET 0) p))
+      RETURNING octet_length(content) AS bytes
+    ), emptied AS (
+      UPDATE tree_versions SET is_abandoned = true, pages = '{}', updates = NULL, spare_bytes = NULL
+      WHERE tree_id = ${treeId} AND version > ${base}
+    ), charged AS (
+      UPDATE tree_versions SET spare_bytes = NULL WHERE tree_id = ${treeId} AND version = ${base} AND spare_bytes IS NOT NULL
+    )
+    UPDATE trees SET spare_end = least(spare_end, ${base}), spare_bytes = trees.spare_bytes - spare,
+      storage_bytes = storage_bytes + spare - updates - (SELECT coalesce(sum(bytes), 0) FROM pages)
+    FROM (SELECT coalesce(sum(spare_bytes), 0) AS spare, coalesce(sum(bytes) FILTER (WHERE version > ${base}), 0) AS updates FROM span) total
+    WHERE id = ${treeId} RETURNING storage_bytes`;
+  return Number(onlyRow(await run(statement)).storage_bytes);
 }

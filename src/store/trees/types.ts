@@ -29,6 +29,10 @@ export interface VersionState extends TreeState {
   readonly cursor: string | null;
   /** Set in an intermediate version of a sync: the last version before that sync. */
   readonly syncBase?: number;
+  /** Set with `syncBase` if the tree has a later version. */
+  readonly isReplaced?: boolean;
+  /** Set if that sync was rolled back, which has deleted the contents of the version. */
+  readonly isAbandoned?: boolean;
   /** The chain that was submitted with this version, and whether any chain that covers the version has completed. */
   readonly transition?: { readonly taskId: string; readonly isProved: boolean };
 }

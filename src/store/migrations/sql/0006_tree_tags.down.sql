@@ -12,5 +12,5 @@ WITH versions AS (
 )
 UPDATE trees SET storage_bytes = storage_bytes + spare_bytes - coalesce((SELECT bytes FROM freed WHERE tree_id = id), 0);
 ALTER TABLE trees DROP has_default_depth, DROP spare_end, DROP spare_bytes;
-ALTER TABLE tree_versions DROP spare_bytes;
+ALTER TABLE tree_versions DROP spare_bytes, DROP is_abandoned;
 DROP TABLE tree_tags;

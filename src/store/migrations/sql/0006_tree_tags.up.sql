@@ -14,9 +14,12 @@ CREATE INDEX tree_tags_version_idx ON tree_tags (tree_id, version);
 CREATE INDEX tree_tags_released_at_idx ON tree_tags (released_at) WHERE released_at IS NOT NULL;
 
 -- A spare version is older than the retention that the quota guarantees. Its bytes count in spare_bytes instead of in
--- storage_bytes. The spare versions of a tree are those from oldest_version up to, but not including, spare_end.
+-- storage_bytes. The versions from spare_end on have not been measured for that, or must be measured again.
 ALTER TABLE tree_versions ADD spare_bytes bigint;
 ALTER TABLE trees ADD spare_bytes bigint NOT NULL DEFAULT 0 CHECK (spare_bytes >= 0), ADD spare_end bigint NOT NULL DEFAULT 0;
+
+-- True for a version of a sync that was rolled back. Its pages and updates are gone, and only its description remains.
+ALTER TABLE tree_versions ADD is_abandoned boolean NOT NULL DEFAULT false;
 
 -- True for a sparse tree whose owner chose no depth. It accepts only keys that cannot collide.
 ALTER TABLE trees ADD has_default_depth boolean NOT NULL DEFAULT false;
