@@ -156,6 +156,13 @@ describe('paths in the input of a circuit', () => {
     assert.deepEqual((await client.getTask(submitted.task_id)).trees, [{ tree_id: id, version: 1 }]);
   });
 
+  test('an address with a wrong checksum is refused anywhere in an input', async () => {
+    const typo = '0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAee';
+    const submit = (to: string) => client.submitProof({ circuit_id: 'any', input: { pay: [{ to }] } });
+    await assert.rejects(submit(typo), { code: 'invalid_input', field: 'input.pay', message: /EIP-55/ });
+    await submit(typo.toLowerCase());
+  });
+
   test("a lean path is padded to its signal's length, and other paths only to pad_to", async () => {
     const lean = (await createTree('lean', LEAN, 5)).reference.path(4);
     const fixed = (await createTree('fixed', FIXED, 5)).reference.path(4);

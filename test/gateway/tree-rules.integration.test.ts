@@ -168,6 +168,7 @@ describe('the rules of a change', () => {
         ['POST', `trees/${member}/lookup`, { leaf: address }],
         ['POST', 'tasks/merkle', { tree_id: member, leaf: address }],
         ['POST', 'tasks/merkle', { leaves: [address], leaf_index: 0, depth: 8 }],
+        ['POST', 'tasks/merkle', { tree_id: member, leaf_index: 0, external_hash: address }],
         ['PATCH', `trees/${member}/leaves`, { remove: [{ leaf: address }] }],
         ['PATCH', `${sparse}/entries`, { set: [{ key: address, value: '1' }] }],
         ['PATCH', `${sparse}/entries`, { set: [{ key: '1', value: address }] }],

@@ -14,8 +14,8 @@ import {
   hasJson,
   itemHeaderOf,
   parseDurationMs,
-  parseElement,
   parseRanges,
+  parseTreeValue,
   passes,
   plural,
   type Range,
@@ -237,7 +237,7 @@ async function merkleProof(argv: Args, context: CommandContext): Promise<Prepare
 }
 
 const externalHashOf = (argv: Args): bigint =>
-  parseElement(argv['external-hash'] ?? '0', 'external-hash', 'invalid_external_hash');
+  parseTreeValue(argv['external-hash'] ?? '0', 'external-hash', 'invalid_external_hash');
 
 /** Reads the Merkle path from the `--path` file, or computes it from the `--leaves` or `--entries` file. */
 async function pathOf(argv: Args, context: CommandContext): Promise<MerklePath | SparsePath> {

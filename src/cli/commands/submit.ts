@@ -16,6 +16,7 @@ import {
   parseDurationMs,
   parseElement,
   parseIndices,
+  parseTreeValue,
   shellPath,
   ZkraftError,
 } from '../../common/index.ts';
@@ -276,7 +277,7 @@ async function submitPath(file: string, argv: Args, { client, signal }: GatewayC
   const common = { ...sharedFields(argv), fresh: argv.fresh };
   const lookup = sparsePathFromJson(json);
   if (lookup !== undefined) {
-    const input = sparseInput(lookup, parseElement(argv['external-hash'] ?? 0n, '--external-hash')) as CircuitInput;
+    const input = sparseInput(lookup, parseTreeValue(argv['external-hash'] ?? 0n, '--external-hash')) as CircuitInput;
     const request = { ...common, circuit_id: sparseCircuitId(lookup.siblings.length), input };
     return await collector.collectTasks([await client.submitProof(request, { signal })], [{}]);
   }

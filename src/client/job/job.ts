@@ -11,6 +11,7 @@ import {
   type HashRows,
   hashRowsInBigInt,
   parseElement,
+  parseTreeValue,
   setupLabel,
   ZkraftError,
 } from '../../common/core/index.ts';
@@ -245,7 +246,7 @@ export async function proveItems(
 ): Promise<JobSummary> {
   const { tree_id, version, tree_tag, leaves, depth, column, hashColumns, external_hash: shared } = request;
   const externalHash =
-    shared === undefined ? undefined : parseElement(shared, 'external_hash', 'invalid_external_hash');
+    shared === undefined ? undefined : parseTreeValue(shared, 'external_hash', 'invalid_external_hash');
   const selection = { column, hashColumns, externalHash };
   const root = request.root === undefined ? undefined : parseElement(request.root, 'root', 'invalid_request');
   const use = new TreeUse();

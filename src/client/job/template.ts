@@ -4,14 +4,7 @@
  * Rows are private and untrusted: errors quote no value, and no value can become a reference.
  */
 
-import {
-  describeJsonError,
-  messageOf,
-  parseElement,
-  parseTreeValue,
-  plural,
-  ZkraftError,
-} from '../../common/core/index.ts';
+import { describeJsonError, messageOf, parseTreeValue, plural, ZkraftError } from '../../common/core/index.ts';
 import {
   columnOf,
   isRecord,
@@ -102,12 +95,11 @@ type Check = (value: unknown, name: string) => unknown;
 
 function signalValue(value: unknown, name: string): unknown {
   if (typeof value === 'object' && value !== null) for (const item of Object.values(value)) signalValue(item, name);
-  else if (typeof value !== 'boolean') parseElement(String(value).replace(/^-?0*(?=\d{1,78}$)/, ''), name);
+  else if (typeof value !== 'boolean') parseTreeValue(String(value).replace(/^-?0*(?=\d{1,78}$)/, ''), name);
   return value;
 }
 
-const element: Check = (value, name) => String(parseElement(value, name));
-const treeValue: Check = (value, name) => String(parseTreeValue(value, name));
+const element: Check = (value, name) => String(parseTreeValue(value, name));
 
 function expectedValue(value: unknown, name: string): unknown {
   if (Array.isArray(value)) return value.flatMap((item) => expectedValue(item, name));
@@ -155,9 +147,7 @@ export function bindTemplate(
     pad_to: parseIntegerCell,
     tree_id: text,
     tree_tag: text,
-    leaf: treeValue,
-    key: treeValue,
-    row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : treeValue(value, name)),
+    row: (value, name) => (Array.isArray(value) ? parseRowCell(value, name).map(String) : element(value, name)),
   };
   function compile(value: unknown, keys: readonly string[]): Fill {
     const place = keys.join('.');

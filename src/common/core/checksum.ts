@@ -1,4 +1,4 @@
-/** Refuses mistyped Ethereum addresses among the values of a tree. */
+/** Refuses mistyped Ethereum addresses among the values of a tree or a task. */
 import type { ErrorCode } from './error-table.ts';
 import { ZkraftError } from './errors.ts';
 import { parseElement } from './field.ts';
@@ -17,12 +17,20 @@ function hasWrongChecksum(text: string): boolean {
   return false;
 }
 
-/** Parses a leaf, a value of a row, or a part of an entry. Like `parseElement`, but also throws for a wrong checksum. */
-export function parseTreeValue(value: unknown, field: string, code: ErrorCode = 'invalid_input'): bigint {
-  const element = parseElement(value, field, code);
-  if (typeof value !== 'string' || !hasWrongChecksum(value)) return element;
+/** Throws if `value`, or anything nested in it, is text with a wrong checksum. The caller must have limited the nesting. */
+export function checkChecksums(value: unknown, field: string, code: ErrorCode = 'invalid_input'): void {
+  if (typeof value === 'object' && value !== null)
+    for (const item of Object.values(value)) checkChecksums(item, field, code);
+  if (typeof value !== 'string' || !hasWrongChecksum(value)) return;
   throw new ZkraftError(code, `${field} is an address with a wrong EIP-55 checksum, so it is probably mistyped`, {
     field,
     remedy: 'copy the address from its source again or, if you are sure that it is right, write it in lower case',
   });
+}
+
+/** Parses a leaf, a value of a row, a part of an entry or an external hash. Like `parseElement`, but checks its checksum. */
+export function parseTreeValue(value: unknown, field: string, code: ErrorCode = 'invalid_input'): bigint {
+  const element = parseElement(value, field, code);
+  checkChecksums(value, field, code);
+  return element;
 }

@@ -2,7 +2,6 @@
 
 import { parseTreeValue } from '../core/checksum.ts';
 import { ZkraftError } from '../core/errors.ts';
-import { parseElement } from '../core/field.ts';
 import { POSEIDON_INPUTS_MAX } from '../core/poseidon.ts';
 import { isNumeral } from './cell-kinds.ts';
 import { explainCell } from './cell-values.ts';
@@ -177,7 +176,7 @@ function externalHashOf(table: RowTable, shared: bigint | undefined, isOptional 
     throw new ZkraftError('usage', 'each item has its own external hash', { field: 'external-hash', remedy });
   }
   if (hasColumn || (shared === undefined && !isOptional))
-    return columnOf(table, 'external_hash', 'an item', parseElement);
+    return columnOf(table, 'external_hash', 'an item', parseTreeValue);
   return ({ value }) => {
     // In JSON, only the first row determines the columns.
     if (Object(value).external_hash === undefined) return shared ?? 0n;

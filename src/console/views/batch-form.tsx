@@ -1,7 +1,7 @@
 /** The form that proves a batch of a stored tree's members. Each way to select them has its fields and its parser. */
 import { type ReactNode, useState } from 'react';
 import { type Tree, ZkraftError } from '../../client/index.ts';
-import { parseElement } from '../../common/core/index.ts';
+import { parseTreeValue } from '../../common/core/index.ts';
 import { parseIndices } from '../../common/inputs/core.ts';
 import { hasExternalHashes, itemHeaderOf, readBatchItems } from '../../common/inputs/items.ts';
 import { entryColumnsOf } from '../../common/inputs/leaf-text.ts';
@@ -50,7 +50,7 @@ export const ExternalHashField = () => (
   />
 );
 
-const externalHashOf = (field: FieldValue): bigint => parseElement(field('external_hash') ?? '0', 'external_hash');
+const externalHashOf = (field: FieldValue): bigint => parseTreeValue(field('external_hash') ?? '0', 'external_hash');
 
 const byIndex = ({ size }: Tree): Way => ({
   label: 'Index',

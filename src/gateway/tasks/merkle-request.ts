@@ -11,7 +11,6 @@ import {
   ELEMENT_BYTES,
   type ErrorCode,
   packElements,
-  parseElement,
   parseTreeValue,
   plural,
   sha256Hex,
@@ -269,11 +268,11 @@ function checkCombination(body: MerkleBody): void {
 async function readSelection(body: MerkleBody, itemChecks: ItemChecks): Promise<Selection> {
   if (body.items !== undefined) {
     return await itemChecks.map(body.items, (item, i) => ({
-      externalHash: parseElement(item.external_hash, `items[${i}].external_hash`, 'invalid_external_hash'),
+      externalHash: parseTreeValue(item.external_hash, `items[${i}].external_hash`, 'invalid_external_hash'),
       target: readTarget(item, `items[${i}]`),
     }));
   }
-  const externalHash = parseElement(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
+  const externalHash = parseTreeValue(body.external_hash ?? '0', 'external_hash', 'invalid_external_hash');
   if (body.path !== undefined) return [{ target: { leafIndex: body.path.leaf_index, field: 'path' }, externalHash }];
   if (body.leaf_indices === undefined) return [{ target: readTarget(body, ''), externalHash }];
   return await itemChecks.map(body.leaf_indices, (leafIndex, i) => ({

@@ -4,6 +4,7 @@ import type { NamedPaths, ProveBody } from '../../api/submissions.ts';
 import type { JsonLimits } from '../../common/http/index.ts';
 import {
   canonicalHash,
+  checkChecksums,
   ELEMENT_BYTES,
   type ErrorCode,
   messageOf,
@@ -101,6 +102,8 @@ export async function parseProveRequest(
   const itemHashes: Uint8Array[] = [];
   const parsed = await mapInputs(async (item, i) => {
     const { signals, expected } = await encode(paths.withPlaceholders(item, i));
+    for (const [name, value] of Object.entries(item.input)) checkChecksums(value, `input.${name}`);
+    checkChecksums(item.expected, 'expected_public_signals');
     itemHashes.push(canonicalHash([Buffer.concat(signals.map(({ record }) => record)), expected]));
     // An item with references is encoded again, with their values.
     return body.paths ? undefined : { signals, expected };
