@@ -563,7 +563,8 @@ export interface SyncChanges {
   readonly removed: number;
   /**
    * Whether an added or changed row could be a member that was removed. This is so if a tree of leaves has removed
-   * positions. In a sparse tree, it is so if the row's key was deleted or replaced, or if the versions cannot rule that out.
+   * positions, or had more leaves in one of its last 100 versions. In a sparse tree, it is so if the row's key was deleted or
+   * replaced, or if the versions cannot rule that out.
    */
   readonly may_restore: boolean;
   /**
@@ -600,9 +601,9 @@ export interface ImportOptions extends CallOptions {
   /** With `sync`: give the tree the source's order, even if members get another index, and with it perhaps another nullifier. */
   readonly moveMembers?: boolean | undefined;
   /**
-   * Called before a sync changes, moves or removes any row, and before a sync or an import of entries that could restore a
+   * Called before a sync changes, moves or removes any row, and before a sync or an import that could restore a
    * removed member (`may_restore`). If it returns false, the call rejects with `cancelled` and changes nothing. Without
-   * this option, the call proceeds, except that entries which could restore a member reject with `invalid_request`.
+   * this option, the call proceeds, unless it could restore a member; it then rejects with `invalid_request`.
    */
   readonly confirm?: ((changes: SyncChanges) => boolean | Promise<boolean>) | undefined;
   /**

@@ -59,7 +59,13 @@ async function runHistory(kind: 'fixed' | 'lean', random: SeededRandom, actions:
     ...rows.filter((leaf) => !leaves.includes(leaf)),
   ];
   const sync = (via: Client, rows: bigint[], signal?: AbortSignal) =>
-    via.importLeaves(id, rows, { sync: true, keepPositions: true, appendLeavesMax: 1 + random.below(3), signal });
+    via.importLeaves(id, rows, {
+      sync: true,
+      keepPositions: true,
+      confirm: () => true,
+      appendLeavesMax: 1 + random.below(3),
+      signal,
+    });
 
   /** Checks that each new complete version is one of the `allowed` successors of the one before it. */
   async function check(...allowed: ((leaves: bigint[]) => bigint[])[]): Promise<void> {

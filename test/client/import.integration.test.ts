@@ -16,7 +16,7 @@ import { dyingClient, interceptingClient } from './intercepting.ts';
 const dir = temporaryDirectory('import');
 const range = (count: number, first = 1): bigint[] => Array.from({ length: count }, (_, i) => BigInt(first + i));
 const keys = (count: number, first?: number) => range(count, first).map((key) => ({ key }));
-const KEEPING = { sync: true, keepPositions: true } as const;
+const KEEPING = { sync: true, keepPositions: true, confirm: () => true } as const;
 /** One entry more than a change can have. */
 const MANY = keys(4097);
 
@@ -119,7 +119,33 @@ describe('a sync that keeps positions', () => {
         [1, true],
       ],
     );
+    await assert.rejects(client.importLeaves(id, range(3), { ...KEEPING, confirm: undefined }), { field: 'confirm' });
     assert.equal(await contentsOf(id), '1,0,3');
+  });
+
+  it('asks before an old file extends a shortened tree, with or without a sync', async () => {
+    const id = await create(range(3));
+    await client.importLeaves(id, range(2), { sync: true });
+    for (const sync of [true, false])
+      await assert.rejects(client.importLeaves(id, range(3), { sync }), { field: 'confirm' });
+    assert.equal((await client.importLeaves(id, range(3), { confirm: () => true })).tree.size, 3);
+    assert.equal((await client.importLeaves(id, range(4))).tree.size, 4);
+  });
+
+  it('changes nothing if the rows have other columns', async () => {
+    const { tree } = await client.importLeaves({ depth: 8, name: 'columns' }, range(2), { rowLength: 3 });
+    for (const rowLength of [2, undefined])
+      await assert.rejects(client.importLeaves('columns', [7n, 8n], { ...KEEPING, rowLength }), {
+        code: 'invalid_leaf',
+      });
+    assert.equal((await client.getTree('columns')).version, tree.version);
+  });
+
+  it('keeps the lowest position of a duplicate', async () => {
+    const id = await create([]);
+    await client.appendLeaves(id, [1n, 2n, 1n, 3n], { allow_duplicates: true });
+    await client.importLeaves(id, [9n, 2n, 1n, 3n], KEEPING);
+    assert.equal(await contentsOf(id), '1,2,0,3,9');
   });
 
   it('checks the root of its result, whether the caller or the file states it', async () => {
@@ -298,7 +324,7 @@ describe('the rules of an import', () => {
     });
     file('hashes.txt', '1\n2\n');
     succeeded(await call(`trees import ${id} --leaves hashes.txt --row-length 2`));
-    assert.equal((await client.importLeaves(id, [7n], { ...KEEPING, rowLength: 3 })).tree.row_length, 3);
+    assert.equal((await client.importLeaves(id, [7n], { sync: true, rowLength: 3 })).tree.row_length, 3);
   });
 
   it('an array or an iterable with a wrong checksum is refused', async () => {

@@ -38,7 +38,12 @@ const entriesOf = (rows: readonly bigint[]) => [
 const store = (via: Client, kind: Kind, tree: string | NewTree, rows: readonly bigint[], options?: ImportOptions) =>
   kind === 'sparse'
     ? via.importEntries(tree, entriesOf(rows), { confirm: () => true, ...options })
-    : via.importLeaves(tree, rows, { allowDuplicates: true, moveMembers: options?.sync, ...options });
+    : via.importLeaves(tree, rows, {
+        allowDuplicates: true,
+        moveMembers: options?.sync,
+        confirm: () => true,
+        ...options,
+      });
 
 async function referenceRoot(kind: Kind, rows: readonly bigint[]): Promise<string> {
   if (kind !== 'sparse') {
@@ -203,14 +208,15 @@ describe('importing a changed list', () => {
     const items = [{ leaf_index: 0, external_hash: 1n }];
     for (const refused of [
       () => client.submitMerkleTask({ tree_id: id, leaf_index: 0 }),
-      () => client.treePath(id, 0, { version: 2 }),
+      () => client.treePath(id, 0),
       () => proveItems(client, { tree_id: id, items, out: join(dir, 'job') }),
       () => client.appendLeaves(id, [50n]),
       () => client.importLeaves(id, range(5, 2)),
-      () => client.rollbackTree(id, 2),
     ]) {
       await assert.rejects(refused, { code: 'tree_syncing', message: /zkraft trees rollback half --to-version 1$/ });
     }
+    for (const refused of [() => client.treePath(id, 0, { version: 2 }), () => client.rollbackTree(id, 2)])
+      await assert.rejects(refused, { code: 'tree_syncing', message: /use version 1\b/ });
     await client.submitMerkleBatch({ tree_id: id, version: 1, items });
     assert.equal((await client.treePath(id, 0, { root: root as string })).version, 1);
     // The tree already holds this list, but the list differs from the last complete one.

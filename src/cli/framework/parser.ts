@@ -70,7 +70,8 @@ export function createParser(
     .fail((message, error) => {
       // yargs passes a YError for arguments that it cannot parse.
       const isUsage = !error || error.name === 'YError';
-      throw isUsage ? usage(message + kernelAdvice(parser, argv), commands, argv) : error;
+      const problem = message?.replace(/^Implications failed:\s+(\S+) -> (\S+)[\s\S]*/, '--$1 requires --$2');
+      throw isUsage ? usage(problem + kernelAdvice(parser, argv), commands, argv) : error;
     });
   // While this option is defined, yargs also prints the help if the last positional argument is `help`.
   if (!printsHelp) parser.help(false);

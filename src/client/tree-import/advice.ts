@@ -24,9 +24,10 @@ const remedyOf = (advice: readonly (string | false | undefined)[]): string =>
 
 export function syncAdvice(tree: Tree, { rerun }: Wording): string {
   const obstacle = syncObstacle(tree);
+  const hasRemoved = (tree.member_count ?? tree.size) < tree.size;
   return obstacle
     ? `the tree cannot be synced, because ${obstacle}. `
-    : `if the source is the complete list, and the tree should lose whatever it lacks, ${rerun('sync')}`;
+    : `if the source is the complete list, and the tree should lose whatever it lacks, ${rerun(hasRemoved ? 'sync --keep-positions' : 'sync')}`;
 }
 
 /** Returns the error for a source that does not continue the tree. The likeliest `advice` comes first. */
@@ -128,7 +129,7 @@ export async function leafDiffers(
   if (tree.sync_base !== undefined) return otherImport(tree, `${name} differs from the leaf at index ${index}`);
   const isRemoved = stored === tree.zero_value;
   const problem = isRemoved
-    ? `${name} belongs at index ${index}, whose member was removed from the tree, so the import stopped. A sync would fill that index again`
+    ? `${name} belongs at index ${index}, whose member was removed from the tree, so the import stopped`
     : `${name} differs from the leaf that the tree already has at index ${index}, so the import stopped`;
   const syncing = syncAdvice(tree, wording);
   const appending =

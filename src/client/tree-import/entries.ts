@@ -5,6 +5,7 @@ import {
   checkTreeKind,
   type EntrySource,
   FLAG_WORDING,
+  fittingDepth,
   isReader,
   SortedEntries,
   SPARSE_DEPTH_DEFAULT,
@@ -78,17 +79,6 @@ async function storeEntries(
   // After an interruption, the user confirms the difference from the last complete version, not the remaining work.
   const diff = await (sync ? compare(base) : (merge ? mergedEntries : newEntries)(client, base, entries, options));
   const changes = { ...diff.changes, may_restore: await mayRestore(client, base, entries, diff.missing, options) };
-  if (changes.may_restore && !options.confirm) {
-    throw new ZkraftError(
-      'invalid_request',
-      'the source could bring back entries that were deleted or replaced, so nothing was changed',
-      {
-        field: 'confirm',
-        remedy:
-          'remove those rows from the source or, to set them again, pass the option confirm with a function that returns true',
-      },
-    );
-  }
   await confirmChanges(changes, options);
   const remaining = sync && base !== first ? await compare(first) : diff;
   const missing = remaining.missing.filter((position) => !isStored?.[position]);
@@ -99,7 +89,7 @@ async function storeEntries(
   function locate(thrown: unknown, positions: Uint32Array): ZkraftError {
     const error = entries.locateIn(ZkraftError.from(thrown), (i) => positions[i] as number);
     if (error.code !== 'key_collision' || safeDepth(entries) <= first.depth) return error;
-    const remedy = `for a new tree that fits all keys of the source, ${passing('depth', wording)} ${safeDepth(entries)} (161 fits all addresses, and 254 all hashes)`;
+    const remedy = `for a new tree that fits all keys of the source, ${passing('depth', wording)} ${fittingDepth(entries.largestKey.toString(2).length)} (161 fits all addresses, and 254 all hashes)`;
     return new ZkraftError(error.code, error.problem, { field: error.field, remedy });
   }
   function explain(thrown: unknown): unknown {

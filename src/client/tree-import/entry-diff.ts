@@ -3,11 +3,8 @@ import { collision, type SortedEntries } from '../../common/inputs/core.ts';
 import type { Tree, TreeVersion } from '../api-types.ts';
 import type { EntryImportOptions, TreeClient } from '../types.ts';
 import { otherImport } from './advice.ts';
-import { changeCounter, download, type RowChange } from './comparison.ts';
+import { changeCounter, download, HISTORY_VERSIONS_MAX, type RowChange } from './comparison.ts';
 import { patientCall, unlessForbidden } from './plan.ts';
-
-/** Maximum number of versions that are read to find out whether they have changed a key of the source. */
-const HISTORY_VERSIONS_MAX = 100;
 
 /**
  * Compares a version of a sparse tree with entries. `missing` has the positions of those that the tree lacks or has with

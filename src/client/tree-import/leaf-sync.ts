@@ -9,8 +9,8 @@ import { checkRowLength, FLAG_WORDING, type Wording } from '../../common/inputs/
 import type { Tree } from '../api-types.ts';
 import type { ChangeOptions, ImportOptions, ImportResult, SyncChanges, TreeClient } from '../types.ts';
 import { hexOf } from '../values.ts';
-import { movesMembers, passing } from './advice.ts';
-import { changeCounter, confirmChanges, download, syncResult } from './comparison.ts';
+import { movesMembers, passing, undeclaredRows } from './advice.ts';
+import { changeCounter, confirmChanges, download, syncResult, wasShortened } from './comparison.ts';
 import { lastComplete, shapeOf } from './destination.ts';
 import { EMPTY, type LeafList } from './leaf-list.ts';
 import { capacityOf } from './leaf-source.ts';
@@ -40,15 +40,19 @@ export async function syncLeaves(
   const base = await lastComplete(client, first, options);
   const before = await idsOf(client, base, list, options);
   const target = (keepPositions ? keepingPositions : inSourceOrder)(before, list);
+  const writesMembers = target.changes.added + target.changes.changed > 0;
   const changes = {
     ...target.changes,
-    may_restore: target.changes.added + target.changes.changed > 0 && before.includes(EMPTY),
+    may_restore: writesMembers && (before.includes(EMPTY) || (await wasShortened(client, base, options))),
   };
   if (changes.moved > 0 && !moveMembers) throw movesMembers(changes, wording);
   checkRoom(base, target, wording);
-  // A member that stays is still the hash of a row of the old length.
-  if (rowLength !== undefined && before.some((id) => id >= 0))
-    checkRowLength(base.row_length, rowLength, wording.option('row-length'));
+  // A member that stays is still the hash of a row of the old length, and with other columns, no position would be kept.
+  const length = writer.fields?.row_length;
+  if (length !== undefined && (keepPositions || before.some((id) => id >= 0)))
+    checkRowLength(base.row_length, length, wording.option(rowLength === undefined ? 'hash-columns' : 'row-length'));
+  if (length === undefined && base.row_length !== null && changes.added > 0)
+    throw undeclaredRows(base.row_length, 'the source', wording);
   await confirmChanges(changes, options);
 
   const current = base === first ? before : await idsOf(client, first, list, options);
@@ -97,11 +101,14 @@ async function idsOf(client: TreeClient, tree: Tree, list: LeafList, options: Im
 }
 
 /**
- * Pairs equal leaves of the tree and the list, first those at the same index and then members in order. Flags the indices
- * of the tree and the positions of the list that have no partner.
+ * Pairs equal leaves of the tree and the list, first those for which `isSame` holds and then members in order. Flags the
+ * indices of the tree and the positions of the list that have no partner.
  */
-function pair(before: Int32Array, list: LeafList): Record<'isGone' | 'isNew', Uint8Array> {
-  const isSame = (index: number): boolean => before[index] === list.idAt(index);
+function pair(
+  before: Int32Array,
+  list: LeafList,
+  isSame: (index: number) => boolean,
+): Record<'isGone' | 'isNew', Uint8Array> {
   /** By ID, the number of positions of the list that are still unpaired. */
   const spare = new Int32Array(list.size);
   function take(id: number): boolean {
@@ -128,7 +135,7 @@ function pair(before: Int32Array, list: LeafList): Record<'isGone' | 'isNew', Ui
 /** The result is the list itself. An old and a new leaf without a partner are one changed row if equally many pairs precede them. */
 function inSourceOrder(before: Int32Array, list: LeafList): Target {
   const { changes, count } = changeCounter();
-  const { isGone, isNew } = pair(before, list);
+  const { isGone, isNew } = pair(before, list, (index) => before[index] === list.idAt(index));
   for (let i = 0, j = 0; i < before.length || j < list.size; ) {
     const change = isGone[i] ? (isNew[j] ? 'changed' : 'removed') : isNew[j] ? 'added' : 'moved';
     // The source may still have the removed member, which the sync would restore.
@@ -144,7 +151,8 @@ function inSourceOrder(before: Int32Array, list: LeafList): Target {
 /** The result is the tree without the members that the list lacks, followed by the list's new members. */
 function keepingPositions(before: Int32Array, list: LeafList): Target {
   const { changes, count } = changeCounter();
-  const { isGone, isNew } = pair(before, list);
+  // Of a duplicate's positions, the lowest stays, because that is the one with which the member was proved.
+  const { isGone, isNew } = pair(before, list, () => false);
   for (let index = 0; index < before.length; index++) {
     if (isGone[index] && before[index] !== EMPTY) count('removed', () => `index ${index}`);
   }

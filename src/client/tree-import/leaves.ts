@@ -26,6 +26,7 @@ import {
   syncAdvice,
   undeclaredRows,
 } from './advice.ts';
+import { changeCounter, confirmChanges, wasShortened } from './comparison.ts';
 import { checkEmptySource, checkMode, findTree, lastComplete, shapeOf, withTree } from './destination.ts';
 import { type CheckedLeaves, checkCapacity, checkLeaves, chunksOf, openArray } from './leaf-source.ts';
 import { type LeafWriter, syncLeaves } from './leaf-sync.ts';
@@ -85,6 +86,12 @@ export async function importLeaves(
       options,
     ));
   if (leaves && checked?.count === 0) checkEmptySource(source, leaves.name, existing, options);
+
+  if (base && checked && start === 0 && checked.count > base.size && (await wasShortened(client, base, options))) {
+    const { changes, count } = changeCounter();
+    for (let index = base.size; index < checked.count; index++) count('added', () => `index ${index}`);
+    await confirmChanges({ ...changes, may_restore: true }, options);
+  }
 
   /** Says in terms of the source why the gateway has refused a change. */
   async function explain(thrown: unknown, tree: Tree): Promise<unknown> {

@@ -82,7 +82,10 @@ export async function runPlan(client: TreeClient, first: Tree, plan: Plan, optio
     const current = await client.getTree(tree.tree_id, call);
     // The same version with another root means that the database has lost changes.
     const mayContinue = current.version > tree.version && conflicts < CONFLICTS_MAX;
-    if (!mayContinue || !(await plan.canContinue?.(tree, current).catch(unlessForbidden(false)))) {
+    // The comparison fails without the leaves scope, and after the other client has abandoned this run's versions.
+    const unlessUnreadable = (thrown: unknown) =>
+      ZkraftError.from(thrown).code === 'tree_version_not_found' ? false : unlessForbidden(false)(thrown);
+    if (!mayContinue || !(await plan.canContinue?.(tree, current).catch(unlessUnreadable))) {
       const problem = `another client changed the tree during the ${noun}, or its database was restored`;
       throw new ZkraftError('tree_version_conflict', problem, { remedy: `run the ${noun} again` });
     }

@@ -54,7 +54,7 @@ export function codedError(thrown: unknown, bodyLimitBytes: number, listLimit?: 
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
     case 'FST_ERR_CTP_EMPTY_TYPE':
       return new ZkraftError('unsupported_media_type', 'the Content-Type is missing or unsupported', {
-        remedy: 'send the body as application/json',
+        remedy: 'send the body as application/json or, to append a list of leaves, as text/plain (curl: --data-binary)',
       });
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
       return new ZkraftError('invalid_request', 'the body length does not match Content-Length');

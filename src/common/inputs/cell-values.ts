@@ -36,7 +36,11 @@ const FAULTS: readonly Fault[] = [
   ],
   [has(/^(?=.*[a-f])[0-9a-f]{40,64}$/i), 'looks hexadecimal but lacks 0x', 'put 0x before it'],
   [has(/^(\p{Sc}\s*[\d.,]+|[\d.,]+\s*(\p{Sc}|%|\p{Lu}{3,5}))$/u), 'has a currency or a unit', 'write only the integer'],
-  [has(/^\/\/|^#|[\s,;](#|\/\/)/), 'has a comment', 'put the comment on a line of its own, after #'],
+  [
+    has(/^\/\/|^#|[\s,;](#|\/\/)/),
+    'has a comment',
+    'put the comment on a line of its own, or delete the row if it is commented out',
+  ],
   [has(/^['"`‘’“”]+(0x|\d)/), 'begins with an apostrophe or a quote', 'remove it'],
   [
     has(/^(0x[0-9a-f]+|\d+)[\s,;|]+\S/i),

@@ -271,7 +271,7 @@ function elementReader(
       const mayBeHeader = remedy === TEXT_REMEDY && row.number === 0 && ['csv', 'lines'].includes(table.format);
       const orHeader =
         mayBeHeader && !table.skipped?.isCertain
-          ? 'if this line is the header, select its columns by name; otherwise '
+          ? `if this line is the header, select its columns by name with ${option(flag)}; otherwise `
           : '';
       const orOne = part === 'value' ? `; to give every key the value 1, ${pass} only ${option('key-column')}` : '';
       throw new ZkraftError(part ? 'invalid_entry' : 'invalid_leaf', `${table.locate(row)}: ${problem}`, {

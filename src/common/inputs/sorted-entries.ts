@@ -233,6 +233,9 @@ export function collision(places: string, bit: number, depth: number): ZkraftErr
   return new ZkraftError('key_collision', message, { field: 'entries', remedy });
 }
 
+/** Returns a depth at which no key of the same kind as one of `bits` bits can collide: an address, a hash or a small number. */
+export const fittingDepth = (bits: number): number => (bits > 160 ? SPARSE_DEPTH_MAX : bits > 128 ? 161 : bits + 1);
+
 export function checkEntryCount(count: number, field = 'entries'): void {
   if (count <= SPARSE_ENTRIES_MAX) return;
   const message = `a sparse tree holds at most ${SPARSE_ENTRIES_MAX} entries, but would get at least ${count}`;

@@ -127,11 +127,11 @@ function KeyButton({ circuit }: { circuit: CircuitVersion }) {
   );
 }
 
-/** Shows the command that verifies downloaded files. `files` are its arguments, without the key. */
-const VerifyCommand = ({ circuit, files }: { circuit: CircuitVersion; files: string }) => (
+/** Shows the command that verifies downloaded files. `target` has its quoted arguments, without the key. */
+const VerifyCommand = ({ circuit, target }: { circuit: CircuitVersion; target: string }) => (
   <div className="field">
     <span className="muted">To verify the downloads, run this in their folder:</span>
-    <Commands lines={[`zkraft verify ${files} --vkey ${shellWord(keyFileOf(circuit))}`]} />
+    <Commands lines={[`zkraft verify ${target} --vkey ${shellWord(keyFileOf(circuit))}`]} />
   </div>
 );
 
@@ -210,7 +210,7 @@ export function Proof(task: CompletedTask) {
           <span className="muted">Change a digit to see the verifier reject the proof.</span>
         )}
       </div>
-      <VerifyCommand circuit={task} files={`--proof ${prefix}-proof.json --public ${prefix}-public.json`} />
+      <VerifyCommand circuit={task} target={`--proof ${prefix}-proof.json --public ${prefix}-public.json`} />
       {task.leaf_index !== undefined && (
         <p className="muted">
           The proof hides its leaf, but the file names do not. Rename the files before you share them.
@@ -285,7 +285,7 @@ export function BatchProofs(batch: Batch) {
         </ActionButton>
         {hasOneKey && <KeyButton circuit={batch} />}
       </div>
-      {hasOneKey && <VerifyCommand circuit={batch} files={resultsFile} />}
+      {hasOneKey && <VerifyCommand circuit={batch} target={resultsFile} />}
     </>
   );
 }

@@ -8,7 +8,8 @@ import { selectedVersion, VersionFields } from './version-fields.tsx';
 
 type Tag = readonly [name: string, version: number];
 
-const RELEASE_NOTE = 'A version that loses its tag is retained for at least 24 more hours.';
+const RELEASE_NOTE =
+  'A version that loses its tag is retained for 24 more hours, unless the network keeps versions for less.';
 
 export function TagsCard({ tree }: { tree: Tree }) {
   const canChange = useAccess().can('trees');

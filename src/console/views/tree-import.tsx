@@ -62,9 +62,9 @@ async function importFile(
     confirm({ places }) {
       const rows = [...places.added, ...places.changed].join('; ');
       ask({
-        problem: `the file could bring back entries that were deleted or replaced. Its new or changed rows include: ${rows}`,
+        problem: `the file could bring back ${contents} that were deleted or replaced. Its new or changed rows include: ${rows}`,
         remedy: 'remove those that must not return or, to set them all, tick the box below',
-        answer: 'Set these entries, even if they were deleted or replaced',
+        answer: `Set these ${contents}, even if they were deleted or replaced`,
       });
       return true;
     },

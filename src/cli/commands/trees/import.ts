@@ -193,7 +193,7 @@ function changeLines(changes: SyncChanges): string[] {
 /** Asks on the terminal. Without one, throws an error with the `confirmed` command. */
 async function confirmChanges(changes: SyncChanges, confirmed: string, context: GatewayContext): Promise<boolean> {
   const reason = changes.may_restore
-    ? 'members were removed from this tree or replaced, and an old file would bring them back.'
+    ? 'members were removed from this tree or replaced, so check that the added rows do not come from an old file.'
     : 'the sync does more than add rows.';
   const lines = [reason, ...changeLines(changes)];
   if (!process.stdin.isTTY)
@@ -206,7 +206,7 @@ function syncAdvice(tree: Tree, sync: SyncResult, keepsPositions: boolean | unde
   if (sync.previous_version === 0) return [];
   const nullifiers = keepsPositions
     ? 'Unchanged rows have kept their indices. A changed row is a new leaf at a new index, and can get a new nullifier.'
-    : 'Leave out rows that were already claimed: a new contract forgets them, and a changed or moved row can get a new nullifier.';
+    : 'A changed or moved row can claim again if its nullifier depends on its leaf or its index.';
   const needsYes = tree.kind === 'sparse' || sync.changed + sync.removed > 0;
   return [
     '',

@@ -60,7 +60,7 @@ export const ls = gatewayCommand(
       t.size,
       t.member_count,
       t.row_length,
-      t.version,
+      t.sync_base === undefined ? t.version : `${t.version} (unfinished import)`,
       t.storage_bytes,
       ...(hasTags ? [tagsText(t)] : []),
     ]);
