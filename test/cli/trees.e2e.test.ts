@@ -210,18 +210,19 @@ describe('stored trees', () => {
     );
   });
 
-  it('an import appends nothing from a file that is invalid or too large, and stores a file as it was validated', async () => {
+  it('an import appends nothing from a file that is invalid, too large or modified after validation', async () => {
     await client.createTree({ name: 'small', depth: 2 });
     const command = 'trees import small --append-size 1 --leaves';
     assert.match((await cli(`${command} ${file('bad.txt', '1\n2\n\nx\n')}`)).error.message, /line 4/);
     assert.equal((await cli(`${command} leaves.txt`)).error.code, 'tree_full');
     // The command creates the tree between the validation and the first append.
-    await throughProxy(
+    const modified = throughProxy(
       `trees import modified --depth 2 --leaves ${file('edited.txt', '1\n2\n')}`,
       (request) => request.startsWith('POST') && file('edited.txt', '3\n'),
     );
+    await assert.rejects(modified, /changed while it was being read/);
     assert.equal((await client.getTree('small')).version, 0);
-    assert.deepEqual(await leavesOf(client, 'modified'), ['1', '2']);
+    await assert.rejects(client.getTree('modified'), { code: 'tree_not_found' });
   });
 
   it('an import orders rows by their index column, and refuses to ignore one', async () => {
@@ -320,7 +321,7 @@ describe('stored trees', () => {
     );
     assert.match(stdout, new RegExp(`Root +${await referenceRoot([a, b])}\n\nThe root has changed.*\n.*--restart`));
     file("it's.txt", `${a}\n${b}\n${c}`);
-    assert.match((await run(`${command} --sync`)).stdout, /1 added, 0 changed.*rows that were already claimed/s);
+    assert.match((await run(`${command} --sync --yes`)).stdout, /1 added, 0 changed.*can claim again/s);
   });
 
   it('a change that is repeated with its idempotency key warns if the tree has changed since', async () => {
