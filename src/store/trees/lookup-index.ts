@@ -166,21 +166,24 @@ export class LookupIndex {
 
   /**
    * Yields those of the `written` pages of leaves that may hold a member which has another position too. A page that has
-   * gained such a member is always among them. The cost is one reading of these pages and of the written buckets.
+   * gained such a member is always among them. The cost is at most one reading of these pages and of the written buckets.
    */
   async *pagesWithRepeats(written: readonly number[]): AsyncGenerator<number, void> {
     const sharing = new Set<number>();
+    let entryCount = 0;
     for await (const entries of this.#buckets(bucketsIn(written))) {
+      entryCount += entries.length;
       for (let i = 1; i < entries.length; i++) {
         if (tagIn(entries[i]) !== tagIn(entries[i - 1])) continue;
         sharing.add((entries[i] as number) % PAGE_SPAN).add((entries[i - 1] as number) % PAGE_SPAN);
       }
     }
-    const ids = written.filter((id) => id >= 0 && id * PAGE_LEAVES < this.#tree.size);
+    // Equal leaves of one page share an entry, so only the page shows them, unless there is an entry for every member.
+    const mayRepeat = (id: number): boolean => entryCount !== this.#tree.memberCount || sharing.has(id);
+    const ids = written.filter((id) => id >= 0 && id * PAGE_LEAVES < this.#tree.size && mayRepeat(id));
     for (let at = 0; at < ids.length; at += ROUND_PAGES) {
       const pages = await this.#read(ids.slice(at, at + ROUND_PAGES));
       for (const page of pages.keys()) {
-        // Equal leaves of one page share an entry, so the rows do not show them.
         const entries = this.#entries(await this.#leavesOf(page, async () => pages), 0);
         if (sharing.has(page) || new Set(entries).size < entries.length) yield page;
       }
