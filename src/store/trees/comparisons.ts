@@ -13,9 +13,9 @@ export class OpenVersion {
   readonly pages: VersionPages;
   readonly index: LookupIndex;
 
-  constructor(run: Run, key: DataKey, tree: StoredTree) {
+  constructor(run: Run, key: DataKey, tree: StoredTree, isLocked = false) {
     this.tree = tree;
-    this.pages = new VersionPages(run, key, tree);
+    this.pages = new VersionPages(run, key, tree, isLocked);
     this.index = new LookupIndex(this.pages, key, tree, this.pages.readOnce);
   }
 

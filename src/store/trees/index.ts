@@ -271,7 +271,7 @@ export class TreeStore {
         if (earlier) return replayOf(treeOf({ ...row, ...earlier }, key), earlier.removed_indices, key);
       }
       checkChange(tree, request);
-      const pages = new VersionPages(inOrder(run), key, tree);
+      const pages = new VersionPages(inOrder(run), key, tree, true);
       const { change, removedIndices } = await resolveChange(pages, key, tree, request, hasher);
       const { type } = change;
       const content = contentOf(change);
@@ -284,7 +284,7 @@ export class TreeStore {
         if (!mayUseReserve) await checkBytes(run, owner, bytes, quota);
       };
 
-      const open = (version: StoredTree) => new OpenVersion(run, key, version);
+      const open = (version: StoredTree) => new OpenVersion(run, key, version, true);
       // Nobody has seen the intermediate versions of a sync.
       const lastComplete = async () =>
         open(tree.syncBase === undefined ? tree : (await this.#open(run, owner, id, tree.syncBase)).tree);

@@ -28,6 +28,8 @@ const STATEMENT_COPIES_MAX = 4_096;
 interface VersionParameters {
   readonly treeId: Sql;
   readonly version: Sql;
+  /** Whether the transaction holds the tree's lock, so that no version can be removed. */
+  readonly isLocked: boolean;
 }
 
 /** Builds a subquery that finds the row of a page at a version, with one index probe. */
@@ -36,8 +38,10 @@ export const newestRow = (pageId: Sql, { treeId, version }: VersionParameters): 
   WHERE tree_id = ${treeId} AND page_id = ${pageId} AND version <= ${version} ORDER BY version DESC LIMIT 1)`;
 
 /** Builds the condition that a version is retained. If it is not, cleanup may already have removed some of its pages. */
-export const isRetained = ({ treeId, version }: VersionParameters): Sql =>
-  sql`(SELECT deleted_at IS NULL AND CASE
+export const isRetained = ({ treeId, version, isLocked }: VersionParameters): Sql =>
+  isLocked
+    ? sql`true`
+    : sql`(SELECT deleted_at IS NULL AND CASE
     WHEN t.version <= ${version} THEN true
     WHEN oldest_version <= ${version} THEN NOT (SELECT is_abandoned FROM tree_versions WHERE tree_id = t.id AND version = ${version})
     ELSE EXISTS (SELECT FROM tree_tags WHERE tree_id = t.id AND version = ${version}) END
@@ -71,8 +75,8 @@ export class VersionPages {
   readonly #version: number;
   readonly #decrypted = new Map<PageId, Uint8Array>();
 
-  constructor(run: Run, key: DataKey, tree: { readonly id: string; readonly version: number }) {
-    this.at = { treeId: param(tree.id), version: param(tree.version) };
+  constructor(run: Run, key: DataKey, tree: { readonly id: string; readonly version: number }, isLocked = false) {
+    this.at = { treeId: param(tree.id), version: param(tree.version), isLocked };
     this.#run = run;
     this.#key = key;
     this.#treeId = tree.id;
@@ -97,7 +101,7 @@ export class VersionPages {
 
   /** Reads pages without keeping them, for an operation that can visit more pages than it should hold in memory. */
   readonly readOnce: PageReader = (ids) =>
-    new VersionPages(this.#run, this.#key, { id: this.#treeId, version: this.#version }).read(ids);
+    new VersionPages(this.#run, this.#key, { id: this.#treeId, version: this.#version }, this.at.isLocked).read(ids);
 
   /** Reads unencrypted rows in one statement. A row that does not exist is returned as empty. */
   async readPlain(ids: readonly PageId[]): Promise<Map<PageId, Buffer>> {
