@@ -101,6 +101,8 @@ export const TREE_POOL_LIMITS = {
 
 /** Maximum number of cleanup steps that `delete` runs before returning. Periodic maintenance runs the rest. */
 const DELETE_STEPS_MAX = 32;
+/** Making a change of this size costs little more than checking its estimate against the quota, unless it needs proofs. */
+const SMALL_CHANGE_BYTES = 128;
 const READ_ATTEMPTS_MAX = 3;
 const ROOT_TAG_BYTES = 16;
 const INDEX_BYTES = 4;
@@ -299,7 +301,7 @@ export class TreeStore {
         if (tree.syncBase !== undefined) storageBytes = await abandonSync(run, id, tree.syncBase);
         await pages.restore(change.toVersion, admit);
       } else {
-        await admit(content.length);
+        if (content.length > SMALL_CHANGE_BYTES || tree.provesTransitions) await admit(content.length);
         const changed = await applyChange(pages, key, tree, change, hasher);
         checkResult(changed.state, change);
         await pages.write(changed.pages);
