@@ -196,6 +196,36 @@ const progressFields = {
   ),
 };
 
+const milliseconds = (description: string) => Type.Integer({ minimum: 0, description });
+
+/** Fields for the time and cost of a task, and for the request that submitted it. */
+const accountFields = {
+  timings_ms: Type.Optional(
+    Type.Object(
+      {
+        queue: milliseconds('waiting for a worker or in its queue, and earlier attempts'),
+        download: milliseconds("waiting for the worker to download the circuit's files"),
+        load: milliseconds('waiting for the worker to load the proving key'),
+        witness: milliseconds('generating the witness'),
+        proof: milliseconds('computing the proof'),
+        verification: milliseconds('verifying the proof on the worker and on the leader'),
+        other: milliseconds('delivering the task and its result, and all the time of a worker that reports no stages'),
+        total: milliseconds('the sum of the others, from submission to completion'),
+      },
+      {
+        title: 'TaskTimings',
+        description:
+          'the stages of a completed task, in milliseconds; tasks that a worker reported together have their mean',
+      },
+    ),
+  ),
+  proving_seconds: Type.Optional(
+    Type.Number({ minimum: 0, description: "what a finished task or batch has added to its owner's usage" }),
+  ),
+  submission_request_id: Type.String({ description: 'X-Request-ID of the submission' }),
+  trace_id: Type.Optional(Type.String({ description: "trace ID in the submission's W3C traceparent header" })),
+};
+
 const itemFields = {
   batch_id: Type.Optional(
     Type.String({ format: 'uuid', description: 'ID of the batch that contains this task (batch items only)' }),
@@ -315,6 +345,7 @@ export const taskResponse = successResponse(
       }),
     ),
     ...progressFields,
+    ...accountFields,
     cancel_requested_at: Type.Optional(time('time at which the owner or an operator requested cancellation')),
     resubmitted_from: resubmittedFrom,
     metadata: submittedMetadata,

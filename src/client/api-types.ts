@@ -1483,6 +1483,14 @@ export interface TaskOrBatchFields {
    * oldest first.
    */
   resubmitted_as?: readonly string[];
+  /** The stages of a completed task, in milliseconds; tasks that a worker reported together have their mean. */
+  timings_ms?: TaskTimings;
+  /** What a finished task or batch has added to its owner's usage. */
+  proving_seconds?: number;
+  /** X-Request-ID of the submission. */
+  submission_request_id: string;
+  /** Trace ID in the submission's W3C traceparent header. */
+  trace_id?: string;
   /** Time at which the owner or an operator requested cancellation (UTC). */
   cancel_requested_at?: string;
   /** ID of the failed or cancelled task from which this task was resubmitted. */
@@ -1589,6 +1597,26 @@ export type Batch = TaskOrBatchFields & {
   /** Time at which the batch or chain ends if it keeps proofs_per_second (UTC). */
   estimated_completion_at?: string;
 };
+
+/** The stages of a completed task, in milliseconds; tasks that a worker reported together have their mean. */
+export interface TaskTimings {
+  /** Waiting for a worker or in its queue, and earlier attempts. */
+  queue: number;
+  /** Waiting for the worker to download the circuit's files. */
+  download: number;
+  /** Waiting for the worker to load the proving key. */
+  load: number;
+  /** Generating the witness. */
+  witness: number;
+  /** Computing the proof. */
+  proof: number;
+  /** Verifying the proof on the worker and on the leader. */
+  verification: number;
+  /** Delivering the task and its result, and all the time of a worker that reports no stages. */
+  other: number;
+  /** The sum of the others, from submission to completion. */
+  total: number;
+}
 
 /** An entry of a task list, which omits the proof. */
 export interface TaskSummary {

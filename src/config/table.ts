@@ -394,7 +394,7 @@ export const SETTINGS = {
   ),
   'cors.allowed_headers': setting(
     list(),
-    ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'X-Request-ID'],
+    ['Content-Type', 'Authorization', 'Idempotency-Key', 'Last-Event-ID', 'X-Request-ID', 'traceparent', 'tracestate'],
     'Headers allowed in cross-origin requests.',
   ),
 

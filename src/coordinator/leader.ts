@@ -44,6 +44,7 @@ import {
   identityOf,
   type LeaseRef,
   type LiveTask,
+  logFieldsIn,
   type StateEvent,
   tasksSharingEpoch,
   taskUnder,
@@ -315,6 +316,8 @@ export class Leader {
     if (this.#closed) return;
     this.#subscriptions.push(store.onInserted((owners) => this.#onInserted(owners)));
     this.#subscriptions.push(store.onCancelRequested(() => this.#cancellations.wake()));
+    // Proposed before the first assignment, so that the first tasks of a new cluster also keep their timings.
+    void this.#raiseVersion();
     this.scheduler.start();
     this.#cancellations.start();
     this.status.start();
@@ -483,7 +486,7 @@ export class Leader {
         const delayMs = event.notBeforeMs - replica.state.nowMs;
         // The cause, such as a worker's death, has its own warning.
         logger.info(
-          { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
+          { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code, delay_ms: delayMs },
           'task retry scheduled',
         );
         if (delayMs === 0) this.#onRetryDue(event.taskId);
@@ -496,14 +499,14 @@ export class Leader {
       case 'failed':
         metrics.add('coordinator_tasks_total', { outcome: 'failed' });
         logger[this.#faults.isInputFault(event) ? 'info' : 'error'](
-          { ...this.#logFields(event.taskId), attempt: event.attempt, code: event.code },
+          { ...logFieldsIn(replica.state, event.taskId), attempt: event.attempt, code: event.code },
           'task failed',
         );
         this.#faults.checkForCrashes(event.taskId);
         break;
       case 'cancelled':
         metrics.add('coordinator_tasks_total', { outcome: 'cancelled' });
-        logger.info(this.#logFields(event.taskId), 'task cancelled');
+        logger.info(logFieldsIn(replica.state, event.taskId), 'task cancelled');
         this.scheduler.ended(event.taskId);
         break;
       // Proposed by `Projector.#projectBatch` in src/coordinator/projection/projector.ts.
@@ -608,10 +611,6 @@ export class Leader {
       this.scheduler.settle(lease.taskId, task.provingMs);
     }
     this.scheduler.slotFreed();
-  }
-
-  #logFields(taskId: string): Record<string, unknown> {
-    return { request_id: this.#options.replica.state.tasks.get(taskId)?.spec.requestId, task_id: taskId };
   }
 
   async #raiseVersion(): Promise<void> {

@@ -69,6 +69,11 @@ export class Replica {
     return this.#state;
   }
 
+  /** The time that a command would get now. */
+  get nowMs(): number {
+    return Math.max(0, Math.floor(this.#now()));
+  }
+
   /** The error thrown while applying an entry or restoring a snapshot, if any. Such an error stops the Raft log. */
   get failure(): ZkraftError | undefined {
     return this.#failure;
@@ -96,7 +101,7 @@ export class Replica {
   async propose(body: CommandBody, options?: ProposalOptions): Promise<Decision> {
     const since = this.#versions.since(body.kind);
     if (since > this.#state.version) throw upgradePendingError(body.kind, since, this.#state.version);
-    const nowMs = Math.max(0, Math.floor(this.#now()));
+    const nowMs = this.nowMs;
     // Validate the entry first, because committing a malformed entry would stop every coordinator.
     if (!isWellFormed(body, nowMs)) {
       throw new ZkraftError('internal', `the leader built a malformed ${body.kind} command and did not propose it`);

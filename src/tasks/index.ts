@@ -16,7 +16,7 @@ export * from './faults.ts';
 export { inputLength, listInputs } from './input-signals.ts';
 export { type MerklePayload, merkleTask, readMerkleTask } from './merkle.ts';
 export type { TaskContent } from './operations.ts';
-
+export * from './timings.ts';
 export { transitionTask } from './transition.ts';
 
 export type TaskPayload = MerklePayload | CircuitPayload | TransitionPayload;

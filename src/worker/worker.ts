@@ -266,6 +266,7 @@ class RunningWorker implements Worker {
       prover,
       tester: this.#tester,
       circuit: (name, signal) => this.#circuits.get(name, signal),
+      downloadedAtMs: (circuit) => this.#circuits.downloadedAtMs(circuit),
       clock,
       onStart: (task) =>
         this.#logger.debug({ circuit: task.circuit.circuitId, ...taskLogFields(task) }, 'generating a proof'),

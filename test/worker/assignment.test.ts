@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { packElements, R, type ZkraftError } from '../../src/common/index.ts';
 import type { AssignmentItem, TaskAssignment } from '../../src/common/rpc/index.ts';
 import { readMerkleTask } from '../../src/tasks/index.ts';
-import { checkItem, cleanRequestId, readLease } from '../../src/worker/link/assignment.ts';
+import { checkItem, cleanId, readLease } from '../../src/worker/link/assignment.ts';
 import { assignmentFor } from '../support/worker-fixtures.ts';
 
 const SECRET = 123456789n;
@@ -50,7 +50,7 @@ it("readLease accepts a valid lease, and rejects another worker's ID, an invalid
   assert.match(String(readLease(assignment, { ...item, attempt: 0 }, 'w1')), /attempt/);
 });
 
-it('cleanRequestId removes spaces, control characters and non-ASCII characters, and truncates the ID to 200 characters', () => {
-  assert.equal(cleanRequestId('a b\n\r\u0000é-1'), 'ab-1');
-  assert.equal(cleanRequestId('x'.repeat(5_000)).length, 200);
+it('cleanId removes spaces, control characters and non-ASCII characters, and truncates the ID to 200 characters', () => {
+  assert.equal(cleanId('a b\n\r\u0000é-1'), 'ab-1');
+  assert.equal(cleanId('x'.repeat(5_000)).length, 200);
 });

@@ -5,6 +5,7 @@ import { parentCommand } from '../framework/command.ts';
 import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../framework/options.ts';
 import { facts, table } from '../framework/terminal.ts';
 import { gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
+import { timingsText } from '../shared/network/task-view.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
@@ -169,7 +170,11 @@ function taskLines(task: TaskOrBatch, history: TaskHistory | undefined): string[
     Tree: (task.tree_id ? [task] : task.trees)?.map((tree) => `${tree.tree_id}, version ${tree.version}`).join('; '),
     Metadata: metadataText(task),
     Submitted: task.created_at,
+    Request: task.submission_request_id,
+    Trace: task.trace_id,
     Finished: task.completed_at,
+    Time: task.timings_ms && timingsText(task.timings_ms),
+    Usage: task.proving_seconds === undefined ? undefined : `${task.proving_seconds} s of proving`,
     'Public signals': Object.entries(task.named_public_signals ?? {})
       .map(([name, value]) => `${name} = ${value}`)
       .join(', '),

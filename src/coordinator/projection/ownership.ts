@@ -10,7 +10,7 @@ import { backoffMs, type Logger, ZkraftError } from '../../common/index.ts';
 import type { SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
 import type { EvictedTasks } from '../scheduler/index.ts';
-import type { RetryRule } from '../state/index.ts';
+import { logFieldsOf, type RetryRule } from '../state/index.ts';
 import { blocksLeadership, Projector, type ProjectorOptions } from './projector.ts';
 
 export interface DatabaseOwnershipOptions extends Omit<ProjectorOptions, 'onBlocked'> {
@@ -164,12 +164,10 @@ export async function reconcileOrphans(options: ReconcileOptions): Promise<numbe
       const page = await store.leasedTasks(after, PAGE_ROWS);
       const unknown = page.filter(({ id }) => !replica.state.tasks.has(id) && !window.has(id));
       await Promise.all(
-        unknown.map(async ({ id: taskId, requestId, attempt }) => {
-          await replica.propose({ kind: 'task_orphaned', taskId, requestId, retry, attempt });
-          logger.warn(
-            { request_id: requestId, task_id: taskId, attempt },
-            'expired an orphaned lease that existed only in the database',
-          );
+        unknown.map(async (task) => {
+          const { id: taskId, requestId, traceId, attempt } = task;
+          await replica.propose({ kind: 'task_orphaned', taskId, requestId, traceId, retry, attempt });
+          logger.warn({ attempt, ...logFieldsOf(task) }, 'expired an orphaned lease that existed only in the database');
         }),
       );
       orphans += unknown.length;

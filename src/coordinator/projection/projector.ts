@@ -121,7 +121,7 @@ export class Projector {
     this.#cluster = row;
   }
 
-  /** Adds the time of a lease that has just ended without a proof to the owner's usage, with the task's next write. */
+  /** Adds the time of a lease that has just ended without a proof to the task's cost and the owner's usage, with the task's next write. */
   charge(taskId: string, provingMs: number): void {
     this.#chargedMs.set(taskId, provingMs);
   }
@@ -287,6 +287,7 @@ function rowOf(task: Task, fenceIndex: number, provingMs: number | undefined): T
     taskId: task.spec.id,
     fenceIndex,
     provingMs,
+    stagesMs: task.stagesMs,
     status: task.phase,
     attempt: task.attempt,
     workerId: task.workerId,

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { CancelRequest, SchedulingStore } from '../../store/index.ts';
 import type { Replica } from '../replica.ts';
-import { isLive } from '../state/index.ts';
+import { isLive, logFieldsOf } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 
 export interface CancellationsOptions {
@@ -117,15 +117,18 @@ export class Cancellations {
     return task === undefined || isLive(task) || task.phase === 'pending';
   }
 
-  async #propose({ taskId, requestId, attempt, by, cancelRequestId }: CancelRequest): Promise<void> {
+  async #propose({ taskId, requestId, traceId, attempt, by, cancelRequestId }: CancelRequest): Promise<void> {
     const { replica, logger } = this.#options;
     const reason = `cancelled at the request of ${by} (request ${cancelRequestId})`;
     try {
-      await replica.propose({ kind: 'task_cancelled', taskId, requestId, attempt, reason });
+      await replica.propose({ kind: 'task_cancelled', taskId, requestId, traceId, attempt, reason });
     } catch (thrown) {
       const error = ZkraftError.from(thrown);
       if (error.code !== 'shutting_down')
-        logger.warn({ err: error, task_id: taskId }, 'could not commit a task cancellation to the Raft log');
+        logger.warn(
+          { err: error, ...logFieldsOf({ id: taskId, requestId, traceId }) },
+          'could not commit a task cancellation to the Raft log',
+        );
     }
   }
 }

@@ -11,7 +11,7 @@ import type { AssignmentItem, ReceiveTasksResponse } from '../../common/rpc/inde
 import type { ScheduledVersion, SchedulingStore } from '../../store/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, liveLease, tasksSharingEpoch, taskUnder } from '../state/index.ts';
+import { type LeaseRef, liveLease, logFieldsIn, tasksSharingEpoch, taskUnder } from '../state/index.ts';
 import type { CircuitLimits } from './circuit-limits.ts';
 import { type EncryptionKeyCheck, isEncryptionKeyError } from './encryption-key.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -132,7 +132,7 @@ export class Deliveries {
       for (const live of delayed.flatMap((next) => this.#chunkOf(next))) leases.postponeDelivery(live, now());
     }
     logger.warn(
-      { err: error, task_id: lease.taskId },
+      { err: error, ...logFieldsIn(this.#options.replica.state, lease.taskId) },
       'could not send a task assignment to its worker; will retry until the lease expires',
     );
   }
@@ -168,9 +168,10 @@ export class Deliveries {
     // Read the state again: tasks may have been cancelled while the inputs were loading.
     const items: AssignmentItem[] = [];
     for (const { spec, attempt } of tasksSharingEpoch(replica.state, lease)) {
-      const { id: taskId, requestId, payload } = spec;
+      const { id: taskId, requestId, traceId, payload } = spec;
       const input = inputs.get(taskId);
-      if (input !== undefined) items.push({ taskId, attempt, requestId, payload: JSON.stringify(payload), input });
+      if (input !== undefined)
+        items.push({ taskId, attempt, requestId, traceId, payload: JSON.stringify(payload), input });
     }
     if (items.length === 0) return;
     const circuit = { circuitId: first.spec.circuitId, manifestDigest: fromHex(first.spec.circuitDigest) };
@@ -188,9 +189,12 @@ export class Deliveries {
     };
     const isSent = channel.push(workerId, { term: replica.term, event: { $case: 'assignment', value } });
     if (!isSent) return;
-    for (const { taskId, attempt, requestId } of items) {
+    for (const { taskId, attempt, requestId, traceId } of items) {
       leases.sent({ taskId, workerId, attempt, epoch }, now(), { staleMs, timeoutMs });
-      logger.debug({ request_id: requestId, task_id: taskId, worker_id: workerId, attempt }, 'assignment sent');
+      logger.debug(
+        { request_id: requestId, task_id: taskId, trace_id: traceId, worker_id: workerId, attempt },
+        'assignment sent',
+      );
     }
   }
 

@@ -11,6 +11,7 @@ import {
   leasedTasks,
   liveLease,
   loadOf,
+  logFieldsIn,
   tasksOf,
   type Worker,
 } from '../state/index.ts';
@@ -263,8 +264,7 @@ export class LivenessMonitor {
   #execute(action: LeaseAction): void {
     const { replica, deliveries, channel, logger } = this.#options;
     const { lease } = action;
-    const requestId = replica.state.tasks.get(lease.taskId)?.spec.requestId;
-    const fields = { request_id: requestId, task_id: lease.taskId, worker_id: lease.workerId, attempt: lease.attempt };
+    const fields = { worker_id: lease.workerId, attempt: lease.attempt, ...logFieldsIn(replica.state, lease.taskId) };
     if (action.kind === 'send') {
       if (action.sends > 0 && channel.isOpen(lease.workerId))
         logger.warn(fields, 'the worker has not acknowledged its assignment; sending the assignment again');

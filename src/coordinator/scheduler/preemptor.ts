@@ -11,7 +11,7 @@ import type { ReadyTask, SchedulingStore } from '../../store/index.ts';
 import { isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { Replica } from '../replica.ts';
-import { type LeaseRef, type LiveTask, liveLease } from '../state/index.ts';
+import { type LeaseRef, type LiveTask, liveLease, logFieldsIn } from '../state/index.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
 import type { Fleet } from './fleet.ts';
 import type { LeaseTable } from './lease-table.ts';
@@ -143,7 +143,12 @@ export class Preemptor {
     const { replica, logger } = this.#options;
     for (const leases of victims) {
       const [{ taskId, workerId }] = leases as readonly [LeaseRef];
-      const fields = { task_id: taskId, worker_id: workerId, tasks: leases.length, waiting_owner: waitingOwner };
+      const fields = {
+        worker_id: workerId,
+        tasks: leases.length,
+        waiting_owner: waitingOwner,
+        ...logFieldsIn(replica.state, taskId),
+      };
       logger.info(fields, 'preempting tasks of an owner that holds more than its share');
       await replica.propose({ kind: 'tasks_preempted', leases });
     }

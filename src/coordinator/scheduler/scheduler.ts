@@ -29,7 +29,7 @@ import { claimsUnprovable, isTaskPayload } from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { Replica } from '../replica.ts';
-import { isLive, type RetryRule } from '../state/index.ts';
+import { isLive, isSameRequest, logFieldsOf, type RetryRule } from '../state/index.ts';
 import { type Chunk, ChunkPlan, chunkSize, LookaheadBudget, plannedSize, resultBytes } from './chunks.ts';
 import type { EncryptionKeyCheck } from './encryption-key.ts';
 import type { EvictedTasks } from './evicted-tasks.ts';
@@ -756,13 +756,13 @@ export class Scheduler {
   }
 
   /** Returns whether this release understands the task's payload, which a newer gateway may have written. */
-  #isSupported({ id, requestId, payload }: ReadyTask): boolean {
-    if (isTaskPayload(payload)) return true;
+  #isSupported(task: ReadyTask): boolean {
+    if (isTaskPayload(task.payload)) return true;
     const { now, logger } = this.#options;
     if (now() - this.#unsupportedLoggedMs >= UNSUPPORTED_LOG_MS) {
       this.#unsupportedLoggedMs = now();
       logger.warn(
-        { request_id: requestId, task_id: id },
+        logFieldsOf(task),
         'skipped a pending task whose kind or payload this release does not support; upgrade the coordinators or cancel the task',
       );
     }
@@ -788,9 +788,8 @@ export class Scheduler {
       for (const { id } of rows) this.fair.chargeTask(account, id, estimatedMs);
     }
     const fieldsOf = (row: ReadyTask) => ({
-      request_id: row.requestId,
-      task_id: row.id,
       worker_id: worker.id,
+      ...logFieldsOf(row),
       ...(rows.length === 1 ? {} : { tasks: rows.length, batch_id: row.batchItem?.batchId }),
     });
     const fields = fieldsOf(first);
@@ -802,9 +801,10 @@ export class Scheduler {
         isDedicated: first.isDedicated,
         circuitId: first.circuitId,
         circuitDigest: first.circuitDigest,
-        items: rows.map(({ id, requestId, payload, inputBytes, attempt, failures }) => ({
+        items: rows.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => ({
           id,
           requestId,
+          traceId,
           payload,
           inputBytes,
           attempt: attempt + 1,
@@ -830,7 +830,7 @@ export class Scheduler {
       for (const [i, row] of rows.entries()) {
         if (row.attempt === 0) metrics.time('coordinator_queue_wait_seconds', wallNow() - row.createdAt.getTime());
         // Consecutive tasks of one request share a log line.
-        if (row.requestId === rows[i - 1]?.requestId) continue;
+        if (isSameRequest(row, rows[i - 1])) continue;
         logger.info({ circuit: row.circuitId, ...fieldsOf(row), attempt: row.attempt + 1 }, 'task leased');
       }
       return true;

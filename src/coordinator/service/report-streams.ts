@@ -12,6 +12,7 @@ import {
   type ErrorDetail,
   REPORT_BYTES_MAX,
   type RejectedProof,
+  type ReportCompletionRequest,
   type ReportFailureRequest,
   type SendReportsRequest,
   type SendReportsResponse,
@@ -34,7 +35,7 @@ export interface Handler<Request, Response> {
 export interface ReportHandlers {
   readonly acknowledgement: Handler<AcknowledgeTaskRequest, object>;
   readonly start: Handler<StartTaskRequest, object>;
-  readonly completion: Handler<readonly TaskProof[], Rejections>;
+  readonly completion: Handler<ReportCompletionRequest, Rejections>;
   readonly failure: Handler<ReportFailureRequest, { readonly willRetry: boolean }>;
 }
 
@@ -71,10 +72,10 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
     return toErrorDetail(thrown);
   }
 
-  async function complete(caller: Caller, proofs: readonly TaskProof[]): Promise<RejectedProof[]> {
-    const taskIds = proofs.map(({ lease }) => lease?.taskId);
+  async function complete(caller: Caller, report: ReportCompletionRequest): Promise<RejectedProof[]> {
+    const taskIds = checkCompletion(report).map(({ lease }) => lease?.taskId);
     // The handler authorises the caller.
-    const rejections = await reports.completion.respond(caller, proofs);
+    const rejections = await reports.completion.respond(caller, report);
     return [...rejections].map(([taskId, thrown]) => ({
       position: taskIds.indexOf(taskId),
       error: detailOf('completion', thrown),
@@ -94,7 +95,7 @@ export function createReportStreams(options: ReportStreamsOptions): (call: Repor
           await reports.start.respond(caller, report.value);
           return done;
         case 'completion':
-          return { ...done, rejected: await complete(caller, checkCompletion(report.value)) };
+          return { ...done, rejected: await complete(caller, report.value) };
         case 'failure':
           return { ...done, ...(await reports.failure.respond(caller, report.value)) };
       }
@@ -157,12 +158,12 @@ function decodeReport(bytes: Buffer): SendReportsRequest {
   const request = sendReports.requestDeserialize(bytes);
   if (bytes.length <= REPORT_BYTES_MAX) return request;
   const { number, report } = request;
-  const proofs = report?.$case === 'completion' ? report.value.proofs : [];
+  const { proofs, timings } = report?.$case === 'completion' ? report.value : { proofs: [] };
   if (proofs.length !== 1) throw new RangeError(`only a report of one proof may exceed ${REPORT_BYTES_MAX} bytes`);
   const [proof] = proofs as [TaskProof];
   if (proof.publicSignals.length > PUBLIC_SIGNALS_MAX)
     throw new RangeError(`a proof has more than ${PUBLIC_SIGNALS_MAX} public signals`);
-  return { number, report: { $case: 'completion', value: { proofs: [detach(proof)] } } };
+  return { number, report: { $case: 'completion', value: { proofs: [detach(proof)], timings } } };
 }
 
 /**

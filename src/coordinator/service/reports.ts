@@ -13,7 +13,15 @@ import { type ErrorCode, isErrorCode, type Logger, ZkraftError } from '../../com
 import { RemoteError, type ReportFailureRequest, type TaskProof } from '../../common/rpc/index.ts';
 import { isBackendName } from '../../prover/backends/registry.ts';
 import type { PackedClaim } from '../../prover/internal.ts';
-import { claimsUnprovable, type Failure, isDefiniteClaim, kindOf } from '../../tasks/index.ts';
+import {
+  boundStages,
+  claimsUnprovable,
+  type Failure,
+  isDefiniteClaim,
+  kindOf,
+  type StagesMs,
+  type WorkerTimings,
+} from '../../tasks/index.ts';
 import type { CircuitCatalog } from '../circuits.ts';
 import type { CoordinatorMetrics } from '../metrics.ts';
 import type { ProgressMonitor } from '../progress.ts';
@@ -22,9 +30,12 @@ import type { Fleet, LeaseTable, WorkerSpeeds } from '../scheduler/index.ts';
 import {
   hasExternalProver,
   isLastAttempt,
+  isSameRequest,
   type LeaseRef,
   type LiveTask,
   liveLease,
+  logFieldsIn,
+  logFieldsOf,
   mayAct,
   type StateEvent,
   type Task,
@@ -98,13 +109,16 @@ export class Reports {
    * Handles the proofs of different tasks of one assignment, and commits the valid ones together. A rejected proof does
    * not affect the others.
    */
-  complete(proofs: readonly TaskProof[], keyHash: string): Promise<Rejections> {
+  complete(proofs: readonly TaskProof[], keyHash: string, timings?: WorkerTimings): Promise<Rejections> {
+    const { replica, now } = this.#options;
+    const receivedAtMs = replica.nowMs;
+    const verifyingSinceMs = now();
     const rejections = new Map<string, unknown>();
     const newTasks: LiveTask[] = [];
     const checks: Promise<VerifiedProof | undefined>[] = [];
     for (const [position, proof] of proofs.entries()) {
       const lease = checkLease(proof.lease);
-      const task = taskUnder(this.#options.replica.state, lease);
+      const task = taskUnder(replica.state, lease);
       let check: Promise<VerifiedProof | undefined>;
       if (!this.#isHolder(lease, keyHash)) check = this.#rejectStale(lease);
       else if (task === undefined) check = this.#requireCompleted(lease);
@@ -120,8 +134,9 @@ export class Reports {
     }
     const done = Promise.all(checks).then(async (checked) => {
       const verified = checked.filter((proof) => proof !== undefined);
+      const heldMs = receivedAtMs - (verified[0]?.task.assignedAtMs ?? receivedAtMs);
       try {
-        await this.#accept(verified, rejections);
+        await this.#accept(verified, boundStages(timings, heldMs, now() - verifyingSinceMs), rejections);
       } catch (error) {
         for (const { lease, task, provingMs } of verified) {
           rejections.set(lease.taskId, error);
@@ -142,8 +157,12 @@ export class Reports {
   }
 
   /** Commits verified proofs, and adds those whose leases ended first to `rejections`. */
-  async #accept(verified: readonly VerifiedProof[], rejections: Map<string, unknown>): Promise<void> {
-    const events = await this.#commit(verified);
+  async #accept(
+    verified: readonly VerifiedProof[],
+    stagesMs: StagesMs,
+    rejections: Map<string, unknown>,
+  ): Promise<void> {
+    const events = await this.#commit(verified, stagesMs);
     this.#recordAccepted(verified.filter((_, i) => events[i]?.kind === 'completed'));
     const late = verified.filter((_, i) => events[i]?.kind !== 'completed');
     await Promise.all(
@@ -156,7 +175,7 @@ export class Reports {
    * src/coordinator/state/apply.ts. The `completed` events then reach `Leader.#onEvent` in src/coordinator/leader.ts,
    * which has the results written to the database.
    */
-  async #commit(verified: readonly VerifiedProof[]): Promise<readonly StateEvent[]> {
+  async #commit(verified: readonly VerifiedProof[], stagesMs: StagesMs): Promise<readonly StateEvent[]> {
     const [first] = verified;
     if (first === undefined) return [];
     const { workerId, epoch } = first.lease;
@@ -167,7 +186,13 @@ export class Reports {
       publicSignals: claim.publicSignals,
       provingMs,
     }));
-    const { events } = await this.#options.replica.propose({ kind: 'task_completed', workerId, epoch, results });
+    const { events } = await this.#options.replica.propose({
+      kind: 'task_completed',
+      workerId,
+      epoch,
+      results,
+      stagesMs,
+    });
     return events;
   }
 
@@ -176,10 +201,11 @@ export class Reports {
     const { catalog, metrics, logger } = this.#options;
     let taskIds: string[] = [];
     for (const [i, { lease, task, backend }] of accepted.entries()) {
-      const { requestId, circuitId, circuitDigest } = task.spec;
+      const { circuitId, circuitDigest } = task.spec;
       taskIds.push(lease.taskId);
       const next = accepted[i + 1];
-      const sharesLineWithNext = next?.task.spec.requestId === requestId && next.backend === backend;
+      const sharesLineWithNext =
+        next !== undefined && isSameRequest(next.task.spec, task.spec) && next.backend === backend;
       if (sharesLineWithNext) continue;
       const tasks = taskIds.length;
       this.#suspender.recordSuccess(circuitDigest);
@@ -350,9 +376,8 @@ export class Reports {
     await replica.log.readIndex();
     metrics.add('coordinator_stale_reports_total');
     const { taskId, workerId, attempt } = lease;
-    const requestId = replica.state.tasks.get(taskId)?.spec.requestId;
     logger.info(
-      { request_id: requestId, task_id: taskId, worker_id: workerId, attempt },
+      { worker_id: workerId, attempt, ...logFieldsIn(replica.state, taskId) },
       'rejected a worker report because the worker does not hold the current lease',
     );
     throw new ZkraftError(
@@ -363,12 +388,7 @@ export class Reports {
   }
 
   #fields(lease: LeaseRef, task: Task): Record<string, unknown> {
-    return {
-      request_id: task.spec.requestId,
-      task_id: lease.taskId,
-      worker_id: lease.workerId,
-      attempt: lease.attempt,
-    };
+    return { worker_id: lease.workerId, attempt: lease.attempt, ...logFieldsOf(task.spec) };
   }
 }
 

@@ -9,7 +9,7 @@
  */
 
 import { backoffMs } from '../../common/core/index.ts';
-import { claimsUnprovable, type Fault } from '../../tasks/index.ts';
+import { claimsUnprovable, type Fault, type StagesMs } from '../../tasks/index.ts';
 import { type ChunkResult, type Command, decodeCommand } from './commands.ts';
 import { countRetries, describeEnd, recordEnd } from './ends.ts';
 import { pruneHistory, recordHistory } from './history.ts';
@@ -41,6 +41,7 @@ import {
   type StateEvent,
   setWorker,
   type Task,
+  type TaskSpec,
   tasksOf,
   tasksSharingEpoch,
   taskUnder,
@@ -48,7 +49,7 @@ import {
   type WorkerEnd,
 } from './model.ts';
 import { ensureStanding } from './standings.ts';
-import { checkStateVersion, STATE_VERSIONS, type StateVersions, unreadableError } from './versions.ts';
+import { checkStateVersion, STATE_VERSIONS, type StateVersions, TIMINGS_VERSION, unreadableError } from './versions.ts';
 
 /**
  * Number of invalid proofs at which a worker is quarantined. The limit is greater than 1 in order to tolerate
@@ -135,8 +136,9 @@ function decide(state: CoordinatorState, command: Command, index: number): State
       return start(state, command.lease, index);
     case 'task_completed': {
       const { workerId, epoch, results } = command;
+      const stagesMs = state.version >= TIMINGS_VERSION ? command.stagesMs : undefined;
       return results.map((result) =>
-        complete(state, { taskId: result.taskId, workerId, attempt: result.attempt, epoch }, result, index),
+        complete(state, { taskId: result.taskId, workerId, attempt: result.attempt, epoch }, result, stagesMs, index),
       );
     }
     case 'task_failed':
@@ -292,9 +294,19 @@ function assignChunk(state: CoordinatorState, command: CommandOf<'chunk_assigned
     if (attempt < 1) return reject(id, 'bad_attempt');
     seen.add(id);
   }
-  return items.map(({ id, requestId, payload, inputBytes, attempt, failures }) => {
+  return items.map(({ id, requestId, traceId, payload, inputBytes, attempt, failures }) => {
     const task = newTask(
-      { id, requestId, owner, ...(isDedicated && { isDedicated }), circuitId, circuitDigest, payload, inputBytes },
+      {
+        id,
+        requestId,
+        owner,
+        ...(isDedicated && { isDedicated }),
+        circuitId,
+        circuitDigest,
+        payload,
+        inputBytes,
+        ...traceOf(state, traceId),
+      },
       retry,
       attempt,
     );
@@ -346,6 +358,7 @@ function complete(
   state: CoordinatorState,
   lease: LeaseRef,
   { proof, publicSignals, provingMs }: ChunkResult,
+  stagesMs: StagesMs | undefined,
   index: number,
 ): StateEvent {
   const task = taskUnder(state, lease);
@@ -357,6 +370,7 @@ function complete(
   task.proof = proof;
   task.publicSignals = publicSignals;
   task.provingMs = provingMs;
+  if (stagesMs !== undefined) task.stagesMs = stagesMs;
   task.error = null;
   touch(state, lease.taskId, index);
   return { kind: 'completed', lease, circuitDigest: task.spec.circuitDigest };
@@ -419,7 +433,7 @@ function requeue(state: CoordinatorState, lease: LeaseRef, reason: typeof PREEMP
 }
 
 function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, index: number): StateEvent[] {
-  const { taskId, requestId, attempt, reason } = command;
+  const { taskId, requestId, traceId, attempt, reason } = command;
   const held = state.tasks.get(taskId);
   const isFinished = held !== undefined && !isLive(held) && held.phase !== 'pending';
   if (isFinished) return [stale(state, taskId)];
@@ -429,7 +443,7 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
     dropLease(state, held);
     events.push({ kind: 'lease_ended', lease, code: 'task_cancelled', reported: false });
   }
-  const task = held ?? newTask({ id: taskId, requestId }, NO_RETRY, attempt);
+  const task = held ?? newTask({ id: taskId, requestId, ...traceOf(state, traceId) }, NO_RETRY, attempt);
   task.phase = 'cancelled';
   task.workerId = null;
   task.epoch = null;
@@ -442,9 +456,9 @@ function cancel(state: CoordinatorState, command: CommandOf<'task_cancelled'>, i
 }
 
 function adoptOrphan(state: CoordinatorState, command: CommandOf<'task_orphaned'>, index: number): StateEvent[] {
-  const { taskId, requestId, retry, attempt } = command;
+  const { taskId, requestId, traceId, retry, attempt } = command;
   if (state.tasks.has(taskId)) return [{ kind: 'rejected', taskId, reason: 'task_held' }];
-  const task = newTask({ id: taskId, requestId }, retry, Math.max(1, attempt));
+  const task = newTask({ id: taskId, requestId, ...traceOf(state, traceId) }, retry, Math.max(1, attempt));
   state.tasks.set(taskId, task);
   touch(state, taskId, index);
   const message = 'the lease exists in the database but not in the replicated state';
@@ -524,6 +538,9 @@ const WITHDRAWN = {
   code: 'lease_expired',
   message: 'the task was not sent to the worker, because its owner now has dedicated workers',
 };
+
+const traceOf = (state: CoordinatorState, traceId: string | undefined): Pick<TaskSpec, 'traceId'> | undefined =>
+  traceId !== undefined && state.version >= TIMINGS_VERSION ? { traceId } : undefined;
 
 function newTask(spec: Task['spec'], retry: Task['retry'], attempt: number): Task {
   return {

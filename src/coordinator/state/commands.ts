@@ -9,12 +9,12 @@
  */
 
 import { isRecord } from '../../common/index.ts';
-import { FAULTS, type FailureHistory, type Fault, isTaskPayload } from '../../tasks/index.ts';
+import { FAULTS, type FailureHistory, type Fault, isTaskPayload, type StagesMs } from '../../tasks/index.ts';
 import type { Invitation, LeaseRef, RetryRule, TaskSpec, Worker, WorkerLimits } from './model.ts';
 
 const COMMAND_VERSION = 1;
 
-export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'payload' | 'inputBytes'> {
+export interface ChunkItem extends Pick<TaskSpec, 'id' | 'requestId' | 'traceId' | 'payload' | 'inputBytes'> {
   readonly attempt: number;
   readonly failures?: FailureHistory | undefined;
 }
@@ -103,6 +103,8 @@ export type CommandBody =
       readonly workerId: string;
       readonly epoch: number;
       readonly results: readonly ChunkResult[];
+      /** The same for all results. */
+      readonly stagesMs?: StagesMs | undefined;
     }
   | {
       readonly kind: 'task_failed';
@@ -128,6 +130,7 @@ export type CommandBody =
       readonly kind: 'task_cancelled';
       readonly taskId: string;
       readonly requestId: string;
+      readonly traceId?: string | undefined;
       /** Attempt number from the database row. Used only if the task is not in the replicated state. */
       readonly attempt: number;
       readonly reason: string;
@@ -137,6 +140,7 @@ export type CommandBody =
       readonly kind: 'task_orphaned';
       readonly taskId: string;
       readonly requestId: string;
+      readonly traceId?: string | undefined;
       readonly retry: RetryRule;
       readonly attempt: number;
     }
@@ -203,6 +207,7 @@ const isChunkItem = (value: unknown): boolean =>
   isRecord(value) &&
   isString(value.id) &&
   isString(value.requestId) &&
+  isString(value.traceId ?? '') &&
   isTaskPayload(value.payload) &&
   isCount(value.inputBytes) &&
   (value.failures === undefined || isFailureHistory(value.failures)) &&
@@ -273,8 +278,13 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
     isString(workerId) &&
     isCount(sessionId),
   task_started: ({ lease }) => isLease(lease),
-  task_completed: ({ workerId, epoch, results }) =>
-    isString(workerId) && isCount(epoch) && Array.isArray(results) && results.every(isChunkResult),
+  task_completed: ({ workerId, epoch, results, stagesMs = [] }) =>
+    isString(workerId) &&
+    isCount(epoch) &&
+    Array.isArray(results) &&
+    results.every(isChunkResult) &&
+    Array.isArray(stagesMs) &&
+    stagesMs.every(isCount),
   task_failed: ({ lease, code, message, fault, retryable, badProof }) =>
     isFault(fault) &&
     isLease(lease) &&
@@ -286,10 +296,10 @@ const CHECKS: Readonly<Record<CommandKind, (fields: Fields) => boolean>> = {
   input_lost: ({ lease }) => isLease(lease),
   lease_expired: ({ lease, code, message }) => isLease(lease) && isString(code) && isString(message),
   tasks_preempted: ({ leases }) => Array.isArray(leases) && leases.every(isLease),
-  task_cancelled: ({ taskId, requestId, attempt, reason }) =>
-    isString(taskId) && isString(requestId) && isCount(attempt) && isString(reason),
-  task_orphaned: ({ taskId, requestId, retry, attempt }) =>
-    isString(taskId) && isString(requestId) && isRule(retry) && isCount(attempt),
+  task_cancelled: ({ taskId, requestId, traceId = '', attempt, reason }) =>
+    isString(taskId) && isString(requestId) && isString(traceId) && isCount(attempt) && isString(reason),
+  task_orphaned: ({ taskId, requestId, traceId = '', retry, attempt }) =>
+    isString(taskId) && isString(requestId) && isString(traceId) && isRule(retry) && isCount(attempt),
   projected: ({ upto }) => isCount(upto),
   outbox_refilled: () => true,
   version_raised: ({ to }) => isCount(to),

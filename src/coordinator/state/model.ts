@@ -7,7 +7,7 @@
  * since the Unix epoch on the leader's clock, which can step backwards.
  */
 import type { WorkerPool } from '../../common/index.ts';
-import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
+import type { FailureHistory, Fault, StagesMs, TaskPayload } from '../../tasks/index.ts';
 
 /** State version of a new cluster, and the lowest that this release reads. See versions.ts. */
 export const FIRST_STATE_VERSION = 3;
@@ -29,6 +29,8 @@ export interface LeaseRef {
 export interface TaskSpec {
   readonly id: string;
   readonly requestId: string;
+  /** The W3C trace ID of the submission, if it had one. */
+  readonly traceId?: string | undefined;
   readonly owner: string;
   /** Whether the owner had dedicated workers when the scheduler read the task. */
   readonly isDedicated?: boolean | undefined;
@@ -39,6 +41,24 @@ export interface TaskSpec {
   /** Size of the encrypted private input. */
   readonly inputBytes: number;
 }
+
+/** The IDs by which a task's log lines are found. */
+export type TaskIds = Pick<TaskSpec, 'id' | 'requestId' | 'traceId'>;
+
+/** Returns the log fields that identify a task. */
+export const logFieldsOf = ({ id, requestId, traceId }: Pick<TaskIds, 'id'> & Partial<TaskIds>) => ({
+  request_id: requestId,
+  task_id: id,
+  trace_id: traceId,
+});
+
+/** Returns whether two tasks can share a log line. A client can give several requests the same ID. */
+export const isSameRequest = (a: TaskIds, b: TaskIds | undefined): boolean =>
+  a.requestId === b?.requestId && a.traceId === b.traceId;
+
+/** Like `logFieldsOf`, for a task that may be in the state. */
+export const logFieldsIn = (state: CoordinatorState, id: string): ReturnType<typeof logFieldsOf> =>
+  logFieldsOf(state.tasks.get(id)?.spec ?? { id });
 
 /** Retry limits, fixed by the leader when it leases the task. */
 export interface RetryRule {
@@ -56,10 +76,10 @@ export interface TaskError {
 
 export interface Task {
   /**
-   * The task's specification. Contains only `id` and `requestId` if the task entered the state without a lease, through
+   * The task's specification. Contains only its IDs if the task entered the state without a lease, through
    * `task_cancelled` or `task_orphaned`.
    */
-  readonly spec: TaskSpec | Pick<TaskSpec, 'id' | 'requestId'>;
+  readonly spec: TaskSpec | TaskIds;
   readonly retry: RetryRule;
   phase: TaskPhase;
   attempt: number;
@@ -82,6 +102,8 @@ export interface Task {
   publicSignals: string | null;
   /** Proving time of a completed task. */
   provingMs?: number;
+  /** The stages of a completed task's last attempt. */
+  stagesMs?: StagesMs;
   error: TaskError | null;
   /** The history of failed attempts. Absent if no failed attempt is known. */
   failures?: FailureHistory;

@@ -13,7 +13,9 @@ import type { CommandKind } from './commands.ts';
 import { FIRST_STATE_VERSION } from './model.ts';
 
 /** Highest state version that this release supports. */
-export const STATE_VERSION = 3;
+export const STATE_VERSION = 4;
+/** State version from which a task keeps its trace ID and its stages. */
+export const TIMINGS_VERSION = 4;
 
 /** For each command added after `FIRST_STATE_VERSION`, the state version that introduced the command. */
 const INTRODUCED_IN: Readonly<Partial<Record<CommandKind, number>>> = {};

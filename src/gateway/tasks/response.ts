@@ -67,6 +67,14 @@ export const progressOf = (row: TaskSummary) => ({
   ...(row.resubmittedAs && { resubmitted_as: [...row.resubmittedAs] }),
 });
 
+/** Returns the response fields for the time and cost of a task or batch, and for the request that submitted it. */
+export const accountOf = (row: Pick<TaskRow, 'timingsMs' | 'provingMs' | 'requestId' | 'traceId'>) => ({
+  ...(row.timingsMs && { timings_ms: row.timingsMs }),
+  ...(row.provingMs !== undefined && { proving_seconds: row.provingMs / 1_000 }),
+  submission_request_id: row.requestId,
+  ...(row.traceId !== undefined && { trace_id: row.traceId }),
+});
+
 /** Builds a task's status response. `circuit` is the version that the task pinned. */
 export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, reader: Reader): TaskResponse {
   return {
@@ -80,6 +88,7 @@ export function describeTask(row: TaskRow, circuit: PinnedCircuit | undefined, r
     ...failureOf(row),
     ...(row.waitingReason === undefined ? {} : { waiting_reason: row.waitingReason }),
     ...progressOf(row),
+    ...accountOf(row),
     ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
     ...(row.resubmittedFrom === undefined ? {} : { resubmitted_from: row.resubmittedFrom }),
     ...(row.metadata && { metadata: row.metadata }),
@@ -115,6 +124,7 @@ export function describeBatch(row: BatchRow, circuit: PinnedCircuit | undefined,
     ...(row.completedAt === undefined ? {} : { completed_at: row.completedAt.toISOString() }),
     ...(row.cancelRequestedAt === undefined ? {} : { cancel_requested_at: row.cancelRequestedAt.toISOString() }),
     ...(row.metadata && { metadata: row.metadata }),
+    ...accountOf(row),
     size: row.size,
     counts: { ...row.counts },
     ...(estimate && {

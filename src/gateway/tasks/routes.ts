@@ -5,7 +5,14 @@ import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, suc
 import { merkleBody, merkleLimit, proveBody, transitionBody } from '../../api/submissions.ts';
 import * as schemas from '../../api/tasks.ts';
 import { errorResponse, type HttpServer } from '../../common/http/index.ts';
-import { ELEMENT_BYTES, type ErrorCode, parseDurationMs, ZkraftError } from '../../common/index.ts';
+import {
+  ELEMENT_BYTES,
+  type ErrorCode,
+  parseDurationMs,
+  traceIdOf,
+  traceparentOf,
+  ZkraftError,
+} from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { PinnedCircuit } from '../../prover/artifacts/types.ts';
 import { checkPathFormat } from '../../prover/internal.ts';
@@ -237,11 +244,18 @@ async function accept(
     ...(metadata && { metadata }),
     owner: request.owner,
     requestId: request.id,
+    traceparent: traceparentOf(request),
     ...(request.keyId === undefined ? {} : { keyId: request.keyId }),
     ...(key === undefined ? {} : { idempotencyKey: key, requestHash: await hash() }),
   };
   const { row, created } = await submit(parsed, options, deps, request.admission);
-  const fields = { task_id: row.id, circuit_id: row.circuitId, created, owner: row.owner };
+  const fields = {
+    task_id: row.id,
+    trace_id: traceIdOf(options.traceparent),
+    circuit_id: row.circuitId,
+    created,
+    owner: row.owner,
+  };
   request.log.info('size' in row ? { ...fields, items: row.size } : fields, 'task submitted');
   reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${row.id}`);
   reply.code(created ? 202 : 200);
@@ -555,7 +569,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
         return sendStatusConflict(reply, error, task);
       }
       request.log.info(
-        { task_id: task.id, owner: task.owner, created: outcome === 'requested' },
+        { task_id: task.id, trace_id: task.traceId, owner: task.owner, created: outcome === 'requested' },
         'cancellation requested',
       );
       return reply.code(outcome === 'requested' ? 202 : 200).send(
@@ -610,6 +624,7 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       const id = request.params.id.toLowerCase();
       const found = await tasks.resubmit(request.owner, id, request.id, {
         keyId: request.keyId,
+        traceparent: traceparentOf(request),
         admit: async (original, bytes) => {
           // The proof can publish leaves that the cancellation or the failure has kept private.
           if (hasPaths(original)) request.requireScope('leaves');
@@ -631,7 +646,10 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
       }
       const created = outcome === 'created';
       if (created) request.admission.keepQuota();
-      request.log.info({ task_id: task.id, resubmitted_from: id, created, owner: task.owner }, 'task resubmitted');
+      request.log.info(
+        { task_id: task.id, trace_id: task.traceId, resubmitted_from: id, created, owner: task.owner },
+        'task resubmitted',
+      );
       reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${task.id}`);
       return reply.code(created ? 202 : 200).send(
         successBody(request, {
@@ -686,7 +704,7 @@ function addDeleteRoute(api: HttpServer, { tasks, batches }: TaskRouteDependenci
       }
       const isDeleted = await tasks.deleteFinished(owner, id, request.id, request.keyId);
       if (!isDeleted) throw taskNotFound();
-      request.log.info({ task_id: id, owner }, 'task deleted');
+      request.log.info({ task_id: id, trace_id: row.traceId, owner }, 'task deleted');
       return reply.send(successBody(request, { task_id: id }));
     },
   );

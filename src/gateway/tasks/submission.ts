@@ -68,7 +68,7 @@ export interface ChainOutline {
 
 export type SubmitOptions = Pick<
   Submission,
-  'owner' | 'requestId' | 'idempotencyKey' | 'requestHash' | 'keyId' | 'priority' | 'fresh' | 'metadata'
+  'owner' | 'requestId' | 'traceparent' | 'idempotencyKey' | 'requestHash' | 'keyId' | 'priority' | 'fresh' | 'metadata'
 >;
 
 export interface SubmissionDependencies {

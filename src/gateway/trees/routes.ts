@@ -19,6 +19,7 @@ import {
   type ErrorCode,
   parseElement,
   parseTreeValue,
+  traceparentOf,
   UPDATES_MAX,
   unpackElements,
   ZkraftError,
@@ -800,7 +801,7 @@ function callerOf(request: FastifyRequest): TreeCaller {
   checkIdempotencyKey(request);
   const idempotencyKey = request.headers['idempotency-key'] as string | undefined;
   const { owner, id: requestId, keyId, mayReadLeaves } = request;
-  return { owner, requestId, keyId, idempotencyKey, mayReadLeaves };
+  return { owner, requestId, traceparent: traceparentOf(request), keyId, idempotencyKey, mayReadLeaves };
 }
 
 const numberOf = (digits: string | undefined): number | undefined =>

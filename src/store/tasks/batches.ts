@@ -39,6 +39,7 @@ import {
   type TaskColumns,
   type TaskRow,
   type TaskStatus,
+  traceOf,
 } from './rows.ts';
 import type { NewBatch } from './submission-types.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
@@ -69,6 +70,8 @@ export interface BatchRow
       | 'trees'
       | 'metadata'
       | 'requestId'
+      | 'traceId'
+      | 'provingMs'
       | 'createdAt'
       | 'startedAt'
       | 'completedAt'
@@ -158,11 +161,12 @@ WITH batch AS (
 ), items AS (
   -- All items share the batch's content hash, so set fresh to exempt them from the check for duplicate tasks.
   INSERT INTO tasks (id, batch_id, position, payload, owner, content_hash, fresh, circuit_id, circuit_digest, priority,
-                     request_id, group_key, trees, link, input_bytes, storage_bytes, metadata)
+                     request_id, group_key, trees, link, input_bytes, storage_bytes, metadata, traceparent)
   SELECT given.id, batch.id, given.number - 1, given.payload::jsonb, owner, content_hash, true,
          coalesce(given.circuit, circuit_id), coalesce(given.digest, circuit_digest),
          priority, request_id, ${groupKeyOf(key, batch)}::bytea, coalesce(given.trees::jsonb, batch.trees), given.link,
-         octet_length(given.ciphertext), given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb
+         octet_length(given.ciphertext), given.storage_bytes, ${JSON.stringify(batch.metadata)}::jsonb,
+         ${batch.traceparent}::text
   FROM batch, ${unnest('given', itemArrays, 'number')}
 ), inputs AS (
   INSERT INTO task_inputs (owner, task_id, ciphertext, remainder)
@@ -196,7 +200,7 @@ const ITEM_COUNTS = TASK_STATUSES.map((status) =>
 
 interface BatchColumns
   extends Pick<TaskColumns, 'id' | 'owner' | 'circuit_id' | 'circuit_digest' | 'trees' | 'metadata' | 'request_id'>,
-    Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at'>,
+    Pick<TaskColumns, 'attempt' | 'created_at' | 'started_at' | 'cancel_requested_at' | 'traceparent' | 'proving_ms'>,
     Pick<TaskColumns, 'position' | 'error_code' | 'error_message' | 'failures'>,
     Record<`count_${TaskStatus}`, number>,
     WaitColumns {
@@ -214,10 +218,12 @@ interface BatchColumns
  * assigned and failed items. Among the pending items, one that has been attempted says more about the wait.
  */
 const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
-SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at
+SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
+  (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL) AS proving_ms
 FROM batches
 CROSS JOIN LATERAL (
-  SELECT payload, metadata FROM tasks WHERE batch_id = batches.id AND position = 0 LIMIT 1
+  SELECT payload, metadata, traceparent FROM tasks
+  WHERE batch_id = batches.id AND position = 0 AND resubmitted_from IS NULL LIMIT 1
 ) AS first_item
 CROSS JOIN LATERAL (
   SELECT ${joinSql(ITEM_COUNTS, ', ')},
@@ -529,6 +535,8 @@ function batchRowOf(row: BatchColumns): BatchRow {
         ? undefined
         : { position: row.position as number, code: row.error_code, message: row.error_message ?? '' },
     requestId: row.request_id,
+    ...traceOf(row),
+    ...(row.proving_ms !== null && { provingMs: Number(row.proving_ms) }),
     createdAt: row.created_at,
     startedAt: row.started_at ?? undefined,
     completedAt: row.ended_at ?? undefined,

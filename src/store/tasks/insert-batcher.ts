@@ -48,9 +48,9 @@ WITH given AS (
   SELECT * FROM ${relationOf(tasks)}
 ), task AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-                     priority, request_id, input_bytes, storage_bytes, metadata)
+                     priority, request_id, input_bytes, storage_bytes, metadata, traceparent)
   SELECT id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-         priority, request_id, octet_length(ciphertext), storage_bytes, metadata
+         priority, request_id, octet_length(ciphertext), storage_bytes, metadata, traceparent
   FROM given ORDER BY owner, content_hash
   ON CONFLICT (owner, content_hash) WHERE status NOT IN ('failed', 'cancelled') AND NOT fresh DO NOTHING
   RETURNING id, owner, circuit_id, request_id
@@ -91,6 +91,7 @@ const relationOf = (tasks: readonly EncryptedTask[]): Sql =>
     trees: sql`${tasks.map(({ task }) => JSON.stringify(task.trees))}::jsonb[]`,
     priority: sql`${tasks.map(({ task }) => task.priority)}::smallint[]`,
     request_id: sql`${tasks.map(({ task }) => task.requestId)}::text[]`,
+    traceparent: sql`${tasks.map(({ task }) => task.traceparent)}::text[]`,
     key_id: sql`${tasks.map(({ task }) => task.keyId)}::text[]`,
     ciphertext: sql`${tasks.map(({ ciphertext }) => ciphertext)}::bytea[]`,
     remainder: sql`${tasks.map(({ remainder }) => remainder)}::bytea[]`,

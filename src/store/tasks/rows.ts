@@ -2,9 +2,16 @@
  * Converts `tasks` rows to the store's types. Digests become hex strings, other binary columns become plain
  * `Uint8Array`s, and bigint columns become numbers.
  */
-import { toHex } from '../../common/index.ts';
+import { toHex, traceIdOf } from '../../common/index.ts';
 import type { TransitionLink } from '../../prover/internal.ts';
-import type { FailureHistory, Fault, TaskPayload } from '../../tasks/index.ts';
+import {
+  type FailureHistory,
+  type Fault,
+  type StagesMs,
+  type TaskPayload,
+  type Timings,
+  timingsOf,
+} from '../../tasks/index.ts';
 import { sql } from '../sql.ts';
 import type { Metadata } from './metadata.ts';
 import type { TreeReference } from './submission-types.ts';
@@ -49,7 +56,13 @@ export interface TaskRow {
   readonly fault?: Fault;
   /** Reason why a pending task waits. Only `find` and `waitTerminal` set this field. */
   readonly waitingReason?: string;
+  /** The stages of a completed task. Absent, like `provingMs`, if a leader of 1.0.0-rc.4 or earlier finished the task. */
+  readonly timingsMs?: Timings;
+  /** What a finished task has added to its owner's usage. */
+  readonly provingMs?: number;
   readonly requestId: string;
+  /** The W3C trace ID of the submission, if it had one. */
+  readonly traceId?: string;
   readonly createdAt: Date;
   readonly startedAt: Date | undefined;
   readonly completedAt: Date | undefined;
@@ -66,8 +79,8 @@ export interface TaskRow {
   readonly batchItem?: BatchPosition;
 }
 
-/** A task without its proof and public signals, for listings. */
-export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals' | 'link'>;
+/** A task without its result, for listings. */
+export type TaskSummary = Omit<TaskRow, 'proof' | 'publicSignals' | 'link' | 'timingsMs' | 'provingMs'>;
 
 /**
  * The fields that the scheduler needs to lease a task. The input is read later, when the task is sent to a worker.
@@ -88,6 +101,7 @@ export interface ReadyTask {
   readonly priority: number;
   readonly attempt: number;
   readonly requestId: string;
+  readonly traceId?: string;
   readonly createdAt: Date;
   /** The task's batch and position within that batch. Absent for a task outside a batch. */
   readonly batchItem?: BatchPosition;
@@ -108,7 +122,7 @@ export interface TaskEvent {
 }
 
 const COMMON_COLUMNS = sql`id, owner, circuit_id, circuit_digest, payload, priority, attempt, request_id, created_at,
-  batch_id, position, failures`;
+  batch_id, position, failures, traceparent`;
 interface CommonColumns {
   id: string;
   owner: string;
@@ -122,6 +136,7 @@ interface CommonColumns {
   batch_id: string | null;
   position: number | null;
   failures: FailureHistory | null;
+  traceparent: string | null;
 }
 
 export const READY_COLUMNS = sql`${COMMON_COLUMNS}, group_key, input_bytes`;
@@ -143,11 +158,13 @@ export interface SummaryColumns extends CommonColumns {
   metadata: Metadata | null;
 }
 
-export const TASK_COLUMNS = sql`${SUMMARY_COLUMNS}, proof, public_signals, link`;
+export const TASK_COLUMNS = sql`${SUMMARY_COLUMNS}, proof, public_signals, link, stages_ms, proving_ms`;
 export interface TaskColumns extends SummaryColumns {
   proof: Buffer | null;
   public_signals: Buffer | null;
   link: TransitionLink | null;
+  stages_ms: StagesMs | null;
+  proving_ms: string | null;
 }
 
 /** A column for a query on `tasks`: the successors of a failed or cancelled task. OFFSET 0 selects their index. */
@@ -174,6 +191,11 @@ export function lastFaultOf({ failures }: Pick<CommonColumns, 'failures'>): Pick
   return last ? { fault: last.fault } : {};
 }
 
+export function traceOf({ traceparent }: Pick<CommonColumns, 'traceparent'>): Pick<TaskRow, 'traceId'> | undefined {
+  const traceId = traceIdOf(traceparent);
+  return traceId === undefined ? undefined : { traceId };
+}
+
 export const readyTaskOf = (row: ReadyColumns): ReadyTask => ({
   groupKey: toHex(row.group_key),
   inputBytes: row.input_bytes,
@@ -193,6 +215,7 @@ function commonFieldsOf(row: CommonColumns): Omit<ReadyTask, 'groupKey' | 'input
     attempt: row.attempt,
     requestId: row.request_id,
     createdAt: row.created_at,
+    ...traceOf(row),
     ...(row.batch_id !== null && { batchItem: { batchId: row.batch_id, position: row.position as number } }),
   };
 }
@@ -203,6 +226,8 @@ export function taskRowOf(row: TaskColumns): TaskRow {
     publicSignals: plainBytes(row.public_signals),
     ...taskSummaryOf(row),
     ...(row.link && { link: row.link }),
+    ...(row.stages_ms && { timingsMs: timingsOf(row.stages_ms, Number(row.completed_at) - Number(row.created_at)) }),
+    ...(row.proving_ms !== null && isTerminal(row.status) && { provingMs: Number(row.proving_ms) }),
   };
 }
 

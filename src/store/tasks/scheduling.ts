@@ -8,7 +8,7 @@
  * generation, and changes nothing.
  */
 import { fromHex, type Logger, toHex, ZkraftError } from '../../common/index.ts';
-import { type FailureHistory, failureRuleOf } from '../../tasks/index.ts';
+import { type FailureHistory, failureRuleOf, type StagesMs } from '../../tasks/index.ts';
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
@@ -27,6 +27,7 @@ import {
   readyTaskOf,
   type TaskEvent,
   type TaskStatus,
+  traceOf,
 } from './rows.ts';
 import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
@@ -75,6 +76,7 @@ export interface LeasedTask {
   readonly id: string;
   readonly attempt: number;
   readonly requestId: string;
+  readonly traceId?: string | undefined;
 }
 
 /** A cancellation request for an unfinished task. */
@@ -83,6 +85,7 @@ export interface CancelRequest {
   readonly owner: string;
   /** Request ID of the task's submission. */
   readonly requestId: string;
+  readonly traceId?: string | undefined;
   readonly attempt: number;
   readonly by: string;
   /** Request ID of the cancellation. */
@@ -110,8 +113,9 @@ export interface TaskProjection {
   /** The proof. This field and `publicSignals` are non-null if and only if the task is completed. */
   readonly proof: Uint8Array | null;
   readonly publicSignals: Uint8Array | null;
-  /** Proving time of the lease that this change ends, which is added to the owner's usage. Default 0. */
+  /** Proving time of the lease that this change ends, which is added to the task's cost and the owner's usage. Default 0. */
   readonly provingMs?: number | undefined;
+  readonly stagesMs?: StagesMs | undefined;
   /** Error code. Required for a failed task, and null for a completed one. */
   readonly errorCode: string | null;
   readonly errorMessage: string | null;
@@ -201,7 +205,7 @@ LEFT JOIN (
 
 /** The predicate of `tasks_cancel_requested_idx`. */
 const IS_CANCELLING = sql`cancel_requested_at IS NOT NULL AND status IN ('pending', 'assigned', 'in_progress')`;
-type LeasedColumns = { id: string; attempt: number; request_id: string };
+type LeasedColumns = { id: string; attempt: number; request_id: string; traceparent: string | null };
 type CancelColumns = LeasedColumns & { owner: string; cancel_requested_by: string; cancel_request_id: string };
 const cancelRequests = (afterIds: Readonly<Record<string, string>>, limit: number) => sql<CancelColumns>`
 WITH RECURSIVE asking (name) AS (
@@ -211,7 +215,7 @@ WITH RECURSIVE asking (name) AS (
   FROM asking WHERE name IS NOT NULL
 )
 SELECT requests.* FROM asking CROSS JOIN LATERAL (
-  SELECT id, owner, request_id, attempt, cancel_requested_by, cancel_request_id FROM tasks
+  SELECT id, owner, request_id, traceparent, attempt, cancel_requested_by, cancel_request_id FROM tasks
   WHERE ${IS_CANCELLING} AND owner COLLATE "C" = ANY(ARRAY[name])
     AND id > coalesce(${JSON.stringify(afterIds)}::jsonb ->> name, '00000000-0000-0000-0000-000000000000')::uuid
   ORDER BY owner COLLATE "C", id LIMIT ${limit}
@@ -260,6 +264,7 @@ WITH moved AS (
     completed_at = decided.completed_at, proof = decided.proof, public_signals = decided.public_signals,
     error_code = decided.error_code, error_message = decided.error_message,
     failures = coalesce(decided.failures::jsonb, tasks.failures),
+    proving_ms = coalesce(tasks.proving_ms, 0) + decided.proving_ms, stages_ms = decided.stages_ms::int[],
     fence_generation = moved.generation, fence_index = decided.fence_index
   FROM moved, decided
   WHERE tasks.id = decided.id
@@ -385,10 +390,10 @@ export class PgSchedulingStore {
     checkLimit(limit);
     const after = param(afterId);
     const leased = sql<LeasedColumns>`
-      SELECT id, attempt, request_id FROM tasks
+      SELECT id, attempt, request_id, traceparent FROM tasks
       WHERE status IN ('assigned', 'in_progress') AND (${after}::uuid IS NULL OR id > ${after}) ORDER BY id LIMIT ${limit}`;
     const rows = await this.#database.query('reading leased tasks', leased);
-    return rows.map((row) => ({ id: row.id, attempt: row.attempt, requestId: row.request_id }));
+    return rows.map((row) => ({ id: row.id, attempt: row.attempt, requestId: row.request_id, ...traceOf(row) }));
   }
 
   /**
@@ -411,6 +416,7 @@ export class PgSchedulingStore {
       taskId: row.id,
       owner: row.owner,
       requestId: row.request_id,
+      ...traceOf(row),
       attempt: row.attempt,
       by: row.cancel_requested_by,
       cancelRequestId: row.cancel_request_id,
@@ -645,6 +651,7 @@ const changesOf = (rows: readonly TaskProjection[]): Sql =>
     error_message: sql`${textArray(rows.map((row) => row.errorMessage))}::text[]`,
     failures: sql`${textArray(rows.map(({ failures }) => failures && JSON.stringify(failures)))}::text[]`,
     proving_ms: sql`${plainArray(rows.map((row) => row.provingMs ?? 0))}::bigint[]`,
+    stages_ms: sql`${textArray(rows.map(({ stagesMs }) => stagesMs && plainArray(stagesMs)))}::text[]`,
   });
 
 const eventsOf = (events: readonly TaskEvent[]): Sql =>

@@ -32,6 +32,8 @@ export interface Submission {
   readonly metadata?: Metadata;
   readonly priority: number;
   readonly requestId: string;
+  /** The request's W3C `traceparent` header, from `traceparentOf`. */
+  readonly traceparent?: string | undefined;
   /** Whether to create a new task even if an identical one exists. */
   readonly fresh: boolean;
   /** ID of the caller's API key, for the audit log. */

@@ -20,6 +20,8 @@ import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskColumns, type TaskRow, task
 export interface ResubmitOptions {
   /** ID of the caller's API key, for the audit log. */
   readonly keyId?: string | undefined;
+  /** The request's W3C `traceparent` header. The successor belongs to that trace. */
+  readonly traceparent?: string | undefined;
   /**
    * An admission check that runs only if a new task is needed, and receives the bytes that the task adds to the owner's
    * storage. If the check rejects, the store creates no task.
@@ -64,7 +66,9 @@ interface Successor extends EncryptedInput {
   readonly originalId: string;
 }
 
-interface InsertOptions extends Pick<ControlRequest, 'by' | 'requestId'>, Pick<ResubmitOptions, 'keyId'> {
+interface InsertOptions
+  extends Pick<ControlRequest, 'by' | 'requestId'>,
+    Pick<ResubmitOptions, 'keyId' | 'traceparent'> {
   /** Whether to create a successor even if an identical task exists. */
   readonly fresh?: boolean;
   readonly skipsCancelledBatch?: boolean;
@@ -155,9 +159,11 @@ WITH given AS (
   SELECT * FROM ${given}
 ), created AS (
   INSERT INTO tasks (id, owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, trees,
-                     priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata)
+                     priority, request_id, resubmitted_from, link, batch_id, position, input_bytes, storage_bytes, metadata,
+                     traceparent)
   SELECT new_id, owner, content_hash, fresh OR ${fresh}, circuit_id, circuit_digest, payload, group_key, trees,
-         priority, ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata
+         priority, ${requestId}, id, link, batch_id, position, octet_length(ciphertext), storage_bytes, metadata,
+         ${options.traceparent}::text
   FROM given, LATERAL (SELECT * FROM tasks WHERE id = original_id OFFSET 0) AS tasks
   WHERE status IN ('failed', 'cancelled') AND NOT ${IS_REPLACED}
     -- Wait for a concurrent deletion of the batch, which would otherwise cause a foreign key violation.
@@ -212,7 +218,7 @@ export class TaskSuccessors {
     owner: string,
     id: string,
     requestId: string,
-    { keyId, admit }: ResubmitOptions = {},
+    { keyId, traceparent, admit }: ResubmitOptions = {},
   ): Promise<ResubmitOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     for (let tries = 0; tries < TRIES_MAX; tries++) {
@@ -237,7 +243,7 @@ export class TaskSuccessors {
       if (error) throw error;
       const [{ id: newId, ciphertext }] = successors as [Successor];
       await admit?.(latest, row.storage_bytes + ciphertext.length + INPUT_OVERHEAD_BYTES + AUDIT_BYTES);
-      const created = await this.#insert(successors, { by: owner, requestId, keyId });
+      const created = await this.#insert(successors, { by: owner, requestId, keyId, traceparent });
       const task = created.size > 0 && (await this.latest(newId));
       if (task) return { task, outcome: 'created' };
     }

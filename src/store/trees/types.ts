@@ -119,6 +119,8 @@ export type VersionedPath<Path = TreePath> = Omit<TreePaths, 'paths'> & { readon
 export interface TreeCaller {
   readonly owner: string;
   readonly requestId: string;
+  /** The request's W3C `traceparent` header, for the chain that a change submits. */
+  readonly traceparent?: string | undefined;
   readonly keyId?: string | undefined;
   readonly idempotencyKey?: string | undefined;
   /** Whether an error may name the positions of a leaf. */

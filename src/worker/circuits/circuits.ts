@@ -102,6 +102,7 @@ export class Circuits {
   readonly #downloads = new Map<string, Promise<Uint8Array | undefined>>();
   /** The offset that each download in progress has reached, by file digest. */
   readonly #received = new Map<string, number>();
+  readonly #downloadedAtMs = new WeakMap<CircuitArtifacts, number>();
   readonly #loads = new Set<Load>();
   /** For each owner with a load in progress, a promise that resolves when all of its loads have ended. */
   readonly #ownerLoads = new Map<string, Promise<void>>();
@@ -159,6 +160,11 @@ export class Circuits {
       return isComplete ? file.bytes : (this.#received.get(file.digest) ?? 0);
     };
     return provingFiles(manifest).reduce((sum, file) => sum + bytesOf(file), 0);
+  }
+
+  /** Returns the time at which the worker had all the files of a circuit that `get` has returned. */
+  downloadedAtMs(circuit: CircuitArtifacts): number {
+    return this.#downloadedAtMs.get(circuit) ?? 0;
   }
 
   /** Returns the memory that the leader sets aside for concurrent proofs of a built-in circuit, and 0 for another circuit. */
@@ -273,7 +279,7 @@ export class Circuits {
 
   async #load(description: Description, { stop: { signal }, fetched }: Load): Promise<CircuitArtifacts> {
     signal.throwIfAborted();
-    const { artifacts, loadCircuit } = this.#options;
+    const { artifacts, loadCircuit, clock } = this.#options;
     const { blobs } = artifacts;
     const { digest, manifest, manifestBytes } = description;
     const uncached = new Map([[digest, manifestBytes]]);
@@ -285,7 +291,10 @@ export class Circuits {
         fetched.add(file.digest);
         if (content) uncached.set(file.digest, content);
       }
-      return loadCircuit(withUncachedBlobs(artifacts, uncached), description, { isKeyVerified });
+      const downloadedAtMs = clock.nowMs();
+      const circuit = await loadCircuit(withUncachedBlobs(artifacts, uncached), description, { isKeyVerified });
+      this.#downloadedAtMs.set(circuit, downloadedAtMs);
+      return circuit;
     };
     // The load operation reserves the files separately, because loading continues if the waiting tasks are cancelled.
     const reservation = new AbortController();

@@ -10,7 +10,7 @@ import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/ind
 import { isTaskPayload, kindOf, TASK_KINDS, type TaskContent, type TaskPayload } from '../../tasks/index.ts';
 
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
-const REQUEST_ID_CHARS_MAX = 200;
+const ID_CHARS_MAX = 200;
 
 export interface CircuitName {
   readonly circuitId: string;
@@ -34,9 +34,8 @@ export function readLease(
   return { taskId, workerId, attempt, epoch };
 }
 
-/** Reduces a request ID to printable ASCII of bounded length, for use in logs. */
-export const cleanRequestId = (requestId: string): string =>
-  requestId.replace(/[^\x21-\x7e]/g, '').slice(0, REQUEST_ID_CHARS_MAX);
+/** Reduces the ID of a request or a trace to printable ASCII of bounded length, for use in logs. */
+export const cleanId = (id: string): string => id.replace(/[^\x21-\x7e]/g, '').slice(0, ID_CHARS_MAX);
 
 /** Validates and decodes one item of an assignment. Throws `invalid_input`. */
 export function checkItem({ circuit }: TaskAssignment, item: AssignmentItem): CheckedItem {

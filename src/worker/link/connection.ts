@@ -41,6 +41,7 @@ import {
   type WatchLeaderResponse,
   WORKER_KEY_HEADER,
 } from '../../common/rpc/index.ts';
+import type { WorkerTimings } from '../../tasks/index.ts';
 
 /**
  * Registration deadline. The deadline is long enough for a Raft commit, and limits the time spent on an unresponsive
@@ -160,8 +161,8 @@ export class Connection {
   }
 
   /** Reports proofs of one assignment. Resolves with the errors of the rejected ones, by position. */
-  async reportCompletion(proofs: TaskProof[]): Promise<Map<number, RemoteError>> {
-    const { rejected } = await this.#report({ $case: 'completion', value: { proofs } }, REPORT_MS);
+  async reportCompletion(proofs: TaskProof[], timings?: WorkerTimings): Promise<Map<number, RemoteError>> {
+    const { rejected } = await this.#report({ $case: 'completion', value: { proofs, timings } }, REPORT_MS);
     const errors = new Map<number, RemoteError>();
     for (const { position, error } of rejected) {
       if (error !== undefined) errors.set(position, this.#handleError(fromErrorDetail(error)));

@@ -10,6 +10,7 @@
 import { setMaxListeners } from 'node:events';
 import { type BackoffOptions, backoffMs, ELEMENT_BYTES, type Logger } from '../../common/index.ts';
 import { type Lease, REPORT_BYTES_MAX, RemoteError } from '../../common/rpc/index.ts';
+import { meanTimings, type WorkerTimings } from '../../tasks/index.ts';
 import { type Clock, sleep } from '../clock.ts';
 import type { Connection } from './connection.ts';
 import { isPermanentRejection } from './connection.ts';
@@ -27,10 +28,14 @@ const PROOFS_SENDING_MAX = 240;
 const GATHER_MS_MAX = 1_000;
 /** Upper bound on the encoded size of a proof's report, without its worker ID, backend name and public signals. */
 const COMPLETION_BYTES = 350;
+/** Upper bound on the encoded size of a message's number and timings. */
+const MESSAGE_BYTES = 64;
 
 /** One failure, or proofs of one assignment, that are sent together. */
 interface Message {
   readonly reports: Report[];
+  /** The mean of the proofs that were gathered together, also if they need several messages. */
+  readonly timings?: WorkerTimings | undefined;
   readonly addedMs: number;
   readonly retries: number;
 }
@@ -114,8 +119,9 @@ export class Outbox {
     gathering.cancelTimer();
     const { reports } = gathering.message;
     const size = proofsPerMessage(reports);
+    const timings = meanTimings(proofsOf(reports).map((proof) => proof.timings));
     for (let at = 0; at < reports.length; at += size)
-      this.#enqueue({ ...gathering.message, reports: reports.slice(at, at + size) });
+      this.#enqueue({ timings, ...gathering.message, reports: reports.slice(at, at + size) });
   }
 
   /** Resolves when every report has been acknowledged or permanently rejected, or when `signal` is aborted. */
@@ -158,7 +164,7 @@ export class Outbox {
     let errors: ReadonlyMap<number, unknown>;
     try {
       const connection = await this.#options.connected(this.#stop.signal);
-      errors = await sendMessage(connection, reports);
+      errors = await sendMessage(connection, message);
     } catch (thrown) {
       errors = new Map(reports.map((_, position) => [position, thrown]));
     }
@@ -168,7 +174,10 @@ export class Outbox {
     if (!this.#stop.signal.aborted) await this.#settleOrRetry(message, errors);
   }
 
-  async #settleOrRetry({ reports, addedMs, retries }: Message, errors: ReadonlyMap<number, unknown>): Promise<void> {
+  async #settleOrRetry(
+    { reports, timings, addedMs, retries }: Message,
+    errors: ReadonlyMap<number, unknown>,
+  ): Promise<void> {
     const { backoff, clock, random, logger, onSettled } = this.#options;
     const unsettled: Report[] = [];
     for (const [position, report] of reports.entries()) {
@@ -196,7 +205,7 @@ export class Outbox {
     }
     if (unsettled.length === 0) return;
     await sleep(clock, backoffMs(retries, backoff, random()), this.#stop.signal);
-    this.#enqueue({ reports: unsettled, addedMs, retries: retries + 1 });
+    this.#enqueue({ reports: unsettled, timings, addedMs, retries: retries + 1 });
   }
 }
 
@@ -206,16 +215,19 @@ function proofsPerMessage(reports: readonly Report[]): number {
     ({ lease, backend, publicSignals }) =>
       COMPLETION_BYTES + lease.workerId.length + backend.length + (ELEMENT_BYTES + 2) * publicSignals.length,
   );
-  return Math.max(1, Math.floor(REPORT_BYTES_MAX / Math.max(...sizes)));
+  return Math.max(1, Math.floor((REPORT_BYTES_MAX - MESSAGE_BYTES) / Math.max(...sizes)));
 }
 
 const proofsOf = (reports: readonly Report[]): CompletionReport[] =>
   reports.filter((report) => report.kind === 'completion');
 
 /** Resolves with the errors of individual proofs by position, and rejects with an error of the whole message. */
-async function sendMessage(connection: Connection, reports: readonly Report[]): Promise<ReadonlyMap<number, unknown>> {
+async function sendMessage(
+  connection: Connection,
+  { reports, timings }: Message,
+): Promise<ReadonlyMap<number, unknown>> {
   const [first] = reports as [Report];
-  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports));
+  if (first.kind === 'completion') return await connection.reportCompletion(proofsOf(reports), timings);
   const location = first.location && { callers: [], ...first.location };
   await connection.reportFailure({ ...first, location });
   return new Map();

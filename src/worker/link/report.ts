@@ -3,24 +3,28 @@ import { type ErrorCode, parseElement, toBytesBE, type ZkraftError } from '../..
 import type { CacheSpace, Lease } from '../../common/rpc/index.ts';
 import { CacheSpaceError, proofToBytes } from '../../prover/internal.ts';
 import type { ProveResult } from '../../prover/types.ts';
-import type { FaultLocation } from '../../tasks/index.ts';
+import type { FaultLocation, WorkerTimings } from '../../tasks/index.ts';
 
-export interface CompletionReport {
-  readonly kind: 'completion';
+/** What identifies an attempt in the logs. */
+export interface Attempt {
   readonly lease: Lease;
   readonly requestId: string;
+  readonly traceId?: string | undefined;
+}
+
+export interface CompletionReport extends Attempt {
+  readonly kind: 'completion';
   readonly circuitId: string;
   /** The Groth16 proof in the 256-byte encoding of worker.proto. */
   readonly proof: Uint8Array;
   /** Public signals: 32 bytes each, big-endian, in the circuit's order. */
   readonly publicSignals: Uint8Array[];
   readonly backend: string;
+  readonly timings: WorkerTimings;
 }
 
-export interface FailureReport {
+export interface FailureReport extends Attempt {
   readonly kind: 'failure';
-  readonly lease: Lease;
-  readonly requestId: string;
   readonly circuitId: string;
   readonly code: ErrorCode;
   readonly location?: FaultLocation;
@@ -46,30 +50,34 @@ export const cacheSpaceOf = (error: ZkraftError): CacheSpace | undefined =>
 
 /** Encodes a prover result as a report. Throws if the result is malformed. */
 export function completionOf(
-  lease: Lease,
-  requestId: string,
+  { lease, requestId, traceId }: Attempt,
   circuitId: string,
   { proof, publicSignals, backend }: ProveResult,
+  timings: WorkerTimings,
 ): CompletionReport {
   return {
     kind: 'completion',
     lease,
     requestId,
+    traceId,
     circuitId,
     proof: proofToBytes(proof),
     publicSignals: publicSignals.map((signal, i) => toBytesBE(parseElement(signal, `publicSignals[${i}]`, 'internal'))),
     backend,
+    timings,
   };
 }
 
-/** Returns the key that identifies a lease in maps and logs. */
+/** Returns the key that identifies a lease in maps. */
 export const leaseKey = (lease: Lease): string => `${lease.taskId}/${lease.attempt}@${lease.epoch}`;
 
 /**
  * Returns the log fields that identify a task. The worker uses these fields instead of a child logger per task, because
  * creating a child logger costs as much as writing a log line.
  */
-export const taskLogFields = ({ lease, requestId }: { readonly lease: Lease; readonly requestId: string }) => ({
+export const taskLogFields = ({ lease, requestId, traceId }: Attempt) => ({
   request_id: requestId,
-  lease: leaseKey(lease),
+  task_id: lease.taskId,
+  trace_id: traceId,
+  attempt: lease.attempt,
 });

@@ -7,9 +7,9 @@
 import { type Logger, ZkraftError } from '../../common/index.ts';
 import type { AssignmentItem, Lease, TaskAssignment } from '../../common/rpc/index.ts';
 import type { Clock } from '../clock.ts';
-import { checkItem, cleanRequestId, readLease } from '../link/assignment.ts';
+import { checkItem, cleanId, readLease } from '../link/assignment.ts';
 import type { Connection } from '../link/connection.ts';
-import { leaseKey, taskLogFields } from '../link/report.ts';
+import { type Attempt, leaseKey, taskLogFields } from '../link/report.ts';
 import type { Reporter } from './result-reporter.ts';
 import { NOTICE_DELAY_MS, type Task, type TaskRunner } from './task-runner.ts';
 
@@ -27,10 +27,8 @@ export interface IntakeOptions {
 }
 
 /** An assignment item whose lease is valid for this worker. */
-interface LeasedItem {
+interface LeasedItem extends Attempt {
   readonly item: AssignmentItem;
-  readonly lease: Lease;
-  readonly requestId: string;
 }
 
 export class AssignmentIntake {
@@ -109,10 +107,12 @@ export class AssignmentIntake {
       logger.error('ignored an assignment without items; run the same release on the worker and the coordinators');
     const leased: LeasedItem[] = [];
     for (const item of assignment.items) {
-      const requestId = cleanRequestId(item.requestId);
+      const requestId = cleanId(item.requestId);
+      const traceId = item.traceId && cleanId(item.traceId);
       const lease = readLease(assignment, item, workerId);
-      if (typeof lease === 'string') logger.error({ request_id: requestId }, `ignored an assigned task: ${lease}`);
-      else leased.push({ item, lease, requestId });
+      if (typeof lease === 'string')
+        logger.error({ request_id: requestId, trace_id: traceId }, `ignored an assigned task: ${lease}`);
+      else leased.push({ item, lease, requestId, traceId });
     }
     return leased;
   }
@@ -134,20 +134,20 @@ export class AssignmentIntake {
       ownerTag: assignment.ownerTag,
     };
     const accepted: Task[] = [];
-    for (const { item, lease, requestId } of chunk) {
-      const fields = taskLogFields({ lease, requestId });
+    for (const { item, lease, requestId, traceId } of chunk) {
+      const fields = taskLogFields({ lease, requestId, traceId });
       try {
         const checked = checkItem(assignment, item);
         const previous = accepted.at(-1);
-        accepted.push({ lease, ...checked, requestId, ...shared });
+        accepted.push({ lease, ...checked, requestId, traceId, ...shared });
         // Consecutive tasks of one request share a log line.
-        if (requestId === previous?.requestId) continue;
-        logger.debug({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
+        if (requestId === previous?.requestId && traceId === previous.traceId) continue;
+        logger.info({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
         // A gateway has checked and encoded the task, so a malformed one is not a fault of its owner's input.
         const code = 'invalid_request';
         logger.error({ ...fields, code }, ZkraftError.from(thrown).message);
-        reporter.reportFailure({ kind: 'failure', lease, requestId, circuitId, code }, 'failed');
+        reporter.reportFailure({ kind: 'failure', lease, requestId, traceId, circuitId, code }, 'failed');
       }
     }
     tasks.add(...accepted);
@@ -155,8 +155,15 @@ export class AssignmentIntake {
 
   /** Releases leases that the coordinator granted before it learned that this worker is draining. */
   #release(chunk: readonly LeasedItem[], circuitId: string): void {
-    for (const { lease, requestId } of chunk) {
-      this.#options.reporter.outbox.add({ kind: 'failure', lease, requestId, circuitId, code: 'shutting_down' });
+    for (const { lease, requestId, traceId } of chunk) {
+      this.#options.reporter.outbox.add({
+        kind: 'failure',
+        lease,
+        requestId,
+        traceId,
+        circuitId,
+        code: 'shutting_down',
+      });
     }
   }
 }

@@ -5,7 +5,7 @@ import { ZkraftError } from '../../common/index.ts';
 import type { Lease } from '../../common/rpc/index.ts';
 import { builtInCircuit } from '../../prover/internal.ts';
 import type { ProveResult, Prover } from '../../prover/types.ts';
-import { kindOf } from '../../tasks/index.ts';
+import { kindOf, type WorkerTimings } from '../../tasks/index.ts';
 import type { Outcome, WorkerMetrics } from '../health/metrics.ts';
 import type { Connection } from '../link/connection.ts';
 import { isPermanentRejection } from '../link/connection.ts';
@@ -98,7 +98,7 @@ export class Reporter {
    * a proof waits for the next ones of its assignment.
    */
   reportResult(task: Task, result: TaskResult, expectsMore = false): void {
-    if (result.kind === 'proved') this.#onProved(task, result.result);
+    if (result.kind === 'proved') this.#onProved(task, result.result, result.timings);
     else if (result.kind === 'failed') this.#onFailed(task, result.error, result.outcome);
     else {
       this.#rememberFinished(task.lease);
@@ -112,29 +112,25 @@ export class Reporter {
     this.outbox.add(report);
   }
 
-  #onProved(task: Task, result: ProveResult): void {
+  #onProved(task: Task, result: ProveResult, timings: WorkerTimings): void {
     const { metrics, logger } = this.#options;
-    const { timings, backend } = result;
     const { circuitId } = task.circuit;
     try {
-      const report = completionOf(task.lease, task.requestId, circuitId, result);
-      if (logger.isLevelEnabled('debug')) {
-        const rounded = Object.fromEntries(Object.entries(timings).map(([name, ms]) => [name, Math.round(ms)]));
-        logger.debug({ circuit: circuitId, ...taskLogFields(task), backend, timings: rounded }, 'proof generated');
-      }
+      const report = completionOf(task, circuitId, result, timings);
+      logger.debug({ circuit: circuitId, backend: result.backend, ...taskLogFields(task) }, 'proof generated');
       this.outbox.add(report);
     } catch (thrown) {
       this.#onFailed(task, ZkraftError.from(thrown), 'failed');
       return;
     }
     for (const stage of ['queue', 'witness', 'prove', 'verify'] as const)
-      metrics.time('worker_stage_duration_seconds', timings[`${stage}Ms`], { stage });
+      metrics.time('worker_stage_duration_seconds', result.timings[`${stage}Ms`], { stage });
   }
 
   #onFailed(task: Task, error: ZkraftError, outcome: Outcome): void {
     const { code } = error;
     const { logger } = this.#options;
-    const { lease, requestId } = task;
+    const { lease, requestId, traceId } = task;
     const { circuitId } = task.circuit;
     const fields = { ...taskLogFields(task), circuit: circuitId, code };
     if (code === 'internal')
@@ -143,7 +139,7 @@ export class Reporter {
     else if (kindOf(task.payload).faultOf(code) === 'input') logger.warn(fields, error.message);
     else logger.error(fields, error.message);
     const details = { location: locationOf(error), cacheSpace: cacheSpaceOf(error) };
-    this.reportFailure({ kind: 'failure', lease, requestId, circuitId, code, ...details }, outcome);
+    this.reportFailure({ kind: 'failure', lease, requestId, traceId, circuitId, code, ...details }, outcome);
   }
 
   #onSettled(report: Report, settlement: Settlement, elapsedMs: number): void {

@@ -13,12 +13,12 @@
  */
 import { formatMs, QUICK_PROOF_MS, untilAborted, ZkraftError } from '../../common/index.ts';
 import type { Lease } from '../../common/rpc/index.ts';
-import type { CircuitArtifacts, ProveResult, Prover, WitnessLimits } from '../../prover/types.ts';
-import { failureRuleOf, kindOf } from '../../tasks/index.ts';
+import type { CircuitArtifacts, ProveResult, Prover, ProveTimings, WitnessLimits } from '../../prover/types.ts';
+import { failureRuleOf, kindOf, type WorkerTimings } from '../../tasks/index.ts';
 import type { Clock } from '../clock.ts';
 import type { Outcome, Stage } from '../health/metrics.ts';
 import type { CheckedItem, CircuitName } from '../link/assignment.ts';
-import { leaseKey } from '../link/report.ts';
+import { type Attempt, leaseKey } from '../link/report.ts';
 import type { BackendTester } from './backend-tester.ts';
 
 /** Time after an abort at which the assignment's slot is freed for other work, even if the prover has not stopped. */
@@ -38,9 +38,7 @@ const QUICK_NOTICE_DELAY_MS = 2_800;
 /** The part of a lease's time limit after which a task no longer waits for a test. The rest is for its report. */
 const TEST_WAIT_SHARE = 0.9;
 
-export interface Task extends CheckedItem {
-  readonly lease: Lease;
-  readonly requestId: string;
+export interface Task extends CheckedItem, Attempt {
   /** Time limit for downloading and loading the circuit. */
   readonly preparationMs: number;
   /** Time limit for proving the whole assignment, measured from the moment the circuit is loaded. */
@@ -54,7 +52,7 @@ export interface Task extends CheckedItem {
 
 /** The result of a task. A `revoked` result is not reported, because the coordinator itself ended the lease. */
 export type TaskResult =
-  | { readonly kind: 'proved'; readonly result: ProveResult }
+  | { readonly kind: 'proved'; readonly result: ProveResult; readonly timings: WorkerTimings }
   | { readonly kind: 'failed'; readonly error: ZkraftError; readonly outcome: Outcome }
   | { readonly kind: 'revoked'; readonly outcome: Outcome };
 
@@ -64,6 +62,8 @@ export interface TaskRunnerOptions {
   readonly prover: Prover;
   readonly tester?: BackendTester | undefined;
   readonly circuit: (name: CircuitName, signal: AbortSignal) => Promise<CircuitArtifacts>;
+  /** Returns the time at which the worker had all the files of a circuit. */
+  readonly downloadedAtMs: (circuit: CircuitArtifacts) => number;
   readonly clock: Clock;
   readonly onStart: (task: Task) => void;
   /**
@@ -96,6 +96,9 @@ interface Chunk {
   readonly begun: Set<Task | undefined>;
   readonly abort: AbortController;
   running: boolean;
+  readonly receivedAtMs: number;
+  /** How long the chunk has waited for its circuit. */
+  preparation: Pick<WorkerTimings, 'download' | 'load'>;
   /** Time at which the circuit was loaded and proving started. */
   startedAtMs: number | undefined;
   lastProofAtMs?: number;
@@ -190,6 +193,8 @@ export class TaskRunner {
       begun: new Set(),
       abort: new AbortController(),
       running: false,
+      receivedAtMs: this.#options.clock.nowMs(),
+      preparation: { download: 0, load: 0 },
       startedAtMs: undefined,
       hasReportedStart: false,
     };
@@ -368,7 +373,7 @@ export class TaskRunner {
   async #run(chunk: Chunk): Promise<TaskResult> {
     const { abort, tasks } = chunk;
     const [first] = tasks;
-    const { clock, circuit, prover, tester, onStart, onStageMs } = this.#options;
+    const { clock, circuit, downloadedAtMs, prover, tester, onStart, onStageMs } = this.#options;
     const abortAfter = (ms: number, code: 'preparation_timeout' | 'prover_timeout', message: string, remedy?: string) =>
       clock.after(ms, () => {
         abort.abort(
@@ -390,6 +395,8 @@ export class TaskRunner {
         const options = { signal: abort.signal, witnessLimits: first.witnessLimits, precompute: false };
         await this.#withGrace(prover.warm(artifacts, options), abort.signal);
       }
+      const download = Math.max(0, downloadedAtMs(artifacts) - startMs);
+      chunk.preparation = { download, load: clock.nowMs() - startMs - download };
       if (tester?.isFailing) await this.#untilPassed(tester, chunk, startMs + TEST_WAIT_SHARE * first.preparationMs);
       cancelTimeout();
       const limit = formatMs(first.timeoutMs);
@@ -456,7 +463,7 @@ export class TaskRunner {
         if (task === undefined) continue;
         const result: TaskResult =
           'result' in value
-            ? { kind: 'proved', result: value.result }
+            ? { kind: 'proved', result: value.result, timings: stagesOf(chunk, value.result.timings, clock.nowMs()) }
             : { kind: 'failed', error: failureOf(value.error), outcome: 'failed' };
         this.#finish(chunk, leaseKey(task.lease), result);
         hasTimedOut = result.kind === 'failed' && failureRuleOf(result.error.code).deadline === 'witness';
@@ -496,6 +503,16 @@ export class TaskRunner {
       proving.finally(settled).then(resolve, reject);
     });
   }
+}
+
+/** Divides the time since the worker received a chunk into the stages of a proof that has just ended. */
+function stagesOf({ receivedAtMs, preparation }: Chunk, proved: ProveTimings, nowMs: number): WorkerTimings {
+  const { download, load } = preparation;
+  const { loadMs = 0, queueMs, witnessMs: witness, proveMs: proof, verifyMs: verification } = proved;
+  const waitedMs = Math.max(0, nowMs - receivedAtMs - download - load - witness - proof - verification);
+  // The prover may also wait for the key, for example while it precomputes. Part of that can overlap the witness.
+  const keyMs = Math.min(loadMs, Math.max(0, waitedMs - queueMs));
+  return { queue: waitedMs - keyMs, download, load: load + keyMs, witness, proof, verification };
 }
 
 const UNTESTED = "the backend did not pass a test before the task's deadline";

@@ -7,6 +7,7 @@ import { argument, numberOption, stringOption, usageError } from '../../framewor
 import { auditIdentity } from '../../framework/process-info.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { withDatabaseSettings } from '../../shared/network/network.ts';
+import { timingsText } from '../../shared/network/task-view.ts';
 import { databaseFlags, withStore } from './database.ts';
 import { parseSince, requeueAll, totalsJson, totalsLines } from './requeue.ts';
 
@@ -255,6 +256,9 @@ const taskJson = (task: TaskRow) => ({
   code: task.errorCode ?? null,
   error: task.errorMessage ?? null,
   request_id: task.requestId,
+  trace_id: task.traceId ?? null,
+  timings_ms: task.timingsMs ?? null,
+  proving_seconds: task.provingMs === undefined ? null : task.provingMs / 1_000,
   created_at: task.createdAt.toISOString(),
   started_at: task.startedAt?.toISOString() ?? null,
   completed_at: task.completedAt?.toISOString() ?? null,
@@ -309,6 +313,9 @@ function historyLines({ task, cancelRequestId, events }: TaskHistory): string[] 
       ...(task.trees ?? []).map(({ id, version }) => ['tree', `${id}, version ${version}`]),
       ['owner', task.owner],
       ['priority', String(task.priority)],
+      ...(task.traceId === undefined ? [] : [['trace', task.traceId]]),
+      ...(task.timingsMs === undefined ? [] : [['time', timingsText(task.timingsMs)]]),
+      ...(task.provingMs === undefined ? [] : [['usage', `${task.provingMs / 1_000} s of proving`]]),
       ...(task.resubmittedFrom === undefined ? [] : [['resubmitted from', task.resubmittedFrom]]),
       ...(task.resubmittedAs ?? []).map((id) => ['resubmitted as', id]),
     ]),

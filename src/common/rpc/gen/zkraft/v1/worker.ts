@@ -263,6 +263,8 @@ export interface AssignmentItem {
   payload: string;
   /** private data, in the encoding that the task kind defines (see src/tasks) */
   input: Uint8Array;
+  /** W3C trace ID of that request, for log correlation */
+  traceId?: string | undefined;
 }
 
 export interface TaskCancellation {
@@ -289,6 +291,22 @@ export interface StartTaskRequest {
  */
 export interface ReportCompletionRequest {
   proofs: TaskProof[];
+  timings?: ProofTimings | undefined;
+}
+
+/**
+ * The milliseconds from the receipt of an assignment to a proof, by stage. They are the mean of the proofs that were gathered
+ * for one report, because the time of an incremental proof reveals how close its leaf is to the previous one. The leader
+ * scales them down if they exceed the time for which the worker has held the lease.
+ */
+export interface ProofTimings {
+  /** waiting for a slot, for memory or for earlier tasks of the assignment */
+  queue: number;
+  download: number;
+  load: number;
+  witness: number;
+  proof: number;
+  verification: number;
 }
 
 export interface TaskProof {
@@ -2025,7 +2043,7 @@ export const WitnessLimits: MessageFns<WitnessLimits> = {
 };
 
 function createBaseAssignmentItem(): AssignmentItem {
-  return { taskId: "", attempt: 0, requestId: "", payload: "", input: new Uint8Array(0) };
+  return { taskId: "", attempt: 0, requestId: "", payload: "", input: new Uint8Array(0), traceId: undefined };
 }
 
 export const AssignmentItem: MessageFns<AssignmentItem> = {
@@ -2044,6 +2062,9 @@ export const AssignmentItem: MessageFns<AssignmentItem> = {
     }
     if (message.input.length !== 0) {
       writer.uint32(42).bytes(message.input);
+    }
+    if (message.traceId !== undefined) {
+      writer.uint32(50).string(message.traceId);
     }
     return writer;
   },
@@ -2099,6 +2120,14 @@ export const AssignmentItem: MessageFns<AssignmentItem> = {
             }
 
             message.input = reader.bytes();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.traceId = reader.string();
             continue;
           }
         }
@@ -2264,13 +2293,16 @@ export const StartTaskRequest: MessageFns<StartTaskRequest> = {
 };
 
 function createBaseReportCompletionRequest(): ReportCompletionRequest {
-  return { proofs: [] };
+  return { proofs: [], timings: undefined };
 }
 
 export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
   encode(message: ReportCompletionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.proofs) {
       TaskProof.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.timings !== undefined) {
+      ProofTimings.encode(message.timings, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -2294,6 +2326,115 @@ export const ReportCompletionRequest: MessageFns<ReportCompletionRequest> = {
             }
 
             message.proofs.push(TaskProof.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.timings = ProofTimings.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseProofTimings(): ProofTimings {
+  return { queue: 0, download: 0, load: 0, witness: 0, proof: 0, verification: 0 };
+}
+
+export const ProofTimings: MessageFns<ProofTimings> = {
+  encode(message: ProofTimings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== 0) {
+      writer.uint32(8).uint32(message.queue);
+    }
+    if (message.download !== 0) {
+      writer.uint32(16).uint32(message.download);
+    }
+    if (message.load !== 0) {
+      writer.uint32(24).uint32(message.load);
+    }
+    if (message.witness !== 0) {
+      writer.uint32(32).uint32(message.witness);
+    }
+    if (message.proof !== 0) {
+      writer.uint32(40).uint32(message.proof);
+    }
+    if (message.verification !== 0) {
+      writer.uint32(48).uint32(message.verification);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProofTimings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProofTimings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.queue = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.download = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.load = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.witness = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.proof = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.verification = reader.uint32();
             continue;
           }
         }

@@ -1,0 +1,1 @@
+ALTER TABLE tasks DROP proving_ms, DROP stages_ms, DROP traceparent;
