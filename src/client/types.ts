@@ -511,6 +511,8 @@ export interface ClientOptions {
    * a description of the progress. The first 10 minutes of such a wait do not count as retries, unless `retriesMax` is 0.
    */
   readonly onPreparing?: ((progress: string) => void) | undefined;
+  /** @internal The signal of each call that has none of its own. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**

@@ -13,7 +13,7 @@ const IDS = ['vm-cc79f00d', 'vm-aaaa0001', 'vm-aaaa0002', 'worker-10', 'gpu-1-5b
  */
 function select(given: string, ids = IDS, refused?: string): Promise<string> {
   const client = { workers: async () => ({ workers: ids.map((id) => ({ worker_id: id })) }) } as never;
-  return withWorkerId(given, { client, signal: new AbortController().signal }, async (id) => {
+  return withWorkerId(given, { client }, async (id) => {
     if (!ids.includes(id) || id === refused) throw new ZkraftError('worker_not_found', 'scripted');
     return id;
   });

@@ -95,6 +95,19 @@ test('aborting addCircuit during validation cancels the registration', async () 
   assert.equal(requests.lastIndexOf('POST registration-checks'), 0, 'small files need only one check');
 });
 
+test("aborting the client's signal while a registration is created still cancels the registration", async () => {
+  const { options, circuit, requests } = setUp();
+  const stop = new AbortController();
+  const fetch: typeof options.fetch = async (url, init) => {
+    if (String(url).endsWith('/circuits')) stop.abort();
+    init?.signal?.throwIfAborted();
+    return await options.fetch(url, init);
+  };
+  const client = createClient({ ...options, fetch, signal: stop.signal });
+  await assert.rejects(client.addCircuit(circuit), { message: 'registration r was cancelled' });
+  assert.deepEqual(requests.slice(-2), ['POST circuits', 'DELETE registrations']);
+});
+
 test('addCircuit rejects a missing file before any upload, and a file that changes during its upload', async () => {
   const { client, circuit, requests } = setUp();
   await assert.rejects(client.addCircuit({ ...circuit, ptau: 'absent' }), { code: 'file_not_found', field: 'ptau' });

@@ -138,7 +138,7 @@ async function runBenchmark(benchmark: Benchmark, argv: Args, { terminal, signal
     reminder = setInterval(() => progress.update(fraction, stage), REMINDER_MS);
   };
   const allowPlaintext = argv['allow-plaintext'] as boolean | undefined;
-  const connectTo = (url: string) => connect({ url, 'allow-plaintext': allowPlaintext });
+  const connectTo = (url: string) => connect({ url, 'allow-plaintext': allowPlaintext }, signal);
   const report = await benchmark
     .run(argv, { main: cliCommand(), dataDir, config, connect: connectTo, signal, onProgress }, save)
     .finally(() => {

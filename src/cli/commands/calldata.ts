@@ -26,8 +26,8 @@ export const calldata = defineCommand(
       terminal.event({ success: true, place, calldata: text, arguments: calldataToJson(args) }, [text]);
     };
     if (argv.task !== undefined) {
-      const client = await connect(argv);
-      print(await client.taskCalldata(await client.resolveTaskId(argv.task, { signal }), { signal }));
+      const client = await connect(argv, signal);
+      print(await client.taskCalldata(await client.resolveTaskId(argv.task)));
       return 0;
     }
     const saved =

@@ -56,7 +56,7 @@ export const login = defineCommand(
     const urls = splitUrls(url);
     const allowPlaintext = allowsPlaintext(argv) || undefined;
     const identify = async (apiKey?: string) =>
-      (await clientOf({ urls, apiKey, ca, allowPlaintext })).identity({ signal });
+      (await clientOf({ urls, apiKey, ca, allowPlaintext }, signal)).identity();
     let apiKey = process.env.ZKRAFT_API_KEY || undefined;
     const identity = await identify(apiKey).catch(async (error: unknown) => {
       checkTrust(ZkraftError.from(error), url);
@@ -94,7 +94,7 @@ async function checkGateway(
 ): Promise<void> {
   const url = address.urls.join();
   try {
-    const { authentication, owner } = await (await clientOf(address, CHECK_MS)).identity({ signal, retriesMax: 0 });
+    const { authentication, owner } = await (await clientOf(address, signal, CHECK_MS)).identity({ retriesMax: 0 });
     if (authentication === expected.authentication && owner === expected.owner) return;
   } catch (thrown) {
     const error = ZkraftError.from(thrown);

@@ -93,10 +93,10 @@ export const setup = defineCommand(
       setUpBuiltIns({ circuitIds, ptau: argv.ptau, dir, local, network }, { terminal, signal });
     if (!argv.publish) return await setUp();
     const { databaseKeys, gatewayKeys } = await import('../shared/keys/key-publishing.ts');
-    const client = await connectUnlessDirect(argv);
+    const client = await connectUnlessDirect(argv, signal);
     return client === undefined
       ? await withStore(argv, terminal, (store) => setUp(databaseKeys(store, local)))
-      : await setUp(await gatewayKeys(client, local, signal));
+      : await setUp(await gatewayKeys(client, local));
   },
 );
 

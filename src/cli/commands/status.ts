@@ -31,7 +31,7 @@ interface Frame {
   readonly canProve: boolean;
 }
 
-type Reader = (signal: AbortSignal) => Promise<Frame>;
+type Reader = () => Promise<Frame>;
 
 export const status = defineCommand(
   'status',
@@ -63,9 +63,9 @@ export const status = defineCommand(
     const { terminal } = context;
     const intervalMs = parseInterval(argv.interval);
     const workerDir = await findWorker(argv, context.signal);
-    const read = workerDir === undefined ? await networkReader(argv, context) : workerReader(workerDir);
+    const read = workerDir === undefined ? await networkReader(argv, context) : workerReader(workerDir, context.signal);
     // A failure of the first reading ends the command, because it probably means a wrong key.
-    let last = await read(context.signal);
+    let last = await read();
     const exitCode = () => (last.canProve ? 0 : CANNOT_PROVE);
     if (!argv.watch) {
       terminal.result({ success: true, ...last.value }, last.lines);
@@ -76,7 +76,7 @@ export const status = defineCommand(
     while (!signal.aborted && (await terminal.delivered())) {
       try {
         await sleep(intervalMs, undefined, { signal });
-        last = await read(signal);
+        last = await read();
         showFrame(terminal, { success: true, ...last.value }, last.lines);
       } catch (thrown) {
         if (signal.aborted) break;
@@ -89,8 +89,8 @@ export const status = defineCommand(
   },
 );
 
-function workerReader(dataDir: string): Reader {
-  return async (signal) => {
+function workerReader(dataDir: string, signal: AbortSignal): Reader {
+  return async () => {
     const value = await readLocalWorker(dataDir, signal);
     if (!('worker_id' in value)) return { value, lines: conditionLines(value), canProve: false };
     return { value, lines: healthLines(value), canProve: !OUT_OF_SERVICE.includes(value.state) };
@@ -99,10 +99,10 @@ function workerReader(dataDir: string): Reader {
 
 async function networkReader(argv: Selection & NetworkArgs, context: Omit<GatewayContext, 'client'>): Promise<Reader> {
   const gateway = findGateway(argv);
-  const client = await clientOf(gateway);
+  const client = await clientOf(gateway, context.signal);
   const withDays = (argv.from ?? argv.to) !== undefined;
-  return async (signal) => {
-    const read = await readStatus(argv, { ...context, client, signal });
+  return async () => {
+    const read = await readStatus(argv, { ...context, client });
     const value = gateway.dir === undefined ? read : await withLocalExits(read, gateway.dir);
     return { value, lines: statusLines(value, { withDays }), canProve: value.can_prove === true };
   };
@@ -141,7 +141,7 @@ function parseInterval(text: string): number {
 }
 
 async function readStatus(selection: Selection, context: GatewayContext): Promise<NetworkStatus> {
-  const { healthy, can_prove, problems } = await context.client.health({ signal: context.signal });
+  const { healthy, can_prove, problems } = await context.client.health();
   const diagnosis = { can_prove, problems, window: selection.window };
   // A lock that blocks submissions often also blocks the queries for the statistics. Skip those queries, so that the
   // diagnosis is printed at once.
@@ -155,8 +155,8 @@ async function readStatus(selection: Selection, context: GatewayContext): Promis
   }
 }
 
-async function readFigures({ window, mine, from, to }: Selection, { client, signal }: GatewayContext) {
-  const call = { signal, retriesMax: 1 };
+async function readFigures({ window, mine, from, to }: Selection, { client }: GatewayContext) {
+  const call = { retriesMax: 1 };
   const identity = await client.identity(call);
   const canRead = identity.is_admin || identity.scopes.includes('read');
   const network = identity.is_admin && !mine;

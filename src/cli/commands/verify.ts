@@ -56,7 +56,7 @@ export const verify = defineCommand(
         : SavedProofs.ofFiles(argv.proof as string, argv.public as string, signal);
     let keys = savedKeys();
     if (vkey !== undefined) keys = await keyInFile(vkey);
-    if (circuit !== undefined) keys = await circuitKeys(circuit, { ...context, client: await connect(argv) });
+    if (circuit !== undefined) keys = await circuitKeys(circuit, { ...context, client: await connect(argv, signal) });
     const policy = { allowInsecureKey: argv['allow-insecure-key'] };
     if (policy.allowInsecureKey) terminal.warn(INSECURE_KEY_WARNING);
     const { createVerifier } = await import('../../prover/verifier/node.ts');

@@ -69,7 +69,7 @@ const add = gatewayCommand(
       description,
       allow_plaintext,
     };
-    printWebhook(terminal, await client.createWebhook(settings, { signal }));
+    printWebhook(terminal, await client.createWebhook(settings));
   },
 );
 
@@ -77,8 +77,8 @@ const ls = gatewayCommand(
   'ls',
   'List your webhooks',
   (yargs) => gatewayFlags(yargs).example('$0 webhooks ls', 'List the IDs and URLs'),
-  async (_argv, { client, terminal, signal }) => {
-    const list = await client.webhooks({ signal });
+  async (_argv, { client, terminal }) => {
+    const list = await client.webhooks();
     terminal.result(
       { success: true, webhooks: list },
       table(
@@ -94,8 +94,7 @@ const show = gatewayCommand(
   'show <webhook>',
   'Show the settings of a webhook',
   (yargs) => webhookArgument(yargs).example('$0 webhooks show ID --json', 'Print the webhook as JSON'),
-  async ({ webhook }, { client, terminal, signal }) =>
-    printWebhook(terminal, await client.getWebhook(webhook, { signal })),
+  async ({ webhook }, { client, terminal }) => printWebhook(terminal, await client.getWebhook(webhook)),
 );
 
 const update = gatewayCommand(
@@ -119,7 +118,7 @@ const update = gatewayCommand(
     if (Object.values(changes).every((value) => value === undefined)) {
       throw usageError('nothing to change (see zkraft webhooks update --help)');
     }
-    printWebhook(terminal, await client.updateWebhook(webhook, changes, { signal }));
+    printWebhook(terminal, await client.updateWebhook(webhook, changes));
   },
 );
 
@@ -127,8 +126,7 @@ const rotate = gatewayCommand(
   'rotate-secret <webhook>',
   'Replace the secret; the old one also signs for 24 hours',
   (yargs) => webhookArgument(yargs).example('$0 webhooks rotate-secret ID', 'Print a new secret'),
-  async ({ webhook }, { client, terminal, signal }) =>
-    printWebhook(terminal, await client.rotateWebhookSecret(webhook, { signal })),
+  async ({ webhook }, { client, terminal }) => printWebhook(terminal, await client.rotateWebhookSecret(webhook)),
 );
 
 const test = gatewayCommand(
@@ -136,8 +134,8 @@ const test = gatewayCommand(
   'Send a test message and show the first attempt',
   (yargs) => webhookArgument(yargs).example('$0 webhooks test ID', 'Exit with 1 if the attempt fails'),
   async ({ webhook }, context) => {
-    const { client, terminal, signal } = context;
-    const delivery = await firstAttempt(context, await client.testWebhook(webhook, { signal }));
+    const { client, terminal } = context;
+    const delivery = await firstAttempt(context, await client.testWebhook(webhook));
     terminal.result({ ...delivery, success: delivery.status === 'succeeded' }, deliveryLines([delivery]));
     return delivery.status === 'succeeded' ? 0 : 1;
   },
@@ -151,8 +149,8 @@ const deliveries = gatewayCommand(
       .option('status', { choices: ['pending', 'succeeded', 'failed'] as const, describe: 'Filter by status' })
       .options(PAGE_OPTIONS)
       .example('$0 webhooks deliveries ID --status failed --json', 'Print failed deliveries with their attempts'),
-  async ({ webhook, status, limit, cursor }, { client, terminal, signal }) => {
-    const { deliveries, next_cursor } = await client.webhookDeliveries(webhook, { status, limit, cursor, signal });
+  async ({ webhook, status, limit, cursor }, { client, terminal }) => {
+    const { deliveries, next_cursor } = await client.webhookDeliveries(webhook, { status, limit, cursor });
     terminal.page({ success: true, deliveries, next_cursor }, deliveryLines(deliveries));
   },
 );
@@ -164,8 +162,8 @@ const retry = gatewayCommand(
     webhookArgument(yargs)
       .positional('delivery', argument('Delivery ID'))
       .example('$0 webhooks retry ID DELIVERY', 'Queue another attempt'),
-  async ({ webhook, delivery }, { client, terminal, signal }) => {
-    const queued = await client.retryDelivery(webhook, delivery, { signal });
+  async ({ webhook, delivery }, { client, terminal }) => {
+    const queued = await client.retryDelivery(webhook, delivery);
     terminal.result(queued, [`Queued delivery ${delivery}.`]);
   },
 );
@@ -174,8 +172,8 @@ const rm = gatewayCommand(
   'rm <webhook>',
   'Delete a webhook',
   (yargs) => webhookArgument(yargs).example('$0 webhooks rm ID', 'Delete the webhook and drop its pending deliveries'),
-  async ({ webhook }, { client, terminal, signal }) => {
-    await client.deleteWebhook(webhook, { signal });
+  async ({ webhook }, { client, terminal }) => {
+    await client.deleteWebhook(webhook);
     terminal.result({ success: true, webhook_id: webhook }, [`Deleted webhook ${webhook}.`]);
   },
 );
@@ -188,10 +186,10 @@ export const webhooks = parentCommand(
 );
 
 /** Polls the newest entries of the log until the delivery has been attempted. */
-async function firstAttempt({ client, signal }: GatewayContext, queued: Delivery) {
+async function firstAttempt({ client }: GatewayContext, queued: Delivery) {
   const { webhook_id: webhookId, delivery_id: deliveryId } = queued;
   for (const endMs = performance.now() + TEST_WAIT_MS; performance.now() < endMs; await sleep(TEST_POLL_MS)) {
-    const page = await client.webhookDeliveries(webhookId, { limit: 100, signal });
+    const page = await client.webhookDeliveries(webhookId, { limit: 100 });
     const delivery = page.deliveries.find((entry) => entry.delivery_id === deliveryId && entry.attempt_count > 0);
     if (delivery !== undefined) return delivery;
   }

@@ -122,7 +122,7 @@ async function sendMissingParts(
   let missing = missingParts.length;
   const report = (): void => onProgress(1 - missing / Math.ceil(source.bytes / partBytes));
   report();
-  const finished = new AbortScope(options.signal);
+  const finished = new AbortScope(transport.signalOf(options));
   const { signal } = finished;
   const queue = missingParts.values();
   async function sendParts(): Promise<void> {

@@ -48,10 +48,6 @@ const QUICK_HASH_BYTES = 8 * 2 ** 20;
 
 const REGISTRATION: Shape<Registration> = { registration_id: 'string', status: 'string' };
 
-function checkSignal({ signal }: CallOptions): void {
-  if (signal?.aborted) throw cancelled(signal);
-}
-
 export function createCircuitClient(transport: Transport, access: FileAccess): CircuitClient {
   const pathOf = (circuitId: string, suffix = '', version?: string): string =>
     withQuery(`api/v1/circuits/${pathSegment(circuitId, 'circuitId')}${suffix}`, { version });
@@ -62,6 +58,11 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     circuitOf({ method: 'POST', path, body }, options);
   const versionPath = (circuitId: string, version: string, action: string): string =>
     pathOf(circuitId, `/versions/${pathSegment(version, 'version')}/${action}`);
+
+  function checkSignal(options: CallOptions): void {
+    const signal = transport.signalOf(options);
+    if (signal?.aborted) throw cancelled(signal);
+  }
 
   /** Uploads the given files and returns their digests by name. First checks the `registration` that will use them. */
   async function uploadAll(
@@ -104,10 +105,11 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
 
   /** Creates a registration and waits for its outcome. */
   async function register(circuitId: string, path: string, body: object, options: RegisterOptions): Promise<Circuit> {
-    const { signal, onProgress } = options;
+    const { signal = transport.signalOf(options), onProgress } = options;
     checkSignal(options);
     // This request does not use the caller's signal: an aborted call needs the response to cancel the registration.
-    const created = await transport.call<Registration>({ method: 'POST', path, body }, {}, REGISTRATION);
+    const unabortable = { signal: new AbortController().signal };
+    const created = await transport.call<Registration>({ method: 'POST', path, body }, unabortable, REGISTRATION);
     const registrationId = created.registration_id;
     const polling = { signal, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
     const pollPath = withQuery(registrationPath(registrationId), { wait: `${PROGRESS_MS}ms` });

@@ -40,7 +40,8 @@ function gatewayProblem(error: ZkraftError): Problem {
 }
 
 async function health(transport: Transport, options: CallOptions = {}): Promise<GatewayHealth> {
-  const late = new AbortScope(options.signal);
+  const caller = transport.signalOf(options);
+  const late = new AbortScope(caller);
   let timer: ReturnType<typeof setTimeout> | undefined;
   const { signal } = late;
   const call = { accept: [503], timeoutMs: HEALTH_TIMEOUT_MS, retriesMax: 0, ...callOptions({ ...options, signal }) };
@@ -52,7 +53,7 @@ async function health(transport: Transport, options: CallOptions = {}): Promise<
       if (body.can_prove) timer ??= setTimeout(() => late.abort(), STRAGGLER_MS);
       return { ...checkShape<Health>(body, { problems: 'array' }), healthy: status === 200 };
     } catch (thrown) {
-      if (options.signal?.aborted) throw cancelled(options.signal);
+      if (caller?.aborted) throw cancelled(caller);
       const error = late.signal.aborted ? noResponse(gateway, thrown, true) : ZkraftError.from(thrown);
       return { healthy: false, status: 'unavailable', checks: {}, can_prove: null, problems: [gatewayProblem(error)] };
     }

@@ -37,7 +37,7 @@ export function createNotificationClient(transport: Transport): NotificationClie
   }
 
   async function* events(options: EventOptions = {}): AsyncGenerator<TaskEvent, void> {
-    const { signal, types, retriesMax = Number.POSITIVE_INFINITY } = options;
+    const { signal = transport.signalOf(options), types, retriesMax = Number.POSITIVE_INFINITY } = options;
     let { after } = options;
     for (let retries = 0; ; retries += 1) {
       let error = new ZkraftError('gateway_unavailable', 'the gateway closed the event stream');

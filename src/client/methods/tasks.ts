@@ -151,7 +151,7 @@ export function createTaskClient(transport: Transport): TaskClient {
       const remedy = 'use submitMerkleBatch or submitProof, and then batchResults';
       throw new ZkraftError('invalid_request', message, { field, remedy });
     }
-    const { signal, timeoutMs = WAIT_MS } = options;
+    const { signal = transport.signalOf(options), timeoutMs = WAIT_MS } = options;
     const startMs = performance.now();
     const deadline = new AbortScope(signal, checkTimeout(timeoutMs));
     const call = { ...options, hasDeadline: true, signal: deadline.signal };
@@ -183,7 +183,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     options: WaitOptions<T>,
     endMs: number,
   ): Promise<Exclude<T, UnfinishedTask>> {
-    const { signal, timeoutMs = WAIT_MS, onUpdate } = options;
+    const { signal = transport.signalOf(options), timeoutMs = WAIT_MS, onUpdate } = options;
     const deadline = new AbortScope(signal, checkTimeout(endMs - performance.now()));
     let last: T | undefined;
     let idlePolls = 0;
@@ -221,7 +221,7 @@ export function createTaskClient(transport: Transport): TaskClient {
   }
 
   async function* batchResults(taskId: string, options: ResultsOptions = {}): AsyncGenerator<BatchResult, void> {
-    const { signal, timeoutMs = RESULTS_MS, after, onUpdate } = options;
+    const { signal = transport.signalOf(options), timeoutMs = RESULTS_MS, after, onUpdate } = options;
     const endMs = performance.now() + timeoutMs;
     const waitMs = onUpdate ? UPDATE_MS : POLL_MS;
     let updatedMs = performance.now();

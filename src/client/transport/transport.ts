@@ -254,13 +254,19 @@ export class Transport {
     this.#retry = { retriesMax: 5, initialMs: 200, capMs: 5_000, ...options.retry };
   }
 
+  /** Returns the signal of a call: its own, or else the client's. */
+  signalOf({ signal }: CallOptions): AbortSignal | undefined {
+    return signal ?? this.#options.signal;
+  }
+
   /**
-   * Sends a request, with retries. Rejects with the error of the last attempt, or with `cancelled` if `request.signal`
+   * Sends a request, with retries. Rejects with the error of the last attempt, or with `cancelled` if the request's signal
    * aborts. With `only`, the request goes to that gateway and no other.
    */
-  async send(request: Request, only?: URL): Promise<GatewayResponse> {
+  async send(given: Request, only?: URL): Promise<GatewayResponse> {
+    const signal = this.signalOf(given);
+    const request = signal === given.signal ? given : { ...given, signal };
     const retriesMax = request.retriesMax ?? this.#retry.retriesMax;
-    const { signal } = request;
     const queue = this.#queueOf(request);
     const startMs = performance.now();
     // A request may wait for as long as all its attempts could take.
@@ -333,16 +339,12 @@ export class Transport {
   }
 
   /** Waits until a failed request may be retried. Rejects with its error if it may not. */
-  async #backOff(
-    thrown: unknown,
-    retries: number,
-    retriesMax: number,
-    { signal, onFailure }: CallOptions,
-  ): Promise<void> {
+  async #backOff(thrown: unknown, retries: number, retriesMax: number, options: CallOptions): Promise<void> {
+    const signal = this.signalOf(options);
     if (signal?.aborted) throw cancelled(signal);
     if (!(thrown instanceof Failure)) throw thrown;
     if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
-    onFailure?.(thrown.error);
+    options.onFailure?.(thrown.error);
     await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), signal);
   }
 

@@ -47,8 +47,8 @@ function keysCommand<Args>(
   body: (argv: Arguments<Args & GatewayArgs>, keys: Keys, terminal: Terminal) => Promise<void>,
 ): CommandModule {
   const flags = (yargs: Argv<object>) => builder(gatewayFlags(settingsFlags(yargs, ['database'])));
-  return defineCommand(command, describe, flags, async (argv, { terminal }) => {
-    const client = await connectUnlessDirect(argv);
+  return defineCommand(command, describe, flags, async (argv, { terminal, signal }) => {
+    const client = await connectUnlessDirect(argv, signal);
     if (client !== undefined) await body(argv, client, terminal);
     else await withStore(argv, terminal, async (store) => body(argv, await databaseKeys(store), terminal));
   });

@@ -21,12 +21,12 @@ const ls = gatewayCommand(
   'ls',
   'List the usage, weight and quotas of all owners',
   periodFlags,
-  async ({ from, to }, { client, terminal, signal }) => {
-    let page = await client.owners({ from, to, limit: PAGE_OWNERS, signal });
+  async ({ from, to }, { client, terminal }) => {
+    let page = await client.owners({ from, to, limit: PAGE_OWNERS });
     const period = { from: page.from, to: page.to };
     const all: OwnerUsage[] = [...page.owners];
     while (page.next_cursor !== undefined) {
-      page = await client.owners({ ...period, limit: PAGE_OWNERS, cursor: page.next_cursor, signal });
+      page = await client.owners({ ...period, limit: PAGE_OWNERS, cursor: page.next_cursor });
       all.push(...page.owners);
     }
     terminal.result({ success: true, ...period, owners: all }, [
@@ -69,7 +69,7 @@ const set = gatewayCommand(
         '$0 admin owners set acme --weight 3',
         'Give acme three times the proving time of an owner with weight 1',
       ),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, { client, terminal }) => {
     const limitFlag = (flag: 'pending-proofs-max' | 'daily-proofs-max') =>
       argv[flag] === 'default' ? null : integerFlag(argv, flag);
     const changes = {
@@ -82,8 +82,8 @@ const set = gatewayCommand(
       throw usageError(
         'nothing to change; pass --weight, --pending-proofs-max, --daily-proofs-max or --dedicated-workers',
       );
-    const caller = await client.identity({ signal });
-    const settings = await client.updateOwner(argv.owner, changes, { signal });
+    const caller = await client.identity();
+    const settings = await client.updateOwner(argv.owner, changes);
     if (caller.authentication === 'none' && caller.owner !== settings.owner) {
       terminal.warn(
         `this gateway ignores API keys and gives all tasks to the owner ${caller.owner}; set auth.mode to keys so that the settings of ${settings.owner} apply`,

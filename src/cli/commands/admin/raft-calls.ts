@@ -3,9 +3,8 @@
  * membership or leadership follows up to `HOPS_MAX` redirects to reach the leader.
  */
 
-import { promisify } from 'node:util';
-import { Metadata } from '@grpc/grpc-js';
-import { ZkraftError } from '../../../common/index.ts';
+import { type ClientUnaryCall, Metadata } from '@grpc/grpc-js';
+import { untilAborted, ZkraftError } from '../../../common/index.ts';
 import { proxyFor } from '../../../common/proxy.ts';
 import { RemoteError, raftAdmin } from '../../../common/rpc/index.ts';
 import { operatorChannel, type raftSecurity } from '../../../launch/raft.ts';
@@ -15,6 +14,8 @@ export interface RaftTarget {
   /** The node's Raft address, as host:port. */
   readonly address: string;
   readonly security: ReturnType<typeof raftSecurity>;
+  /** Cancels the call, which may still take effect. */
+  readonly signal?: AbortSignal;
 }
 
 type Service = typeof raftAdmin.RaftAdminServiceService;
@@ -36,12 +37,12 @@ export const isQuery = (method: RaftMethod): boolean => QUERIES.includes(method)
  * Returns the first address whose node knows a leader. Without one, returns the first whose node responds, or else the
  * first of all, so that the caller's request fails with that node's error.
  */
-export async function chooseNode(addresses: readonly string[], security: RaftTarget['security']): Promise<string> {
+export async function chooseNode(addresses: readonly string[], access: Omit<RaftTarget, 'address'>): Promise<string> {
   const [first = ''] = addresses;
   if (addresses.length === 1) return first;
   let responsive: string | undefined;
   for (const address of addresses) {
-    const status = await callRaft({ address, security }, 'status', {}, PROBE_TIMEOUT_MS).catch(() => undefined);
+    const status = await callRaft({ address, ...access }, 'status', {}, PROBE_TIMEOUT_MS).catch(() => undefined);
     if (status?.leader) return address;
     if (status !== undefined) responsive ??= address;
   }
@@ -60,12 +61,25 @@ export async function callRaft<Method extends RaftMethod>(
 ): Promise<RaftResponse<Method>> {
   let address = checkAddress(target.address);
   for (let hops = 0; ; hops += 1) {
+    target.signal?.throwIfAborted();
     const channel = operatorChannel(address, target.security);
     const client = new raftAdmin.RaftAdminServiceClient(channel.target, channel.credentials, channel.options);
+    const send = client[method].bind(client) as (...args: unknown[]) => ClientUnaryCall;
+    let call: ClientUnaryCall | undefined;
     try {
-      const send = promisify(client[method]).bind(client) as (...args: unknown[]) => Promise<RaftResponse<Method>>;
-      return await send(request, new Metadata(), { deadline: Date.now() + deadlineMs });
+      const response = new Promise<RaftResponse<Method>>((resolve, reject) => {
+        const done = (error: unknown, value: RaftResponse<Method>): void => (error ? reject(error) : resolve(value));
+        call = send(request, new Metadata(), { deadline: Date.now() + deadlineMs }, done);
+      });
+      return await untilAborted(response, target.signal);
     } catch (thrown) {
+      if (target.signal?.aborted) {
+        call?.cancel();
+        const remedy = isQuery(method)
+          ? undefined
+          : 'the change may still take effect, so run zkraft admin raft list-peers';
+        throw new ZkraftError('cancelled', `interrupted before ${address} responded`, { remedy });
+      }
       const error = channel.reason(thrown);
       const leader = error instanceof RemoteError ? error.leaderGrpcAddress : undefined;
       if (error.code !== 'not_leader' || leader === undefined || leader === address || hops >= HOPS_MAX) {

@@ -49,7 +49,12 @@ const usesOwnSettings = (argv: Args): boolean =>
   (argv.address ?? argv.config ?? argv['cert-file'] ?? argv['key-file'] ?? argv['ca-file']) !== undefined;
 
 /** Finds the node and calls it. */
-async function call<Method extends RaftMethod>(argv: Args, method: Method, request: RaftRequest<Method>) {
+async function call<Method extends RaftMethod>(
+  argv: Args,
+  signal: AbortSignal,
+  method: Method,
+  request: RaftRequest<Method>,
+) {
   const { callRaft, chooseNode, isQuery } = await import('./raft-calls.ts');
   const { raftNodeId, raftSecurity } = await import('../../../launch/raft.ts');
   const flags = (['cert-file', 'key-file', 'ca-file'] as const).flatMap((name) =>
@@ -67,16 +72,16 @@ async function call<Method extends RaftMethod>(argv: Args, method: Method, reque
   // Any node redirects a change such as `remove-peer` to the leader, so the others are tried if the local one is down.
   const defaults = addresses ?? (isOperator ? others : isQuery(method) ? [here] : [here, ...others]);
   const security = raftSecurity(config);
-  const address = argv.address ?? (await chooseNode(defaults, security));
-  return await callRaft({ address, security }, method, request);
+  const address = argv.address ?? (await chooseNode(defaults, { security, signal }));
+  return await callRaft({ address, security, signal }, method, request);
 }
 
 const status = defineCommand(
   'status',
   "Show a node's state, leader and log indexes",
   (yargs) => targetFlags(yargs).example('$0 admin raft status --address 10.0.0.5:7000', 'Query a remote node'),
-  async (argv, { terminal }) => {
-    const s = await call(argv, 'status', {});
+  async (argv, { terminal, signal }) => {
+    const s = await call(argv, signal, 'status', {});
     const json = {
       state: s.state,
       waiting: s.waiting,
@@ -116,9 +121,9 @@ const list = defineCommand(
     nodeOrDirectoryFlags(yargs)
       .example('$0 admin raft list-peers', 'Query the local node')
       .example('$0 admin raft list-peers --raft-dir /var/lib/zkp/raft', 'Read the directory of a stopped node'),
-  async (argv, { terminal }) => {
+  async (argv, { terminal, signal }) => {
     const offline = argv['raft-dir'] === undefined ? undefined : await offlinePeers(argv['raft-dir']);
-    const peers = offline?.peers ?? (await call(argv, 'listPeers', {})).peers.map(peerRow);
+    const peers = offline?.peers ?? (await call(argv, signal, 'listPeers', {})).peers.map(peerRow);
     const rows = peers.map((peer) => [
       peer.node || '-',
       peer.role,
@@ -150,10 +155,10 @@ const snapshots = defineCommand(
   'snapshot-info',
   "List a node's snapshots; with --raft-dir, also verify them",
   (yargs) => nodeOrDirectoryFlags(yargs).example('$0 admin raft snapshot-info', 'Query the local node'),
-  async (argv, { terminal }) => {
+  async (argv, { terminal, signal }) => {
     const found =
       argv['raft-dir'] === undefined
-        ? (await call(argv, 'snapshotInfo', {})).snapshots.map(snapshotRow)
+        ? (await call(argv, signal, 'snapshotInfo', {})).snapshots.map(snapshotRow)
         : await offlineSnapshots(argv['raft-dir']);
     const success = found.every(({ problem }) => problem === undefined);
     terminal.result(
@@ -176,8 +181,8 @@ const add = defineCommand(
     targetFlags(yargs)
       .positional('peer', argument('Raft address (host:port) of the new node'))
       .example('$0 admin raft add-peer 10.0.0.8:7000', 'Add the node at this address as a learner'),
-  async (argv, { terminal }) => {
-    const { peer } = await call(argv, 'addPeer', { raftAddress: argv.peer });
+  async (argv, { terminal, signal }) => {
+    const { peer } = await call(argv, signal, 'addPeer', { raftAddress: argv.peer });
     const row = peer === undefined ? undefined : peerRow(peer);
     terminal.result({ success: true, peer: row }, [
       `${row?.node ?? argv.peer} is a ${row?.role ?? 'learner'}`,
@@ -201,8 +206,8 @@ const promote = defineCommand(
       yargs,
       'Promote even if the learner lags behind or has not been in contact with the leader long enough',
     ).example('$0 admin raft promote c3', ''),
-  async (argv, { terminal }) => {
-    await call(argv, 'promotePeer', { name: argv.name, force: argv.force });
+  async (argv, { terminal, signal }) => {
+    await call(argv, signal, 'promotePeer', { name: argv.name, force: argv.force });
     terminal.result({ success: true, node: argv.name, role: 'voter' }, [`${argv.name} is a voter`]);
   },
 );
@@ -215,8 +220,8 @@ const remove = defineCommand(
       '$0 admin raft remove-peer c3',
       '',
     ),
-  async (argv, { terminal }) => {
-    await call(argv, 'removePeer', { name: argv.name, force: argv.force });
+  async (argv, { terminal, signal }) => {
+    await call(argv, signal, 'removePeer', { name: argv.name, force: argv.force });
     const local = usesOwnSettings(argv) ? undefined : findLocalNetwork(argv);
     if (local !== undefined) (await clusterControl()).restartIfLogMoved(local.dir, argv.name);
     const next = local
@@ -233,8 +238,8 @@ const transfer = defineCommand(
     targetFlags(yargs)
       .option('to', stringOption('Name of the new leader [default: the most up-to-date voter]'))
       .example('$0 admin raft transfer-leadership --to c2', 'Make c2 the leader before maintenance on c1'),
-  async (argv, { terminal }) => {
-    const { leader } = await call(argv, 'transferLeadership', { to: argv.to ?? '' });
+  async (argv, { terminal, signal }) => {
+    const { leader } = await call(argv, signal, 'transferLeadership', { to: argv.to ?? '' });
     terminal.result({ success: true, leader }, [`${leader} is the leader`]);
   },
 );
@@ -247,8 +252,8 @@ const down = defineCommand(
       '$0 admin raft step-down',
       'Find the leader through the local node and make it step down',
     ),
-  async (argv, { terminal }) => {
-    await call(argv, 'stepDown', {});
+  async (argv, { terminal, signal }) => {
+    await call(argv, signal, 'stepDown', {});
     terminal.result({ success: true }, ['the leader has stepped down']);
   },
 );

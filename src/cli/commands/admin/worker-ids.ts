@@ -8,13 +8,13 @@ const MATCHES_SHOWN_MAX = 10;
 /** A generated ID ends in hexadecimal digits. The group is the shortest abbreviation of such an ID. */
 const GENERATED_ID = /^(.*-[0-9a-f]{4})[0-9a-f]{2,}$/;
 
-type Context = Pick<GatewayContext, 'client' | 'signal'>;
+type Context = Pick<GatewayContext, 'client'>;
 
-export async function listWorkers({ client, signal }: Context): Promise<ClusterWorker[]> {
+export async function listWorkers({ client }: Context): Promise<ClusterWorker[]> {
   const all: ClusterWorker[] = [];
   let cursor: string | undefined;
   do {
-    const page = await client.workers({ limit: PAGE_WORKERS, cursor, signal });
+    const page = await client.workers({ limit: PAGE_WORKERS, cursor });
     all.push(...page.workers);
     cursor = page.next_cursor;
   } while (cursor !== undefined);

@@ -25,6 +25,9 @@ import { conditionLines, factLines, noteLines } from '../../shared/network/worke
 import { drainAndWait } from './worker-drain.ts';
 import { listWorkers, withWorkerId } from './worker-ids.ts';
 
+/** Time limit of the request that withdraws an invitation, which is also sent after Ctrl-C. */
+const CLEANUP_MS_MAX = 10_000;
+
 const withId = (
   yargs: Argv<object>,
   describe = 'Worker ID; a generated one can end after 4 of its hexadecimal digits',
@@ -73,26 +76,23 @@ const invite = gatewayCommand(
       )
       .example('$0 admin workers invite --uses 20 --ttl 24h --out join-token', 'Write a token for 20 workers to a file')
       .example('$0 admin workers invite --ephemeral --uses 100', 'Invite an autoscaled group of up to 100 workers'),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, { client, terminal }) => {
     const { ttl, out, ephemeral } = argv;
     const requested = argv.addresses?.split(',').map((address) => address.trim());
     const owners = argv.owners?.split(',').map((owner) => owner.trim());
     await checkOut({ path: out, isPrivate: true }, terminal);
-    const { invitation, token, addresses } = await client.createInvitation(
-      {
-        uses: integerFlag(argv, 'uses'),
-        ttl,
-        ephemeral,
-        owners,
-        slots: integerFlag(argv, 'slots'),
-        addresses: requested,
-      },
-      { signal },
-    );
+    const { invitation, token, addresses } = await client.createInvitation({
+      uses: integerFlag(argv, 'uses'),
+      ttl,
+      ephemeral,
+      owners,
+      slots: integerFlag(argv, 'slots'),
+      addresses: requested,
+    });
     if (out !== undefined) {
       await writeOutputs({ path: out, isPrivate: true, content: `${token}\n` }).catch(async (error: unknown) => {
         // Nobody has seen the token, so it is harmless if the caller lacks the scope to cancel it.
-        await client.cancelInvitation(invitation.id).catch(() => {});
+        await client.cancelInvitation(invitation.id, { signal: AbortSignal.timeout(CLEANUP_MS_MAX) }).catch(() => {});
         throw error;
       });
       await hideFromGit(out);
@@ -121,8 +121,8 @@ const invitations = gatewayCommand(
   'invitations',
   'List the invitations that have not expired or still have ephemeral workers',
   (yargs) => gatewayFlags(yargs).example('$0 admin workers invitations', 'Show which tokens can still be used'),
-  async (_argv, { client, terminal, signal }) => {
-    const listed = await client.invitations({ signal });
+  async (_argv, { client, terminal }) => {
+    const listed = await client.invitations();
     const rows = listed.map((i) => [
       i.id,
       i.uses_left,
@@ -151,8 +151,8 @@ const uninvite = gatewayCommand(
       '$0 admin workers uninvite 3f9a1c07b2de',
       'Invalidate a token that has leaked',
     ),
-  async ({ id }, { client, terminal, signal }) => {
-    await client.cancelInvitation(id, { signal });
+  async ({ id }, { client, terminal }) => {
+    await client.cancelInvitation(id);
     terminal.result({ success: true, invitation_id: id }, [
       `Invitation ${id} is cancelled. If it was ephemeral, its workers are revoked.`,
     ]);
@@ -167,8 +167,8 @@ const revoke = gatewayCommand(
       .epilogue('If the invitation is ephemeral, this revokes all its workers. To block only one, quarantine it.')
       .example('$0 admin workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
-    const revoked = await withWorkerId(argv.id, context, (id) => client.revokeWorker(id, { signal }));
+    const { client, terminal } = context;
+    const revoked = await withWorkerId(argv.id, context, (id) => client.revokeWorker(id));
     const cancelled = revoked.cancelled_invitation_id;
     const invitationNote = cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`;
     terminal.result(revoked, [
@@ -193,8 +193,8 @@ const ls = gatewayCommand(
         describe: `Print every dead or stopped worker, not only the last ${ENDED_SHOWN_MAX}`,
       })
       .example('$0 admin workers ls --json', 'Print every field of every worker'),
-  async (argv, { client, terminal, signal }) => {
-    const all = await listWorkers({ client, signal });
+  async (argv, { client, terminal }) => {
+    const all = await listWorkers({ client });
     const endedAtMs = ({ ended_at }: ClusterWorker): number => Date.parse(ended_at ?? '');
     const ended = all.filter(({ ended_at }) => ended_at !== null).sort((a, b) => endedAtMs(b) - endedAtMs(a));
     const shown = [
@@ -242,8 +242,8 @@ const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, descr
     describe,
     (yargs) => withId(yargs).example(`$0 admin workers ${name} worker-1`, example),
     async (argv, context) => {
-      const { client, terminal, signal } = context;
-      const worker = await withWorkerId(argv.id, context, (id) => client[method](id, { signal }));
+      const { client, terminal } = context;
+      const worker = await withWorkerId(argv.id, context, (id) => client[method](id));
       terminal.result({ success: true, worker }, linesOf(worker));
     },
   );
@@ -253,9 +253,9 @@ const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, descr
  * intended worker in service.
  */
 async function idToBlock(given: string, context: GatewayContext): Promise<string> {
-  const { client, signal } = context;
+  const { client } = context;
   try {
-    return (await withWorkerId(given, context, (id) => client.getWorker(id, { signal }))).worker_id;
+    return (await withWorkerId(given, context, (id) => client.getWorker(id))).worker_id;
   } catch (thrown) {
     const { code, message } = ZkraftError.from(thrown);
     if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
@@ -306,7 +306,7 @@ const drain = gatewayCommand(
       .option('timeout', stringOption('Maximum time to wait [default: 1h]'))
       .example('$0 admin workers drain worker-1 --wait', 'Wait until worker-1 is safe to stop'),
   async ({ id: given, wait, timeout }, context) => {
-    const { client, terminal, signal } = context;
+    const { client, terminal } = context;
     if (wait) {
       const timeoutMs = parseDurationMs(timeout ?? '1h', 'timeout');
       const { id, worker } = await withWorkerId(given, context, async (id) => ({
@@ -323,7 +323,7 @@ const drain = gatewayCommand(
       return;
     }
     if (timeout !== undefined) throw usageError('--timeout needs --wait', 'timeout');
-    const worker = await withWorkerId(given, context, (id) => client.drainWorker(id, { signal }));
+    const worker = await withWorkerId(given, context, (id) => client.drainWorker(id));
     terminal.result({ success: true, worker }, linesOf(worker));
   },
 );
@@ -335,8 +335,8 @@ const quarantine = gatewayCommand(
       .option('force', { type: 'boolean', describe: 'Block exactly this ID, even if no worker has it yet' })
       .example('$0 admin workers quarantine worker-1', 'Block a worker that is no longer trusted'),
   async ({ id, force }, context) => {
-    const { client, terminal, signal } = context;
-    const worker = await client.quarantineWorker(force ? id : await idToBlock(id, context), { signal });
+    const { client, terminal } = context;
+    const worker = await client.quarantineWorker(force ? id : await idToBlock(id, context));
     terminal.result({ success: true, worker }, linesOf(worker));
   },
 );

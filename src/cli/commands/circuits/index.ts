@@ -154,7 +154,7 @@ async function addDirectory(
   const { circuit: exported, fields } = isExport
     ? await readExport(from, { skipsDigests: true })
     : readBuild(from, ptau, context);
-  const setup = (await defaultVersion(client, id, signal))?.trusted_setup ?? 'single-party';
+  const setup = (await defaultVersion(client, id))?.trusted_setup ?? 'single-party';
   const isDevelopment = exported.trusted_setup === 'single-party';
   if (!stage && (isDevelopment ? setup !== 'single-party' : setup === 'ceremony' && ptau === undefined)) {
     const replacement = isDevelopment ? 'a development key;' : 'an unverified key; add --ptau FILE,';
@@ -195,14 +195,14 @@ async function addSource(
   request: Omit<LocalCircuit, 'zkey'>,
   context: GatewayContext,
 ): Promise<void> {
-  const { client, terminal, signal } = context;
+  const { client, terminal } = context;
   const { circuit_id: id, stage } = request;
   const find = (version?: string): Promise<Circuit | undefined> =>
     client
-      .getCircuit(id, version, { signal })
+      .getCircuit(id, version)
       .catch((error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)));
   // Report an unusable ID or an unreachable gateway before the slow steps.
-  await client.checkRegistration({ circuit_id: id, files: {} }, { signal });
+  await client.checkRegistration({ circuit_id: id, files: {} });
   const { parseR1cs, verifyChunks } = await import('../../../prover/internal.ts');
 
   const directory = await mkdtemp(join(tmpdir(), 'zkraft-circuit-'));
@@ -250,7 +250,7 @@ async function addSource(
     }
     if (same) {
       terminal.note(`The constraints are unchanged; keeping the key of version ${same.circuit_version}`);
-      const key = client.circuitFile(id, 'zkey', same.circuit_version, { signal });
+      const key = client.circuitFile(id, 'zkey', same.circuit_version);
       await writeFile(files.zkey, verifyChunks(same.files.zkey, key)).catch((cause: unknown) => {
         if (systemCodeOf(cause) !== 'artifact_corrupt') throw cause;
         const remedy = `repeat the command with --zkey FILE if you have a copy of that key. Otherwise, run zkraft circuits rm ${id} and repeat the command, which generates a key that existing verifiers reject`;
@@ -285,7 +285,7 @@ const setKey = gatewayCommand(
       .option('stage', STAGE_OPTION)
       .example('$0 circuits set-key merkle-20 --zkey final.zkey --ptau pot.ptau', 'Rotate the key'),
   async ({ id: circuitId, zkey, ptau, stage }, context) => {
-    const current = await context.client.getCircuit(circuitId, undefined, { signal: context.signal });
+    const current = await context.client.getCircuit(circuitId);
     const { zkey: plain } = await checkRegistration({ circuit_id: circuitId, zkey, ptau, stage }, context, current);
     await registerFolded(current, { zkey, plain, ptau, stage }, context, (path) =>
       register(context, { circuit_id: circuitId, stage }, (options) =>
@@ -299,8 +299,8 @@ const ls = gatewayCommand(
   'ls',
   'List the built-in circuits and your circuits',
   (yargs) => gatewayFlags(yargs).example('$0 circuits ls', 'Show the default version of each circuit'),
-  async (_, { client, terminal, signal }) => {
-    const circuits = await client.circuits({ signal });
+  async (_, { client, terminal }) => {
+    const circuits = await client.circuits();
     terminal.result(
       { success: true, circuits },
       table(
@@ -317,15 +317,15 @@ const ls = gatewayCommand(
  */
 async function findCircuit(
   { id, 'circuit-version': version }: { readonly id: string; readonly 'circuit-version'?: string | undefined },
-  { client, terminal, signal }: GatewayContext,
+  { client, terminal }: GatewayContext,
 ): Promise<Circuit> {
   try {
-    return await client.getCircuit(id, version, { signal });
+    return await client.getCircuit(id, version);
   } catch (thrown) {
     if (ZkraftError.from(thrown).code !== 'circuit_not_found') throw thrown;
     const { builtInCircuit, merkleCircuitId, sparseCircuitId } = await import('../../../prover/internal.ts');
-    const isCircuit = builtInCircuit(id) || (version !== undefined && (await defaultVersion(client, id, signal)));
-    const tree = isCircuit ? undefined : await client.getTree(id, { signal }).catch(() => undefined);
+    const isCircuit = builtInCircuit(id) || (version !== undefined && (await defaultVersion(client, id)));
+    const tree = isCircuit ? undefined : await client.getTree(id).catch(() => undefined);
     if (tree === undefined) throw thrown;
     if (tree.kind === 'lean') {
       throw new ZkraftError('circuit_not_found', `${id} is a lean tree, which no built-in circuit proves`, {
@@ -335,7 +335,7 @@ async function findCircuit(
     }
     const circuitId = (tree.kind === 'sparse' ? sparseCircuitId : merkleCircuitId)(tree.depth);
     terminal.note(`The tree ${id} uses the circuit ${circuitId}.`);
-    return await client.getCircuit(circuitId, version, { signal });
+    return await client.getCircuit(circuitId, version);
   }
 }
 
@@ -393,10 +393,10 @@ const vkey = gatewayCommand(
       .option('circuit-version', VERSION_OPTION)
       .example('$0 circuits vkey range > verification_key.json', 'Save the key of the default version'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, terminal } = context;
     const circuit = await findCircuit(argv, context);
     // Print the downloaded bytes unchanged, so that the SHA-256 of the output equals the verification_key_id.
-    for await (const chunk of client.circuitFile(circuit.circuit_id, 'vkey', circuit.circuit_version, { signal })) {
+    for await (const chunk of client.circuitFile(circuit.circuit_id, 'vkey', circuit.circuit_version)) {
       terminal.data(chunk);
     }
     warnOfExportedKey(terminal, circuit);
@@ -415,11 +415,11 @@ const verifier = gatewayCommand(
       })
       .example('$0 circuits verifier range > Verifier.sol', 'Save the contract for the default version'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, terminal } = context;
     const circuit = await findCircuit(argv, context);
     const { circuit_id: id, circuit_version: version } = circuit;
     const allowSinglePartyKeys = argv['allow-single-party-keys'];
-    const source = await client.solidityVerifier(id, version, { signal, allowSinglePartyKeys });
+    const source = await client.solidityVerifier(id, version, { allowSinglePartyKeys });
     terminal.document({ success: true, ...versionFields(circuit), source }, source);
     terminal.note(LICENCE_NOTE);
     if (!allowSinglePartyKeys) noteDevelopmentChains(terminal, circuit);
@@ -460,9 +460,9 @@ const activate = gatewayCommand(
   'activate <id> <digest>',
   'Make a version the default for new tasks',
   (yargs) => versionArguments(yargs).example('$0 circuits activate merkle-20 DIGEST', 'Switch to a staged key'),
-  async ({ id, digest }, { client, terminal, signal }) => {
-    const before = await defaultVersion(client, id, signal);
-    const circuit = await client.activateCircuitVersion(id, digest, { signal });
+  async ({ id, digest }, { client, terminal }) => {
+    const before = await defaultVersion(client, id);
+    const circuit = await client.activateCircuitVersion(id, digest);
     printVersions(terminal, circuit);
     warnOfChange(terminal, before, circuit);
   },
@@ -472,8 +472,8 @@ const retire = gatewayCommand(
   'retire <id> <digest>',
   'Stop accepting tasks for a version',
   (yargs) => versionArguments(yargs).example('$0 circuits retire merkle-20 DIGEST', 'Accepted tasks still finish'),
-  async ({ id, digest }, { client, terminal, signal }) =>
-    printVersions(terminal, await client.retireCircuitVersion(id, digest, { signal })),
+  async ({ id, digest }, { client, terminal }) =>
+    printVersions(terminal, await client.retireCircuitVersion(id, digest)),
 );
 
 const suspend = gatewayCommand(
@@ -483,8 +483,7 @@ const suspend = gatewayCommand(
     circuitArgument(yargs)
       .option('reason', stringOption('The reason to show to submitters'))
       .example('$0 circuits suspend range', 'Suspend all versions'),
-  async ({ id, reason }, { client, terminal, signal }) =>
-    printVersions(terminal, await client.suspendCircuit(id, { reason, signal })),
+  async ({ id, reason }, { client, terminal }) => printVersions(terminal, await client.suspendCircuit(id, { reason })),
 );
 
 const resume = gatewayCommand(
@@ -494,16 +493,16 @@ const resume = gatewayCommand(
     circuitArgument(yargs)
       .option('circuit-version', stringOption('Any version of the circuit; required only if the circuit was removed'))
       .example('$0 circuits resume range', 'Resume all suspended versions'),
-  async ({ id, 'circuit-version': version }, { client, terminal, signal }) =>
-    printVersions(terminal, await client.resumeCircuit(id, { version, signal })),
+  async ({ id, 'circuit-version': version }, { client, terminal }) =>
+    printVersions(terminal, await client.resumeCircuit(id, { version })),
 );
 
 const rm = gatewayCommand(
   'rm <id>',
   'Remove a registered circuit',
   (yargs) => circuitArgument(yargs).example('$0 circuits rm range', 'Retire all versions'),
-  async ({ id }, { client, terminal, signal }) => {
-    await client.deleteCircuit(id, { signal });
+  async ({ id }, { client, terminal }) => {
+    await client.deleteCircuit(id);
     terminal.result({ success: true, circuit_id: id }, [
       `Removed circuit ${id}. Its verification keys remain available by version.`,
     ]);
@@ -518,8 +517,8 @@ const registration = gatewayCommand(
       .positional('id', argument('Registration ID, which add and set-key print'))
       .option('cancel', { type: 'boolean', describe: 'Cancel the registration; fails if it has added its version' })
       .example('$0 circuits registration ID --cancel', 'Stop the validation that a killed command started'),
-  async ({ id, cancel }, { client, terminal, signal }) => {
-    const found = await (cancel ? client.cancelRegistration(id, { signal }) : client.getRegistration(id, { signal }));
+  async ({ id, cancel }, { client, terminal }) => {
+    const found = await (cancel ? client.cancelRegistration(id) : client.getRegistration(id));
     if (cancel && found.status === 'ready') {
       const version = `${found.circuit_id} ${found.circuit_version}`;
       throw new ZkraftError('task_ended', `registration ${id} has already added its version, and cannot be cancelled`, {
@@ -537,8 +536,8 @@ const discardUpload = gatewayCommand(
     gatewayFlags(yargs)
       .positional('file', argument('The local file, whose digest identifies the upload'))
       .example('$0 circuits discard-upload pot.ptau', 'Free storage quota'),
-  async ({ file }, { client, terminal, signal }) => {
-    await client.discardUpload(file, { signal });
+  async ({ file }, { client, terminal }) => {
+    await client.discardUpload(file);
     terminal.result({ success: true }, [`Discarded the upload of ${file}. Registered versions keep their files.`]);
   },
 );
@@ -581,11 +580,10 @@ async function register(
   { circuit_id: id, stage }: Pick<NewCircuit, 'circuit_id' | 'stage'>,
   start: (options: RegisterOptions) => Promise<Circuit>,
 ): Promise<Circuit> {
-  const before = await defaultVersion(client, id, signal);
+  const before = await defaultVersion(client, id);
   let current: { title: string; progress: Omit<Progress, 'count'>; isValidating: boolean } | undefined;
   terminal.note('Uploading the files');
   const circuit = await start({
-    signal,
     onProgress({ phase, step, fraction, registrationId }) {
       const isValidating = phase === 'validating';
       const title = isValidating ? `Validating (registration ${registrationId})` : `${phase} the ${step} file`;
@@ -623,9 +621,9 @@ async function register(
 }
 
 /** Reads the default version before a change. If the ID is wrong, the change itself reports that. */
-const defaultVersion = (client: Client, id: string, signal: AbortSignal): Promise<Circuit | undefined> =>
+const defaultVersion = (client: Client, id: string): Promise<Circuit | undefined> =>
   client
-    .getCircuit(id, undefined, { signal })
+    .getCircuit(id)
     .catch((error: ZkraftError) => (error.code === 'gateway_unavailable' ? Promise.reject(error) : undefined));
 
 /** Warns of a version's ptau file and, if the version has become the default, of what that changes for new tasks. */

@@ -20,12 +20,12 @@ export async function checkRegistration(
   context: GatewayContext,
   base?: Circuit,
 ): Promise<LocalCircuit> {
-  const { client, terminal, signal } = context;
+  const { client, terminal } = context;
   const { circuit_id: circuitId, sym, sample_input, sample_witness, public_inputs } = given;
   const request = { circuit_id: circuitId, timeout: given.timeout, replaces_key: base !== undefined };
   const { openFile, parseManifest, precheckCircuit } = await import('../../../prover/internal.ts');
   // Unpacking a large key takes minutes, so first report what does not depend on the files.
-  await client.checkRegistration({ ...request, files: {} }, { signal });
+  await client.checkRegistration({ ...request, files: {} });
   const paths: { zkey: string; wasm?: string; r1cs?: string; ptau?: string } = { zkey: given.zkey };
   for (const name of FILES) {
     const path = given[name];
@@ -33,11 +33,10 @@ export async function checkRegistration(
   }
   // An empty file is reported below, with its format.
   const sizes = Object.entries(paths).map(([name, path]) => [name, { bytes: openFile(path, name).length || 1 }]);
-  const limits = await client.checkRegistration({ ...request, files: Object.fromEntries(sizes) }, { signal });
+  const limits = await client.checkRegistration({ ...request, files: Object.fromEntries(sizes) });
 
   const { readManifest } = await import('../../shared/keys/key-publishing.ts');
-  const manifest =
-    base && (await readManifest(client.circuitFile(circuitId, 'manifest', base.circuit_version, { signal })));
+  const manifest = base && (await readManifest(client.circuitFile(circuitId, 'manifest', base.circuit_version)));
   const declarations = sym === undefined ? given.signal_declarations : await readSym(sym, paths.wasm === undefined);
   const { provingBytes } = precheckCircuit({
     circuitId,

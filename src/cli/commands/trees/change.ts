@@ -32,7 +32,7 @@ export const append = gatewayCommand(
       .example('$0 trees append drop --row 0xab,100', 'Add a member to a tree of hashed rows'),
   async (argv, context) => {
     const { leaf, rowLength } = await readMember(argv, context);
-    const options = { ...changeOptions(argv, context.signal), ...leafOptions(argv, rowLength) };
+    const options = { ...changeOptions(argv), ...leafOptions(argv, rowLength) };
     const before = await treeBeforeRow(argv, context);
     const change = context.client.appendLeaves(argv.tree, [leaf], options);
     await printChange(
@@ -66,9 +66,9 @@ export const update = gatewayCommand(
       .example('$0 trees update denied --key 0xab --value 2', 'Set one entry')
       .example('$0 trees update members --cursor 1200', 'Change only the cursor'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, terminal } = context;
     const { tree, index, key, value = '1' } = argv;
-    const options = changeOptions(argv, signal);
+    const options = changeOptions(argv);
     const rows = argv.updates === undefined ? [] : await readUpdates(argv.updates, context);
     if (key !== undefined) {
       rows.push({ key: await readKey(key, context), value: parseTreeValue(value, '--value', 'invalid_entry') });
@@ -119,9 +119,9 @@ export const remove = gatewayCommand(
       .example('$0 trees remove members --index 3,7', 'Remove two leaves in one version')
       .example('$0 trees remove denied --key - < keys.txt', 'Delete the entries of a file with one key per line'),
   async (argv, context) => {
-    const { client, signal } = context;
+    const { client } = context;
     const { tree, index, key } = argv;
-    const options = changeOptions(argv, signal);
+    const options = changeOptions(argv);
     if ((argv.leaf ?? argv.row) !== undefined) {
       const removal = withMember(argv, context, (leaf) => client.removeMembers(tree, [{ leaf }], options));
       await printChange(removal, argv, context);
@@ -143,7 +143,7 @@ export const remove = gatewayCommand(
       );
     }
     // The gateway ignores an absent key, which may be a mistyped one. Noticing that needs the read scope.
-    const before = await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
+    const before = await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
     const change = client.changeEntries(tree, { delete: keys }, options);
     const { version, size } = await printChange(change, argv, context);
     const absent = before?.version === version - 1 ? keys.length - (before.size - size) : 0;
@@ -161,7 +161,7 @@ export const truncate = gatewayCommand(
       .example('$0 trees truncate members --count 2', 'Drop the last two leaves'),
   async (argv, context) => {
     const count = integerFlag(argv, 'count') as number;
-    const change = context.client.truncateTree(argv.tree, count, changeOptions(argv, context.signal));
+    const change = context.client.truncateTree(argv.tree, count, changeOptions(argv));
     await printChange(change, argv, context);
   },
 );
@@ -182,7 +182,7 @@ export const rollback = gatewayCommand(
       .example('$0 trees rollback members --to-version 4', 'Undo all changes after version 4'),
   async (argv, context) => {
     const to = integerFlag(argv, 'to-version') ?? { tag: argv.tag as string };
-    const options = changeOptions(argv, context.signal);
+    const options = changeOptions(argv);
     const change = argv.yes
       ? context.client.rollbackTree(argv.tree, to, { ...options, restore_members: true })
       : rollBackWithConsent(argv.tree, to, options, context);
@@ -197,10 +197,10 @@ async function rollBackWithConsent(
   options: ChangeOptions,
   context: GatewayContext,
 ): Promise<Tree> {
-  const { client, signal } = context;
+  const { client } = context;
   const { isTTY } = process.stdin;
   // The answer covers only the versions about which the user is asked. Reading those needs the read scope.
-  const asked = isTTY ? await client.getTree(name, { signal }).catch(() => undefined) : undefined;
+  const asked = isTTY ? await client.getTree(name).catch(() => undefined) : undefined;
   try {
     return await client.rollbackTree(name, to, options);
   } catch (thrown) {
@@ -215,14 +215,13 @@ async function rollBackWithConsent(
   return await client.rollbackTree(name, target, { ...options, expected_version: expected, restore_members: true });
 }
 
-function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>, signal: AbortSignal) {
+function changeOptions(argv: Record<keyof typeof CHANGE_OPTIONS, string | undefined>) {
   return {
     expected_version: integerFlag(argv, 'expected-version'),
     expected_root: argv['expected-root'],
     resulting_root: argv['resulting-root'],
     cursor: argv.cursor,
     idempotencyKey: argv['idempotency-key'],
-    signal,
   };
 }
 
@@ -238,22 +237,22 @@ const leafOptions = (
 /** Reads the tree if the change has `--row`, and the API key has the read scope. */
 async function treeBeforeRow(
   { tree, row }: { readonly tree: string; readonly row?: string | undefined },
-  { client, signal }: GatewayContext,
+  { client }: GatewayContext,
 ): Promise<Tree | undefined> {
-  return row === undefined ? undefined : await client.getTree(tree, { signal, retriesMax: 0 }).catch(() => undefined);
+  return row === undefined ? undefined : await client.getTree(tree, { retriesMax: 0 }).catch(() => undefined);
 }
 
 /** Prints and returns the version that a change created. With a repeated idempotency key, that can be a past version. */
 async function printChange(
   change: Promise<Tree>,
   argv: { readonly 'idempotency-key': string | undefined },
-  { client, terminal, signal }: GatewayContext,
+  { client, terminal }: GatewayContext,
 ): Promise<Tree> {
   const tree = await change;
   printTree(terminal, tree);
   if (argv['idempotency-key'] === undefined) return tree;
   // The change has succeeded, so skip the check if the tree cannot be read, as without the read scope.
-  const { version } = await client.getTree(tree.tree_id, { signal, retriesMax: 0 }).catch(() => tree);
+  const { version } = await client.getTree(tree.tree_id, { retriesMax: 0 }).catch(() => tree);
   if (version === tree.version) return tree;
   terminal.warn(
     `the change with this --idempotency-key created version ${tree.version}, but the tree is now at version ${version}. If the change has been undone, repeat it with a new key.`,

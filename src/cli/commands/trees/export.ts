@@ -43,10 +43,9 @@ export const exportTree = gatewayCommand(
     const { client, terminal, signal } = context;
     const number = integerFlag(argv, 'tree-version');
     if (argv.blocks !== undefined) return await exportBlocks(argv, argv.blocks, number, context);
-    const tree = await client.getTree(argv.tree, { tag: argv.tag, signal });
+    const tree = await client.getTree(argv.tree, { tag: argv.tag });
     const id = tree.tree_id;
-    const { version, size, root, sync_base } =
-      number === undefined ? tree : await client.treeVersion(id, number, { signal });
+    const { version, size, root, sync_base } = number === undefined ? tree : await client.treeVersion(id, number);
     checkSynced({ ...tree, version, sync_base });
     const exported = {
       isEarlier: startsLike(tree.kind === 'sparse' ? EXPORTED_ENTRIES : EXPORTED_LEAVES),
@@ -63,7 +62,7 @@ export const exportTree = gatewayCommand(
       done = start;
       if (start > 0) terminal.note(`Resuming after ${plural(start, one, many)}.`);
       const download = tree.kind === 'sparse' ? client.treeEntries : client.treeLeaves;
-      for await (const page of download(id, { version, start, signal })) {
+      for await (const page of download(id, { version, start })) {
         yield page.map((item) => (typeof item === 'string' ? `${item}\n` : `${item.key},${item.value}\n`)).join('');
         done += page.length;
         progress?.count(done, size, many);
@@ -103,14 +102,14 @@ async function exportBlocks(
   context: GatewayContext,
 ): Promise<void> {
   const { client, terminal, signal } = context;
-  const tree = await client.getTree(name, { tag, signal });
+  const tree = await client.getTree(name, { tag });
   if (tree.kind === 'sparse') {
     throw new ZkraftError('wrong_tree_kind', `--blocks needs a fixed or lean tree, but ${name} is sparse`, {
       field: 'blocks',
       remedy: 'export its entries with --out, and build a SparseMerkleTree from them',
     });
   }
-  const chosen = number === undefined ? tree : await client.treeVersion(tree.tree_id, number, { signal });
+  const chosen = number === undefined ? tree : await client.treeVersion(tree.tree_id, number);
   if (!watch) checkSynced({ ...tree, version: chosen.version, sync_base: chosen.sync_base });
   if (!tree.public_leaves && !yes) {
     const text = `anyone who can read ${dir} will see every leaf of ${name}, which was not created with --public-leaves`;

@@ -28,7 +28,7 @@ export const create = gatewayCommand(
       .example('$0 trees create members', 'Create a tree for up to 2^20 leaves')
       .example('$0 trees create denied --kind sparse --depth 161', 'Create a tree whose keys are addresses'),
   async (argv, context) => {
-    const { client, terminal, signal } = context;
+    const { client, terminal } = context;
     const request = {
       name: argv.name,
       kind: argv.kind,
@@ -38,7 +38,7 @@ export const create = gatewayCommand(
       prove_transitions: argv['prove-transitions'],
       circuit_versions: argv['circuit-versions']?.split(','),
     };
-    const tree = await client.createTree(request, { signal });
+    const tree = await client.createTree(request);
     printTree(terminal, tree);
     await warnOfMissingKeys(tree, context);
   },
@@ -48,8 +48,8 @@ export const ls = gatewayCommand(
   'ls',
   'List your trees',
   (yargs) => gatewayFlags(yargs).options(PAGE_OPTIONS).example('$0 trees ls --limit 100', 'List up to 100 trees'),
-  async ({ limit, cursor }, { client, terminal, signal }) => {
-    const { trees, next_cursor } = await client.trees({ limit, cursor, signal });
+  async ({ limit, cursor }, { client, terminal }) => {
+    const { trees, next_cursor } = await client.trees({ limit, cursor });
     const hasTags = trees.some(tagsText);
     const titles = ['TREE', 'NAME', 'KIND', 'DEPTH', 'SIZE', 'MEMBERS', 'ROW LENGTH', 'VERSION', 'BYTES'];
     const rows = trees.map((t) => [
@@ -74,7 +74,7 @@ export const show = gatewayCommand(
   (yargs) =>
     treeArgument(yargs).option('tag', tagOption()).example('$0 trees show members --json', 'Print the tree as JSON'),
   async (argv, context) => {
-    const tree = await context.client.getTree(argv.tree, { tag: argv.tag, signal: context.signal });
+    const tree = await context.client.getTree(argv.tree, { tag: argv.tag });
     printTree(context.terminal, tree);
     await warnOfMissingKeys(tree, context);
   },
@@ -89,11 +89,11 @@ export const versions = gatewayCommand(
       .option('tree-version', stringOption('Show only this version, with its updates or entries'))
       .option('tag', { ...tagOption('tree-version'), describe: 'Show only the version that has this tag' })
       .example('$0 trees versions members', 'Show the root history'),
-  async (argv, { client, terminal, signal }) => {
-    const tagged = argv.tag === undefined ? undefined : await client.getTree(argv.tree, { tag: argv.tag, signal });
+  async (argv, { client, terminal }) => {
+    const tagged = argv.tag === undefined ? undefined : await client.getTree(argv.tree, { tag: argv.tag });
     const number = tagged?.version ?? integerFlag(argv, 'tree-version');
     if (number !== undefined) {
-      const version = await client.treeVersion(argv.tree, number, { signal });
+      const version = await client.treeVersion(argv.tree, number);
       return terminal.result(version, [
         ...versionLines([version]),
         ...(version.updates ?? []).map(({ leaf_index: leafIndex, leaf }) => `leaf ${leafIndex} = ${leaf}`),
@@ -102,7 +102,7 @@ export const versions = gatewayCommand(
       ]);
     }
     const { limit, cursor } = argv;
-    const { versions, next_cursor } = await client.treeVersions(argv.tree, { limit, cursor, signal });
+    const { versions, next_cursor } = await client.treeVersions(argv.tree, { limit, cursor });
     terminal.page({ success: true, versions, next_cursor }, versionLines(versions));
   },
 );
@@ -146,19 +146,16 @@ export const setCircuits = gatewayCommand(
         throw usageError('specify either --circuit-versions or --all (see zkraft trees set-circuits --help)');
       })
       .example('$0 trees set-circuits members --circuit-versions DIGEST,DIGEST', 'Use new keys after a rotation'),
-  async (argv, { client, terminal, signal }) =>
-    printTree(
-      terminal,
-      await client.setTreeCircuits(argv.tree, argv['circuit-versions']?.split(',') ?? null, { signal }),
-    ),
+  async (argv, { client, terminal }) =>
+    printTree(terminal, await client.setTreeCircuits(argv.tree, argv['circuit-versions']?.split(',') ?? null)),
 );
 
 export const deleteTree = gatewayCommand(
   'rm <tree>',
   'Delete a tree and all its versions',
   (yargs) => treeArgument(yargs).example('$0 trees rm members', 'Delete the tree; earlier backups still contain it'),
-  async ({ tree }, { client, terminal, signal }) => {
-    await client.deleteTree(tree, { signal });
+  async ({ tree }, { client, terminal }) => {
+    await client.deleteTree(tree);
     terminal.result({ success: true, tree }, [`Deleted tree ${tree}.`]);
   },
 );

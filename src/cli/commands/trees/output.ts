@@ -48,7 +48,7 @@ export const printTree = (terminal: Terminal, tree: Tree): void => terminal.resu
 /** Warns if the leaves or entries of a tree cannot be proved, because the network has no keys for its depth. */
 export async function warnOfMissingKeys(
   { kind, depth, zero_value: zeroValue }: Tree,
-  { client, terminal, signal }: GatewayContext,
+  { client, terminal }: GatewayContext,
 ): Promise<void> {
   // No keys would help a tree that the built-in circuits do not accept.
   if (kind === 'lean' || BigInt(zeroValue) !== 0n) return;
@@ -57,14 +57,14 @@ export async function warnOfMissingKeys(
   const flag = isSparse ? '--circuit merkle-sparse-' : '--depth ';
   const contents = isSparse ? 'entries' : 'leaves';
   // The command has succeeded, so skip the check if the list is unavailable, as it is without the read scope.
-  const circuits = await client.circuits({ signal, retriesMax: 0 }).catch(() => undefined);
+  const circuits = await client.circuits({ retriesMax: 0 }).catch(() => undefined);
   const depths = circuits
     ?.flatMap(({ circuit_id }) => new RegExp(`^${family}-(\\d+)$`).exec(circuit_id)?.[1] ?? [])
     .map(Number)
     // A shallower sparse tree might not separate the keys.
     .filter((other) => !isSparse || other >= depth);
   if (depths === undefined || depths.includes(depth)) return;
-  if ((await client.health({ signal, retriesMax: 0 }).catch(() => undefined))?.generates_keys) return;
+  if ((await client.health({ retriesMax: 0 }).catch(() => undefined))?.generates_keys) return;
   const others =
     depths.length === 0
       ? ''

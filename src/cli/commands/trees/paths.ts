@@ -82,13 +82,10 @@ export const root = defineCommand(
     const { tree } = argv;
     await checkOut({ path: argv.out, ...ROOT_OUTPUT }, context.terminal);
     if (tree === undefined) return await printLocalRoot(argv, context);
-    const client = await connect(argv);
-    const { signal } = context;
+    const client = await connect(argv, context.signal);
     const version = integerFlag(argv, 'tree-version');
     const found =
-      version === undefined
-        ? await client.getTree(tree, { tag: argv.tag, signal })
-        : await client.treeVersion(tree, version, { signal });
+      version === undefined ? await client.getTree(tree, { tag: argv.tag }) : await client.treeVersion(tree, version);
     checkSynced({ tree_id: tree, name: null, ...found });
     await printRoot(found, argv.out, context);
   },
@@ -109,12 +106,11 @@ export const path = defineCommand(
     await checkOut({ path: argv.out, ...PATH_OUTPUT }, context.terminal);
     if (tree === undefined) return await printLocalPath(argv, context);
     const at = await positionOf(argv, context);
-    const client = await connect(argv);
+    const client = await connect(argv, context.signal);
     const options = {
       version: integerFlag(argv, 'tree-version'),
       root: argv.root,
       tag: argv.tag,
-      signal: context.signal,
     };
     const found = await (typeof at === 'number'
       ? client.treePath(tree, at, options)
@@ -138,9 +134,9 @@ export const lookup = gatewayCommand(
       .example('$0 trees lookup members < leaf.txt', 'Find the first leaf with this value')
       .example('$0 trees lookup denied --key - < key.txt', 'Show whether a sparse tree has a key'),
   async (argv, context) => {
-    const { client, signal } = context;
+    const { client } = context;
     await checkOut({ path: argv.out, ...PATH_OUTPUT }, context.terminal);
-    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, tag: argv.tag, signal };
+    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, tag: argv.tag };
     const found =
       argv.key === undefined
         ? await withMember(argv, context, (leaf) => client.lookupLeaf(argv.tree, leaf, options))

@@ -47,8 +47,7 @@ export const prove = defineCommand(
     const { tree } = argv;
     await checkOut({ path: argv.out, ...CHAIN_OUTPUT }, context.terminal);
     if (tree === undefined) return await proveLocalChain(argv, context);
-    const client = await connect(argv);
-    const { signal } = context;
+    const client = await connect(argv, context.signal);
     const { wait = true, out, priority, 'circuit-version': circuitVersion } = argv;
     const from = integerFlag(argv, 'from');
     const to = integerFlag(argv, 'to');
@@ -56,7 +55,7 @@ export const prove = defineCommand(
     const collector = new ProofCollector({ ...context, client }, { wait, timeoutMs, out });
     const collect = (work: () => Promise<number>) =>
       collector.run(work, (id) => `run zkraft trees prove ${tree} --task ${id}`);
-    const { tree_id: treeId, version } = await client.getTree(tree, { signal });
+    const { tree_id: treeId, version } = await client.getTree(tree);
     if (argv.task === undefined) {
       if (from !== undefined && from > version) {
         const message = `--from ${from} is beyond the current version of the tree, which is ${version}`;
@@ -65,7 +64,7 @@ export const prove = defineCommand(
           remedy: 'see zkraft trees versions',
         });
       }
-      const tagged = argv.tag === undefined ? undefined : await client.getTree(treeId, { tag: argv.tag, signal });
+      const tagged = argv.tag === undefined ? undefined : await client.getTree(treeId, { tag: argv.tag });
       const toVersion = to ?? tagged?.version ?? version;
       const request = {
         tree_id: treeId,
@@ -76,11 +75,11 @@ export const prove = defineCommand(
         circuit_version: circuitVersion,
       };
       return await collect(async () => {
-        const { task_id: taskId } = collector.track(await client.submitTransition(request, { signal }));
-        return await collector.collectChain(await client.getTask<Batch>(taskId, { signal }), { retries: false });
+        const { task_id: taskId } = collector.track(await client.submitTransition(request));
+        return await collector.collectChain(await client.getTask<Batch>(taskId), { retries: false });
       });
     }
-    const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task, { signal }), { signal });
+    const chain = await client.getTask<Batch>(await client.resolveTaskId(argv.task));
     if (chain.from_version !== undefined && chain.tree_id === treeId)
       return await collect(() => collector.collectChain(chain, { retries: true }));
     const message = `--task is not a transition chain of ${tree}`;

@@ -14,8 +14,8 @@ export const tag = gatewayCommand(
       .option('root', ROOT_OPTION)
       .example('$0 trees tag members live', 'Keep the current root provable')
       .example('$0 trees tag members live --root 0x1f', 'Tag the root that a contract has'),
-  async (argv, { client, terminal, signal }) => {
-    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root, signal };
+  async (argv, { client, terminal }) => {
+    const options = { version: integerFlag(argv, 'tree-version'), root: argv.root };
     const tree = await client.tagTree(argv.tree, argv.tag, options);
     terminal.result(tree, [
       `Tag ${argv.tag} names version ${tree.version} of ${argv.tree}.`,
@@ -31,8 +31,8 @@ export const untag = gatewayCommand(
     treeArgument(yargs)
       .positional('tag', argument('The tag to delete'))
       .example('$0 trees untag members live', 'Stop retaining the version with this tag'),
-  async ({ tree, tag }, { client, terminal, signal }) => {
-    await client.untagTree(tree, tag, { signal });
+  async ({ tree, tag }, { client, terminal }) => {
+    await client.untagTree(tree, tag);
     terminal.result({ success: true, tree, tag }, [`Deleted tag ${tag} of ${tree}.`]);
   },
 );

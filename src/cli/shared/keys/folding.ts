@@ -54,7 +54,7 @@ export async function registerFolded(
   context: GatewayContext,
   register: (zkey: string) => Promise<unknown>,
 ): Promise<void> {
-  const { client, terminal, signal } = context;
+  const { client, terminal } = context;
   const { estimateFolding, foldKey, openFile, openZkey } = await loadProver();
   if (circuit.files.r1cs === undefined || openZkey(openFile(plain, 'zkey')).isFolded) {
     await register(plain);
@@ -67,7 +67,7 @@ export async function registerFolded(
     try {
       const r1cs = join(directory, 'circuit.r1cs');
       const out = join(directory, 'folded.zkey');
-      await writeFile(r1cs, client.circuitFile(id, 'r1cs', version, { signal })).catch((error: unknown) => {
+      await writeFile(r1cs, client.circuitFile(id, 'r1cs', version)).catch((error: unknown) => {
         throw diskFailure(error, r1cs, 'file_invalid');
       });
       const estimate = estimateFolding(r1cs);

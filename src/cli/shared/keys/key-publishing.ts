@@ -25,8 +25,8 @@ export const databaseKeys = ({ artifacts }: Store, local: ArtifactStore): Networ
 });
 
 /** Rejects with `forbidden` unless the client may publish keys, so that no keys are generated in vain. */
-export async function gatewayKeys(client: Client, local: ArtifactStore, signal: AbortSignal): Promise<NetworkKeys> {
-  const { is_admin, scopes } = await client.identity({ signal });
+export async function gatewayKeys(client: Client, local: ArtifactStore): Promise<NetworkKeys> {
+  const { is_admin, scopes } = await client.identity();
   if (!is_admin || !scopes.includes('access')) {
     const message = 'publishing keys requires an API key with the scopes admin and access';
     const remedy = 'ask the operator of the network';
@@ -35,8 +35,8 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
   const find = async (circuitId: string, version?: string): Promise<string | undefined> => {
     // A request for the default version would make `zkraft dev` generate keys.
     if (version === undefined)
-      return (await client.circuits({ signal })).find((circuit) => circuit.circuit_id === circuitId)?.circuit_version;
-    return await client.getCircuit(circuitId, version, { signal }).then(
+      return (await client.circuits()).find((circuit) => circuit.circuit_id === circuitId)?.circuit_version;
+    return await client.getCircuit(circuitId, version).then(
       (circuit) => circuit.circuit_version,
       (error: ZkraftError) => (error.code === 'circuit_not_found' ? undefined : Promise.reject(error)),
     );
@@ -47,7 +47,7 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
     async download(circuitId) {
       if (await local.circuits.find(circuitId)) return;
       const version = await find(circuitId);
-      const read = (name: string) => client.circuitFile(circuitId, name as CircuitFileName, version, { signal });
+      const read = (name: string) => client.circuitFile(circuitId, name as CircuitFileName, version);
       const bytes = await readManifest(read('manifest'));
       for (const [name, file] of Object.entries(parseManifest(bytes).files)) {
         await local.blobs.write(file, read(name === 'wireNames' ? 'wire_names' : name));
@@ -68,7 +68,7 @@ export async function gatewayKeys(client: Client, local: ArtifactStore, signal: 
       const files = Object.entries(circuit.manifest.files).map(([name, file]) => [name, pathOf(file)]);
       const { circuit_version } = await client.publishCircuit(
         { circuit_id: circuitId, manifest: pathOf(circuit), files: Object.fromEntries(files) },
-        { signal, onProgress: ({ phase, step, fraction }) => onProgress(fraction, `${phase} ${step}`) },
+        { onProgress: ({ phase, step, fraction }) => onProgress(fraction, `${phase} ${step}`) },
       );
       return circuit_version;
     },

@@ -23,7 +23,7 @@ export const gatewayFlags = <T>(yargs: Argv<T>) =>
     .epilogue('If the gateway requires an API key, use zkraft login or set ZKRAFT_API_KEY.');
 
 /** Creates a client for the gateway that `findGateway` selects. */
-export const connect = (argv: NetworkArgs): Promise<Client> => clientOf(findGateway(argv));
+export const connect = (argv: NetworkArgs, signal: AbortSignal): Promise<Client> => clientOf(findGateway(argv), signal);
 
 /** Returns a function that prints why a request waits, whenever the network reports progress. */
 function showPreparing(): (progress: string) => void {
@@ -34,8 +34,13 @@ function showPreparing(): (progress: string) => void {
   };
 }
 
+/**
+ * Creates a client whose calls end when `signal`, the command's signal, aborts. A call that passes a signal follows only
+ * that one, so a request that cleans up after Ctrl-C must pass its own.
+ */
 export async function clientOf(
   { urls, apiKey, ca, allowPlaintext }: GatewayAddress,
+  signal: AbortSignal,
   timeoutMs?: number,
 ): Promise<Client> {
   const { createClient } = await import('../../../client/node.ts');
@@ -47,6 +52,7 @@ export async function clientOf(
     allowPlaintext,
     timeoutMs,
     fetch,
+    signal,
     onPreparing: showPreparing(),
   });
   // Report a malformed proxy variable now. The client would take it for an outage.
@@ -58,12 +64,12 @@ export async function clientOf(
  * Creates a client for a command that can also use the database. Returns undefined if it should use the database: when
  * the user gave database settings, or did not set ZKRAFT_API_KEY for a local network that requires a key.
  */
-export async function connectUnlessDirect(argv: NetworkArgs): Promise<Client | undefined> {
+export async function connectUnlessDirect(argv: NetworkArgs, signal: AbortSignal): Promise<Client | undefined> {
   if (hasDatabaseSettings(argv)) return undefined;
   const gateway = findGateway(argv);
-  if (gateway.dir === undefined || process.env.ZKRAFT_API_KEY) return await clientOf(gateway);
+  if (gateway.dir === undefined || process.env.ZKRAFT_API_KEY) return await clientOf(gateway, signal);
   // Ignore a saved key: logging in as an ordinary owner must not lock the operator out of their own network.
-  const client = await clientOf({ ...gateway, apiKey: readOwnKey(gateway.dir) });
+  const client = await clientOf({ ...gateway, apiKey: readOwnKey(gateway.dir) }, signal);
   try {
     await client.identity();
     return client;
@@ -84,7 +90,7 @@ export function gatewayCommand<Args extends GatewayArgs>(
     command,
     describe,
     builder,
-    async (argv, context) => (await body(argv, { ...context, client: await connect(argv) })) ?? 0,
+    async (argv, context) => (await body(argv, { ...context, client: await connect(argv, context.signal) })) ?? 0,
   );
 }
 

@@ -61,11 +61,8 @@ export function savedKeys(): ChosenKeys {
  * Returns the keys of a circuit's versions, except retired ones and development keys that the network refuses. Each is
  * downloaded when a proof first needs it. Rejects with `single_party_key` if that leaves none.
  */
-export async function circuitKeys(id: string, { client, signal }: GatewayContext): Promise<ChosenKeys> {
-  const [current, network] = await Promise.all([
-    client.getCircuit(id, undefined, { signal }),
-    client.identity({ signal }),
-  ]);
+export async function circuitKeys(id: string, { client }: GatewayContext): Promise<ChosenKeys> {
+  const [current, network] = await Promise.all([client.getCircuit(id), client.identity()]);
   // The default version comes first, and stands for any other version with the same key.
   const live = [current, ...current.versions].filter(({ status }) => status !== 'retired');
   const trusted = live.filter((each) => each.trusted_setup !== 'single-party' || network.allows_single_party_keys);
@@ -85,8 +82,8 @@ export async function circuitKeys(id: string, { client, signal }: GatewayContext
     async *candidates() {
       for (const version of versions) {
         const key = downloaded.get(version) ?? {
-          circuit: version === current.circuit_version ? current : await client.getCircuit(id, version, { signal }),
-          json: await client.verificationKey(id, version, { signal }),
+          circuit: version === current.circuit_version ? current : await client.getCircuit(id, version),
+          json: await client.verificationKey(id, version),
         };
         downloaded.set(version, key);
         // A search ends at the key that fits, so the next one begins with that key.

@@ -100,7 +100,7 @@ export class ProofCollector {
 
   /** Collects one proof for each task, prints the result and returns the exit code. */
   async collectTasks(submitted: readonly SubmittedTask[], requested: readonly RequestedProof[]): Promise<number> {
-    const { client, terminal, signal } = this.#context;
+    const { client, terminal } = this.#context;
     const { wait, timeoutMs, out } = this.#options;
     if (!wait) {
       const tasks = submitted.map((s, i) => ({
@@ -120,7 +120,7 @@ export class ProofCollector {
     const timer = this.#watchWaiting();
     const tasks = await Promise.all(
       submitted.map(async ({ task_id: taskId }, i) => {
-        const task = await client.waitForTask(taskId, { signal, timeoutMs });
+        const task = await client.waitForTask(taskId, { timeoutMs });
         this.#unfinished.delete(taskId);
         timer.refresh();
         if (task.status === 'completed') {
@@ -155,7 +155,7 @@ export class ProofCollector {
 
   /** Collects the proofs of a batch as they arrive, prints the result and returns the exit code. */
   async collectBatch(submitted: SubmittedTask, requested: readonly RequestedProof[]): Promise<number> {
-    const { client, terminal, signal } = this.#context;
+    const { client, terminal } = this.#context;
     const { wait, out } = this.#options;
     const { task_id: taskId, status, tree_id: treeId, version } = this.track(submitted);
     const size = requested.length;
@@ -167,7 +167,7 @@ export class ProofCollector {
       ]);
       return 0;
     }
-    const batch = await client.getTask<Batch>(taskId, { signal });
+    const batch = await client.getTask<Batch>(taskId);
     const key = await this.#keyOf(batch);
     await this.#save(taskId, { verification_key: key });
     const results = await this.#readBatch(taskId, size, async (result) => {
@@ -203,16 +203,16 @@ export class ProofCollector {
    * resubmits the links that have no proof. `--out` is written only if the chain is complete.
    */
   async collectChain(chain: Batch, { retries }: { readonly retries: boolean }): Promise<number> {
-    const { client, terminal, signal } = this.#context;
+    const { client, terminal } = this.#context;
     const { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, counts, size } = this.track(chain);
     const identity = { task_id: taskId, tree_id: treeId, from_version: fromVersion, version, size };
     if (retries && counts.failed + counts.cancelled > 0) {
       await this.#readBatch(taskId, size, async (result) => {
-        if (result.status !== 'completed') await client.resubmitTask(result.task_id, { signal });
+        if (result.status !== 'completed') await client.resubmitTask(result.task_id);
       });
     }
     if (!this.#options.wait) {
-      const { status } = await client.getTask<Batch>(taskId, { signal });
+      const { status } = await client.getTask<Batch>(taskId);
       terminal.result({ success: true, ...identity, status }, [`${plural(size, 'link')}  ${taskId}  ${status}`]);
       return 0;
     }
@@ -247,7 +247,7 @@ export class ProofCollector {
 
   /** Passes each result of a batch to `onResult`, shows the progress and returns all results. */
   async #readBatch(taskId: string, size: number, onResult: (result: BatchResult) => Promise<void>) {
-    const { client, terminal, signal } = this.#context;
+    const { client, terminal } = this.#context;
     const progress = terminal.progress('Proving');
     progress.count(0, size, 'proofs');
     let hasFinished = false;
@@ -261,7 +261,6 @@ export class ProofCollector {
     const results: BatchResult[] = [];
     try {
       for await (const result of client.batchResults(taskId, {
-        signal,
         timeoutMs: this.#options.timeoutMs,
         onUpdate,
       })) {
@@ -278,11 +277,11 @@ export class ProofCollector {
 
   /** Starts a timer that reports why the first unfinished task waits. The caller refreshes it at each result. */
   #watchWaiting(): NodeJS.Timeout {
-    const { client, signal } = this.#context;
+    const { client } = this.#context;
     return setInterval(() => {
       const [taskId] = this.#unfinished;
       if (taskId !== undefined)
-        client.getTask<TaskOrBatch>(taskId, { signal, retriesMax: 0 }).then(this.#noteWaiting, () => {});
+        client.getTask<TaskOrBatch>(taskId, { retriesMax: 0 }).then(this.#noteWaiting, () => {});
     }, WAITING_CHECK_MS);
   }
 
@@ -293,8 +292,8 @@ export class ProofCollector {
   };
 
   #keyOf({ circuit_id: id, circuit_version: version }: TaskOrBatch | BatchResult): Promise<VerificationKey> {
-    const { client, signal } = this.#context;
-    const key = this.#keys.get(version) ?? client.verificationKey(id, version, { signal });
+    const { client } = this.#context;
+    const key = this.#keys.get(version) ?? client.verificationKey(id, version);
     this.#keys.set(version, key);
     return key;
   }

@@ -20,15 +20,14 @@ export async function withMember<T>(
   context: GatewayContext,
   use: (leaf: bigint) => Promise<T>,
 ): Promise<T> {
-  const { client, signal } = context;
+  const { client } = context;
   const { leaf, rowLength } = await readMember(argv, context);
   try {
     return await use(leaf);
   } catch (thrown) {
     const error = ZkraftError.from(thrown);
     if (error.code !== 'leaf_not_found') throw thrown;
-    const tree =
-      argv.tree === undefined ? undefined : await client.getTree(argv.tree, { signal }).catch(() => undefined);
+    const tree = argv.tree === undefined ? undefined : await client.getTree(argv.tree).catch(() => undefined);
     const expected = tree?.row_length ?? null;
     if (rowLength !== undefined) checkRowLength(expected, rowLength, '--row');
     const field = rowLength === undefined ? '--leaf' : '--row';
