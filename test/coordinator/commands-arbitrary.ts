@@ -24,6 +24,7 @@ export const chunkOf = (ids: readonly string[], attempt = 1) => ({
   items: ids.map((id, i) => ({
     id,
     requestId: `request of ${id}`,
+    ...(i === 1 && { traceId: 'ab'.repeat(16) }),
     payload: { kind: 'merkle' as const, root: '1', externalHash: String(i) },
     inputBytes: 100,
     attempt,
@@ -155,7 +156,7 @@ export function commandOf(state: CoordinatorState, step: Step): CommandBody {
         publicSignals: '',
         provingMs: 45,
       }));
-      return { kind: 'task_completed', workerId: holder, epoch, results };
+      return { kind: 'task_completed', workerId: holder, epoch, results, stagesMs: [0, 1, 2, 3, 4, step.pick] };
     }
     case 9:
     case 10:

@@ -7,6 +7,7 @@ import {
   type FetchArtifactResponse,
   fromServiceError,
   type Lease,
+  type ProofTimings,
   type ReceiveTasksResponse,
   type RegisterWorkerRequest,
   type RegisterWorkerResponse,
@@ -228,11 +229,21 @@ export class FakeWorker {
   }
 
   complete(lease: Lease, proof: Uint8Array, publicSignals: Uint8Array[]): Promise<unknown> {
-    const request = { lease, proof, publicSignals, backend: 'snarkjs' };
-    if (lease.workerId === this.id) this.#reporting.add(lease);
-    return this.#report({ $case: 'completion', value: { proofs: [request] } }).finally(() =>
-      this.#reporting.delete(lease),
-    );
+    return this.completeAll([lease], proof, publicSignals);
+  }
+
+  /** Sends the same proof for several tasks of one assignment, in one report. */
+  completeAll(
+    leases: Lease[],
+    proof: Uint8Array,
+    publicSignals: Uint8Array[],
+    timings?: ProofTimings,
+  ): Promise<unknown> {
+    const proofs = leases.map((lease) => ({ lease, proof, publicSignals, backend: 'snarkjs' }));
+    for (const lease of leases) if (lease.workerId === this.id) this.#reporting.add(lease);
+    return this.#report({ $case: 'completion', value: { proofs, timings } }).finally(() => {
+      for (const lease of leases) this.#reporting.delete(lease);
+    });
   }
 
   async fail(lease: Lease, code: string): Promise<{ willRetry: boolean }> {

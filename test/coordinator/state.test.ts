@@ -490,6 +490,23 @@ describe('state version', () => {
     assert.throws(() => decodeState(encodeState(state)), expected);
   });
 
+  test('a task keeps its trace ID and its stages only from state version 4, which earlier releases refuse', () => {
+    for (const version of [3, 4]) {
+      const c = new StateFixture();
+      c.do({ kind: 'version_raised', to: version });
+      const sessionId = c.worker('w1', 1, [], 2);
+      c.do({ ...chunkOf([T1, T2]), retry: RETRY, workerId: 'w1', sessionId });
+      c.do({ ...completionOf(c.lease(T2)), stagesMs: [1, 2, 3, 4, 5, 6] } as CommandBody);
+      c.do({ kind: 'task_cancelled', taskId: T3, requestId: 'r', traceId: 'cd', attempt: 0, reason: '' });
+      const { tasks } = decodeState(encodeState(c.state));
+      const kept = [tasks.get(T2)?.spec.traceId, tasks.get(T2)?.stagesMs, tasks.get(T3)?.spec.traceId];
+      assert.deepEqual(
+        kept,
+        version === 4 ? ['ab'.repeat(16), [1, 2, 3, 4, 5, 6], 'cd'] : new Array(3).fill(undefined),
+      );
+    }
+  });
+
   test('the state machine throws log_corrupt if an entry or snapshot has an invalid state version', () => {
     const version = FIRST_STATE_VERSION - 1;
     const expected = { code: 'log_corrupt', message: /invalid version/ };

@@ -142,7 +142,7 @@ describe('task cancellation, resubmission and history', () => {
     }
   });
 
-  test('repeated preemption adds to the usage, but not to the history [mutant:preemptions-kept]', async () => {
+  test('repeated preemption adds to the usage and the cost, but not to the history [mutant:preemptions-kept]', async () => {
     const taskId = await insert('preempted');
     const common = { taskId, atMs: 0, attempt: 1, workerId: 'w1', code: null, message: null, requestId: 'r' };
     for (const index of [2, 4, 6]) {
@@ -155,6 +155,9 @@ describe('task cancellation, resubmission and history', () => {
     assert.deepEqual(events, [{ log_index: 5 }, { log_index: 6 }]);
     const usage = await execute(connectionString, 'SELECT failed::int, proving_ms::int FROM owner_usage');
     assert.deepEqual(usage, [{ failed: 0, proving_ms: 3_000 }]);
+    assert.equal((await store.tasks.find('alice', taskId))?.provingMs, undefined);
+    for (let i = 0; i < 2; i++) await project(completed(taskId, 8, { provingMs: 500 }));
+    assert.equal((await store.tasks.find('alice', taskId))?.provingMs, 3_500);
   });
 
   test("requestCancel has no effect on a finished task or on another owner's task", async () => {

@@ -75,6 +75,8 @@ export class FakeCoordinator {
   readonly calls: RecordedCall[] = [];
   /** The number of proofs in each completion report. `calls` lists those proofs separately. */
   readonly reportSizes: number[] = [];
+  /** The timings in each completion report. */
+  readonly reportTimings: unknown[] = [];
   term = 1n;
   clusterId = 'cluster-1';
   heartbeatIntervalMs = 40;
@@ -244,7 +246,10 @@ export class FakeCoordinator {
     call.on('data', ({ number, report }: SendReportsRequest) => {
       if (report === undefined) return;
       const isCompletion = report.$case === 'completion';
-      if (isCompletion) this.reportSizes.push(report.value.proofs.length);
+      if (isCompletion) {
+        this.reportSizes.push(report.value.proofs.length);
+        this.reportTimings.push(report.value.timings);
+      }
       const faults = isCompletion
         ? report.value.proofs.map((proof) => this.#record('reportCompletion', proof, call.metadata))
         : [this.#record(REPORTS[report.$case], report.value, call.metadata)];

@@ -224,7 +224,10 @@ export function fakeCircuit(depth = 4, zkeyBytes = 200_000): FakeCircuit {
 }
 
 /** Replaces the prover's `loadCircuit`, which would reject the fake keys. */
-const loadFakeCircuit: WorkerOptions['loadCircuit'] = async (artifacts, { circuitId, digest, manifest }) => ({
+export const loadFakeCircuit: NonNullable<WorkerOptions['loadCircuit']> = async (
+  artifacts,
+  { circuitId, digest, manifest },
+) => ({
   digest,
   circuitId,
   zkey: await artifacts.blobs.get(manifest.files.zkey.digest),

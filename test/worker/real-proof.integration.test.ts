@@ -111,7 +111,7 @@ it("while one task's witness occupies a thread, the worker's other thread proves
     });
   const runner = new TaskRunner({
     ...{ concurrency: () => 3, queueMax: () => 8, prover, circuit: async () => circuit, clock: systemClock },
-    ...{ onStart() {}, onLongRunning() {}, onStageMs() {} },
+    ...{ onStart() {}, onLongRunning() {}, onStageMs() {}, downloadedAtMs: () => 0 },
     onEnd: ({ lease }, { kind }) => record(`${lease.taskId} ${kind}`),
   });
   const assign = async (b: string, taskId = b): Promise<void> =>
