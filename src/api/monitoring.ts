@@ -1,8 +1,8 @@
 /** Request and response schemas for monitoring: identity, statistics, submissions, task histories and the cluster. */
 
-import { closed, count, flag, nullable, successResponse, text, time } from './common.ts';
+import { closed, count, flag, nullable, pageLimit, successResponse, text, time } from './common.ts';
 import { scope } from './keys.ts';
-import { listQuery, taskSummary, tasksResponse } from './tasks.ts';
+import { listFilters, listQuery, taskSummary, tasksResponse } from './tasks.ts';
 import { Type } from './typebox.ts';
 import { worker } from './workers.ts';
 
@@ -57,17 +57,14 @@ export const statisticsResponse = successResponse(
 
 export const submissionsQuery = Type.Object(
   {
-    limit: listQuery.properties.limit,
+    limit: pageLimit('submissions', 20),
     cursor: listQuery.properties.cursor,
     status: Type.Optional(
       Type.Enum(['unfinished', 'completed', 'failed', 'cancelled'], {
         description: 'filter by status, one of unfinished, completed, failed, cancelled',
       }),
     ),
-    circuit_id: Type.Optional(
-      Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$', description: 'filter by circuit ID, such as merkle-8' }),
-    ),
-    metadata: listQuery.properties.metadata,
+    ...listFilters,
   },
   { title: 'SubmissionsQuery', ...closed },
 );

@@ -22,8 +22,10 @@ import {
   time,
   trustedSetup,
   UUID,
+  VERSION_PREFIX,
   variants,
 } from './common.ts';
+import { NAME } from './trees.ts';
 import { type Static, Type } from './typebox.ts';
 
 export const submitHeaders = idempotencyHeaders(
@@ -72,10 +74,40 @@ export const resultsQuery = Type.Object(
   closed,
 );
 
+const timeFilter = (description: string) =>
+  Type.Optional(Type.String({ maxLength: 64, 'x-sdk-type': 'string | Date', description }));
+
+/** The filters that the lists of tasks and of submissions share. */
+export const listFilters = {
+  created_after: timeFilter('the earliest submission time, as a UTC date or a time such as 2026-03-01T14:00Z'),
+  created_before: timeFilter('the end of that time range, which is not part of it'),
+  circuit_id: Type.Optional(
+    Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$', description: 'filter by circuit ID, such as merkle-8' }),
+  ),
+  circuit_version: Type.Optional(
+    Type.String({ pattern: VERSION_PREFIX, description: 'filter by circuit version, or at least its first 4 digits' }),
+  ),
+  tree_id: Type.Optional(
+    Type.String({
+      pattern: NAME,
+      description: 'filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range',
+    }),
+  ),
+  metadata: metadata(
+    'filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them',
+  ),
+};
+
 export const listQuery = Type.Object(
   {
-    limit: pageLimit('tasks', 20),
+    limit: pageLimit('tasks', 20, 1_000),
     cursor: pageCursor(),
+    order: Type.Optional(
+      Type.Enum(['newest', 'oldest'], { description: 'which tasks come first: newest (default) or oldest' }),
+    ),
+    include: Type.Optional(
+      Type.Enum(['result'], { description: "result adds each task's proof, public signals, timings and cost" }),
+    ),
     status: Type.Optional(
       Type.Enum([...TASK_STATUSES], {
         title: 'TaskStatus',
@@ -83,11 +115,18 @@ export const listQuery = Type.Object(
       }),
     ),
     batch_id: Type.Optional(
-      Type.String({ pattern: UUID, description: 'the task_id of a batch; lists only its items, in request order' }),
+      Type.String({
+        pattern: UUID,
+        description: 'the task_id of a batch; lists only its items, always in request order',
+      }),
     ),
-    metadata: metadata(
-      'filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them',
+    include_replaced: Type.Optional(
+      Type.Enum(['true', 'false'], {
+        'x-sdk-type': 'boolean',
+        description: 'with batch_id, true also lists the failed and cancelled items that were resubmitted',
+      }),
     ),
+    ...listFilters,
   },
   { title: 'TasksQuery', ...closed },
 );
@@ -433,14 +472,25 @@ export const taskSummary = Type.Object(
 
 export type TaskSummaryJson = Static<typeof taskSummary>;
 
+const listedTask = Type.Object(
+  {
+    ...taskSummary.properties,
+    ...proofFields,
+    ...linkFields,
+    ...accountFields,
+    submission_request_id: Type.Optional(accountFields.submission_request_id),
+  },
+  { title: 'ListedTask', description: 'a TaskSummary, which has the other fields only with include=result' },
+);
+
 export const tasksResponse = successResponse(
   'A page of tasks.',
   {
-    tasks: Type.Array(taskSummary),
+    tasks: Type.Array(listedTask),
     next_cursor: Type.Optional(
       Type.String({
         description:
-          'cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is not full',
+          'cursor for the next page, which may be empty; with filters or results, it can also follow a page that is not full',
       }),
     ),
   },

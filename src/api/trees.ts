@@ -40,7 +40,7 @@ export const ENTRIES_LIMIT = {
   remedy: 'split the keys into several requests',
 };
 
-const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
+export const NAME = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$';
 const EXPECTED_VERSION = 'a version number; the change is rejected with HTTP 409 unless the tree is at this version';
 const SYNCING =
   'true for each change of a sync but the last, and false for the last; the versions in between have no paths, and accept only a rollback or a change with this field';

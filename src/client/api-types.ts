@@ -800,14 +800,22 @@ export interface StatisticsPoint {
 }
 
 export interface SubmissionsQuery {
-  /** Maximum number of tasks per page, 1 to 100 (default 20). */
+  /** Maximum number of submissions per page, 1 to 100 (default 20). */
   limit?: number;
   /** The next_cursor value of the previous page; omit for the first page. */
   cursor?: string;
   /** Filter by status, one of unfinished, completed, failed, cancelled. */
   status?: 'unfinished' | 'completed' | 'failed' | 'cancelled';
+  /** The earliest submission time, as a UTC date or a time such as 2026-03-01T14:00Z. */
+  created_after?: string | Date;
+  /** The end of that time range, which is not part of it. */
+  created_before?: string | Date;
   /** Filter by circuit ID, such as merkle-8. */
   circuit_id?: string;
+  /** Filter by circuit version, or at least its first 4 digits. */
+  circuit_version?: string;
+  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range. */
+  tree_id?: string;
   /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
   metadata?: Metadata;
 }
@@ -817,7 +825,7 @@ export interface SubmissionPage {
   success: true;
   submissions: readonly Submission[];
   /**
-   * Cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is
+   * Cursor for the next page, which may be empty; with filters or results, it can also follow a page that is
    * not full.
    */
   next_cursor?: string;
@@ -1277,14 +1285,30 @@ export interface ControlResponse {
 }
 
 export interface TasksQuery {
-  /** Maximum number of tasks per page, 1 to 100 (default 20). */
+  /** Maximum number of tasks per page, 1 to 1000 (default 20). */
   limit?: number;
   /** The next_cursor value of the previous page; omit for the first page. */
   cursor?: string;
+  /** Which tasks come first: newest (default) or oldest. */
+  order?: 'newest' | 'oldest';
+  /** Result adds each task's proof, public signals, timings and cost. */
+  include?: 'result';
   /** Filter by status, one of pending, assigned, in_progress, completed, failed, cancelled. */
   status?: TaskStatus;
-  /** The task_id of a batch; lists only its items, in request order. */
+  /** The task_id of a batch; lists only its items, always in request order. */
   batch_id?: string;
+  /** With batch_id, true also lists the failed and cancelled items that were resubmitted. */
+  include_replaced?: boolean;
+  /** The earliest submission time, as a UTC date or a time such as 2026-03-01T14:00Z. */
+  created_after?: string | Date;
+  /** The end of that time range, which is not part of it. */
+  created_before?: string | Date;
+  /** Filter by circuit ID, such as merkle-8. */
+  circuit_id?: string;
+  /** Filter by circuit version, or at least its first 4 digits. */
+  circuit_version?: string;
+  /** Filter by the ID or name of a stored tree; a deleted tree needs its ID and a time range. */
+  tree_id?: string;
   /** Filter by metadata: metadata.KEY=VALUE in the URL; with several keys, an entry must match all of them. */
   metadata?: Metadata;
 }
@@ -1672,14 +1696,83 @@ export interface TaskSummary {
 /** A page of tasks. */
 export interface TaskPage {
   success: true;
-  tasks: readonly TaskSummary[];
+  tasks: readonly ListedTask[];
   /**
-   * Cursor for the next page, which may be empty; with a metadata filter, it can also follow a page that is
+   * Cursor for the next page, which may be empty; with filters or results, it can also follow a page that is
    * not full.
    */
   next_cursor?: string;
   /** X-Request-ID, as in the logs. */
   request_id: string;
+}
+
+/** A TaskSummary, which has the other fields only with include=result. */
+export interface ListedTask {
+  task_id: string;
+  /** Task status; completed, failed and cancelled are final. */
+  status: TaskStatus;
+  circuit_type: string;
+  /** For a transition chain, the circuit of the first link. */
+  circuit_id: string;
+  /** SHA-256 of the circuit's manifest, which identifies the circuit and its keys. */
+  circuit_version: string;
+  /** Merkle root, in decimal (Merkle tasks only). */
+  merkle_root?: string;
+  /** External hash, in decimal; for a batch, see the results. */
+  external_hash?: string;
+  /** Index of the leaf; absent without the leaves scope, for a batch, and after server.task_input_retention. */
+  leaf_index?: number;
+  /** ID of the stored tree, if the task uses one. */
+  tree_id?: string;
+  /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
+  version?: number;
+  /** For a request with paths, each tree version that it uses. */
+  trees?: readonly UsedTree[];
+  /** ID of the batch that contains this task (batch items only). */
+  batch_id?: string;
+  /** Zero-based position of this task in the batch request (batch items only). */
+  position?: number;
+  priority: number;
+  /** The metadata of the submission, if it had any. */
+  metadata?: Metadata;
+  /** Human-readable failure reason. */
+  error?: string;
+  /** Error code of the failure. */
+  code?: string;
+  /** The party or component to which a failure is attributed; unknown if it can be the witness or the prover. */
+  fault?: Fault;
+  /** Number of proving attempts so far. */
+  attempt: number;
+  worker_id?: string;
+  /** Submission time (UTC). */
+  created_at: string;
+  /** Approximate time at which the latest proving attempt started (UTC). */
+  started_at?: string;
+  /** Time at which the task reached a final status (UTC). */
+  completed_at?: string;
+  /**
+   * In a failed or cancelled task, the IDs of the tasks that its owner or an operator resubmitted from it,
+   * oldest first.
+   */
+  resubmitted_as?: readonly string[];
+  /** The proof, in snarkjs proof.json format. */
+  proof?: Groth16Proof;
+  /** The public signals, in snarkjs public.json format. */
+  public_signals?: readonly string[];
+  /** The same values by name, such as root or out[1]; public[N] if the circuit's name for one is unknown. */
+  named_public_signals?: Readonly<Record<string, string>>;
+  /** The change that a link of a transition chain proves, as verifyTransition accepts it. */
+  link?: TransitionLink;
+  /** Transaction data that applies a completed link to the TransitionTree contract, in 0x hexadecimal. */
+  calldata?: HexString;
+  /** The stages of a completed task, in milliseconds; tasks that a worker reported together have their mean. */
+  timings_ms?: TaskTimings;
+  /** What a finished task or batch has added to its owner's usage. */
+  proving_seconds?: number;
+  /** X-Request-ID of the submission. */
+  submission_request_id?: string;
+  /** Trace ID in the submission's W3C traceparent header. */
+  trace_id?: string;
 }
 
 /**

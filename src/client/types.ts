@@ -30,6 +30,7 @@ import type {
   KeyPage,
   KeysQuery,
   LeafUpdate,
+  ListedTask,
   Member,
   MerkleBody,
   NewApiKey,
@@ -880,6 +881,15 @@ export interface TaskClient {
   getTask<T extends TaskOrBatch = Task>(taskId: string, options?: CallOptions): Promise<NoInfer<T>>;
   /** Lists one page of the caller's tasks, newest first. */
   tasks(options?: TasksQuery & CallOptions): Promise<TaskPage>;
+  /**
+   * Yields all the caller's tasks that match the filters. It reads one page at a time, of `limit` tasks (default 1,000).
+   *
+   * ```ts
+   * for await (const task of client.allTasks({ created_after: '2026-03-01', order: 'oldest', include: 'result' }))
+   *   console.log(task.task_id, task.proving_seconds);
+   * ```
+   */
+  allTasks(options?: TasksQuery & CallOptions): AsyncIterableIterator<ListedTask>;
   /**
    * Waits until the task is completed, failed or cancelled, and resolves in all three cases. Rejects with
    * `request_timeout` after `timeoutMs`. For a batch, pass a type argument as for `getTask`.

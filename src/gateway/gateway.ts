@@ -38,6 +38,7 @@ import { addOpenApiRoute } from './openapi.ts';
 import { checkBind, type GatewayOptions, withDefaults } from './options.ts';
 import { createQuotas } from './quotas.ts';
 import { addServiceRoutes, HealthChecks, liveSchema, metricsSchema } from './service-routes.ts';
+import { addListRoutes } from './tasks/list-routes.ts';
 import { addTaskRoutes } from './tasks/routes.ts';
 import { Transitions } from './tasks/transitions.ts';
 import { addTreeRoutes } from './trees/routes.ts';
@@ -139,6 +140,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       if (owners) addOwnerRoutes(api, { ...options, owners });
       const transitions = new Transitions({ ...options, circuits });
       addTaskRoutes(api, { ...options, circuits, resources, metrics, transitions, checks });
+      addListRoutes(api, { ...options, circuits });
       addUploadRoutes(api, options.uploads, options);
       addTreeRoutes(api, { ...options, metrics, transitions });
       addOnChainRoutes(api, { ...options, circuits });

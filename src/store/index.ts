@@ -96,9 +96,9 @@ export {
   type ItemResult,
 } from './tasks/batches.ts';
 export type { TaskHistory } from './tasks/control.ts';
-export type { Metadata } from './tasks/metadata.ts';
 export {
   isTerminal,
+  isUuid,
   type ReadyTask,
   TASK_STATUSES,
   type TaskEvent,
@@ -122,7 +122,8 @@ export {
   type SchedulingStore,
   type TaskProjection,
 } from './tasks/scheduling.ts';
-export type { NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
+export type { ListQuery } from './tasks/search.ts';
+export type { Metadata, NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
 export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
 export type { BlockingSession } from './tasks/trial-submission.ts';

@@ -270,7 +270,7 @@ test('waiting connections are accepted before a handler starts [mutant:gateway-a
   const seen: number[] = [];
   store.tasks.list = async () => {
     seen.push(accepted);
-    return [];
+    return { rows: [] };
   };
   await Promise.all(Array.from({ length: 30 }, () => once(eve.start('GET /tasks'), 'data')));
   assert.equal(seen[0], 30);

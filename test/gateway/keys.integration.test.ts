@@ -98,7 +98,7 @@ describe('database API keys', () => {
     assert.equal((await submit(gateway.url, body(), admin.headers)).status, 202);
     assert.equal((await circuits(admin.headers)).status, 200);
     const owned = await store.tasks.list('scoped', { limit: 100 });
-    assert.equal(owned.length, 2);
+    assert.equal(owned.rows.length, 2);
   });
 
   test('unknown, expired, revoked, malformed and missing keys all get the same 401', async () => {

@@ -141,7 +141,7 @@ test("a filter combines with the other filters and with paging, and finds only t
     assert.deepEqual(await pagesOf(client, list, query), pages, `${list} ${JSON.stringify(query)}`);
 });
 
-test('a search examines at most 1,000 tasks of its rarest pair, and its cursor continues after them [mutant:metadata-search-unbounded]', async (t) => {
+test('a search continues past the first 1,000 tasks of a pair', async (t) => {
   const { client, store, fail } = await setUp(t);
   const { task_id: old } = await client.submitMerkleTask({ ...TASK, metadata: { shop: 'a', order: '17' } });
   await fail(old);
@@ -150,7 +150,7 @@ test('a search examines at most 1,000 tasks of its rarest pair, and its cursor c
     await store.batches.insertBatch({ ...batch, owner: 'anonymous', metadata: { shop: 'a' } });
   }
   const metadata = { shop: 'a' };
-  assert.deepEqual(await pagesOf(client, 'tasks', { metadata, status: 'failed' }), [[], [old]]);
+  assert.deepEqual(await pagesOf(client, 'tasks', { metadata, status: 'failed' }), [[old]]);
   assert.deepEqual(await pagesOf(client, 'tasks', { metadata: { ...metadata, order: '17' } }), [[old]]);
   assert.deepEqual(await pagesOf(client, 'submissions', { metadata, status: 'failed' }), [[old]]);
   const all = (await pagesOf(client, 'tasks', { metadata, limit: 100 })).flat();

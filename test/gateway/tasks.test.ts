@@ -701,7 +701,7 @@ describe('task list', () => {
     const forged = Buffer.from("1 ' OR true --").toString('base64url');
     for (const [query, field] of [
       ['?limit=0', 'limit'],
-      ['?limit=101', 'limit'],
+      ['?limit=1001', 'limit'],
       ['?limit=ten', 'limit'],
       ['?limit=5&limit=6', 'limit'],
       ['?cursor=', 'cursor'],

@@ -316,10 +316,10 @@ describe('hostile request bodies', () => {
     ['100,000 spaces and no JSON', ' '.repeat(100_000), 'invalid_json'],
   ] as const) {
     it(`a submission whose body has ${name} is rejected with ${code} and is not stored`, async () => {
-      const before = (await gateway.store.tasks.list('mallory', { limit: 100 })).length;
+      const before = (await gateway.store.tasks.list('mallory', { limit: 100 })).rows.length;
       const reply = await sent(body);
       assert.deepEqual([reply.status, reply.json.code], [400, code], JSON.stringify(reply.json).slice(0, 300));
-      assert.equal((await gateway.store.tasks.list('mallory', { limit: 100 })).length, before);
+      assert.equal((await gateway.store.tasks.list('mallory', { limit: 100 })).rows.length, before);
     });
   }
 

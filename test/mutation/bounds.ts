@@ -242,7 +242,7 @@ const GATEWAY: readonly Mutant[] = [
   {
     id: 'metadata-search-unbounded',
     description: 'A search by metadata examines every task that has the pair.',
-    edits: [{ file: 'src/store/tasks/metadata.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
+    edits: [{ file: 'src/store/tasks/search.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
   },
   {
     id: 'submission-counts-unbounded',

@@ -207,27 +207,27 @@ describe('store access control', () => {
       for (const limit of [1, 3, 7, 100]) {
         const seen: string[] = [];
         for (let last: { createdAt: Date; id: string } | undefined; ; ) {
-          const page = await store.tasks.list('lister', { limit, ...(last ? { after: last } : {}) });
+          const { rows: page } = await store.tasks.list('lister', { limit, ...(last ? { after: last } : {}) });
           seen.push(...page.map(({ id }) => id));
           last = page.at(-1);
           if (page.length < limit) break;
         }
         assert.deepEqual(seen, [...ids].sort().reverse());
       }
-      const [first] = await store.tasks.list('lister', { limit: 1 });
-      assert.ok(first && !('proof' in first));
+      const [first] = (await store.tasks.list('lister', { limit: 1 })).rows;
+      assert.ok(first && first.proof === undefined);
     });
 
     test('a task list can be filtered by status', async () => {
       await store.scheduling.claimCluster(CLUSTER);
       const { task } = await store.tasks.insert(sampleTask('will fail', { owner: 'lister' }));
       await store.scheduling.project({ clusterId: CLUSTER, generation: 1 }, 0, 1, [failed(task.id, 1)]);
-      const list = await store.tasks.list('lister', { status: 'failed', limit: 100 });
+      const { rows: list } = await store.tasks.list('lister', { status: 'failed', limit: 100 });
       assert.deepEqual(
         list.map(({ id, errorCode }) => [id, errorCode]),
         [[task.id, 'attempts_exhausted']],
       );
-      assert.equal((await store.tasks.list('lister', { status: 'pending', limit: 100 })).length, 7);
+      assert.equal((await store.tasks.list('lister', { status: 'pending', limit: 100 })).rows.length, 7);
     });
   });
 });

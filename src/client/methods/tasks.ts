@@ -22,11 +22,13 @@ import type {
   CompletedTask,
   ControlResponse,
   FailedTask,
+  ListedTask,
   ResultsPage,
   SubmitResponse,
   TaskCalldata,
   TaskOrBatch,
   TaskStatus,
+  TasksQuery,
   UnfinishedTask,
 } from '../api-types.ts';
 import {
@@ -67,6 +69,8 @@ const RESULTS_MS = 60 * 60_000;
 const RESULTS_INTERVAL_MS = 400;
 /** Number of batch results in a full page. This value equals the gateway's default page size. */
 const PAGE_RESULTS = 100;
+/** The largest page of tasks that the gateway returns. */
+const PAGE_TASKS = 1_000;
 /**
  * Delays between long polls that return almost immediately, for example because the gateway allows only very short
  * waits.
@@ -262,6 +266,17 @@ export function createTaskClient(transport: Transport): TaskClient {
     }
   }
 
+  const tasks: TaskClient['tasks'] = (options) => transport.query('api/v1/tasks', options, { tasks: 'array' });
+
+  async function* allTasks(options: TasksQuery & CallOptions = {}): AsyncGenerator<ListedTask, void> {
+    let { cursor } = options;
+    do {
+      const page = await tasks({ ...options, limit: options.limit ?? PAGE_TASKS, cursor });
+      yield* page.tasks;
+      cursor = page.next_cursor;
+    } while (cursor !== undefined);
+  }
+
   async function cancelTask(taskId: string, options: CallOptions = {}): Promise<ControlResponse> {
     let wasRetried = false;
     const onRetry = (): void => {
@@ -293,7 +308,8 @@ export function createTaskClient(transport: Transport): TaskClient {
     submitTransition: (request, options) => submit('api/v1/tasks/transition', request, true, options),
     batchResults,
     getTask: (taskId, options) => poll(taskId, 0, options),
-    tasks: (options) => transport.query('api/v1/tasks', options, { tasks: 'array' }),
+    tasks,
+    allTasks,
     waitForTask: (taskId, options = {}) =>
       waitForTask(taskId, options, performance.now() + (options.timeoutMs ?? WAIT_MS)),
     cancelTask,

@@ -179,7 +179,9 @@ export function pathSegment(value: string, field: string): string {
 export function withQuery(path: string, parameters: object): string {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
-    if (typeof value === 'object' && value !== null) {
+    // An invalid date becomes the text `null`, which the gateway refuses.
+    if (typeof value?.toJSON === 'function') query.set(name, String(value.toJSON()));
+    else if (typeof value === 'object' && value !== null) {
       for (const [field, text] of Object.entries(value)) query.set(`${name}.${field}`, String(text));
     } else if (value !== undefined) query.set(name, String(value));
   }

@@ -42,3 +42,14 @@ export async function withTimeout<T>(work: Promise<T>, ms: number, timeoutError:
     clearTimeout(timer);
   }
 }
+
+const TIME = /^(\d{4}-\d\d-\d\d)([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d))?$/;
+
+/** Parses a UTC date, or an ISO 8601 time with a zone. Returns undefined for any other text. */
+export function parseTime(text: string): Date | undefined {
+  const day = TIME.exec(text)?.[1];
+  const time = new Date(text);
+  // Date would read February 30 as a day in March.
+  const isRealDay = day !== undefined && new Date(day).toJSON()?.startsWith(day);
+  return isRealDay && !Number.isNaN(time.getTime()) ? time : undefined;
+}

@@ -1,15 +1,13 @@
-/** Routes for the console and other monitoring tools: identity, statistics, submissions, task histories and the cluster. */
+/** Routes for the console and other monitoring tools: identity, statistics, counts, task histories and the cluster. */
 import { apiErrorResponses, noQuery, successBody } from '../../api/common.ts';
 import * as schemas from '../../api/monitoring.ts';
 import { taskParams } from '../../api/tasks.ts';
 import type { HttpServer } from '../../common/http/index.ts';
 import { VERSION, ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
-import type { MonitoringStore, SubmissionRow, TaskStore } from '../../store/index.ts';
+import type { MonitoringStore, TaskStore } from '../../store/index.ts';
 import { describeMembers } from '../diagnosis.ts';
-import { collectMetadata } from '../tasks/metadata.ts';
-import { type Reader, taskNotFound } from '../tasks/response.ts';
-import { readCursor, summarize, writeCursor } from '../tasks/routes.ts';
+import { taskNotFound } from '../tasks/response.ts';
 
 export interface MonitoringDependencies extends Pick<Settings, 'circuits.allow_single_party_keys'> {
   readonly monitoring: MonitoringStore;
@@ -27,7 +25,6 @@ export function addMonitoringRoutes(api: HttpServer, deps: MonitoringDependencie
   addIdentityRoute(api, deps);
   addStatisticsRoute(api, deps, 'read');
   addStatisticsRoute(api, deps, 'admin');
-  addSubmissionsRoute(api, deps);
   addCountsRoute(api, deps);
   addTaskIdRoute(api, deps);
   addHistoryRoute(api, deps);
@@ -78,36 +75,6 @@ function addStatisticsRoute(api: HttpServer, { monitoring }: MonitoringDependenc
       step_seconds: stepSeconds,
       points: points.map((row) => ({ ...row, at: row.at.toISOString() })),
       queue: (await monitoring.queue(owner)) ?? null,
-    });
-  });
-}
-
-function addSubmissionsRoute(api: HttpServer, { monitoring, tasks }: MonitoringDependencies): void {
-  const schema = {
-    operationId: 'listSubmissions',
-    summary: 'List your single tasks and batches, newest first',
-    description:
-      'A batch is one entry with its progress; GET /api/v1/tasks?batch_id=ID lists its items. If next_cursor is present, ' +
-      'pass it as cursor with the same filters to get the next page.',
-    tags: ['tasks'],
-    querystring: schemas.submissionsQuery,
-    response: { 200: schemas.submissionsResponse, ...apiErrorResponses() },
-  };
-  const describe = (row: SubmissionRow, reader: Reader) => {
-    if (row.progress === undefined) return summarize(row, reader);
-    const { external_hash: _firstItemOnly, ...shared } = summarize(row, reader);
-    return { ...shared, progress: row.progress };
-  };
-  api.get('/submissions', { config: { scope: 'read' }, schema, preValidation: collectMetadata }, async (request) => {
-    const { status, circuit_id: circuitId, metadata, cursor } = request.query;
-    const limit = Number(request.query.limit);
-    const after = cursor === undefined ? undefined : readCursor(cursor);
-    const matches = metadata && (await tasks.searchMetadata('submissions', request.owner, metadata, after));
-    const rows = await monitoring.submissions(request.owner, { status, circuitId, ids: matches?.ids, after, limit });
-    const last = rows[limit - 1] ?? matches?.next;
-    return successBody(request, {
-      submissions: rows.map((row) => describe(row, request)),
-      ...(last && { next_cursor: writeCursor(last) }),
     });
   });
 }

@@ -1,4 +1,4 @@
-/** Routes under /api/v1/tasks: submit, status, batch results, list, cancel, resubmit and delete. */
+/** Routes under /api/v1/tasks: submit, status, batch results, cancel, resubmit and delete. */
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { apiErrorResponses, CIRCUIT_TASK_ERRORS, ENCRYPTION_ERRORS, noQuery, successBody } from '../../api/common.ts';
@@ -23,14 +23,12 @@ import {
   type Metadata,
   type SubmittedTask,
   type TaskRow,
-  type TaskStore,
-  type TaskSummary,
 } from '../../store/index.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
 import { type LongPollDependencies, longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
-import { collectMetadata, readMetadata } from './metadata.ts';
+import { readMetadata } from './metadata.ts';
 import {
   INPUT_JSON_LIMITS,
   inputBytesMax,
@@ -46,7 +44,6 @@ import {
   failureOf,
   hasPaths,
   linkOf,
-  progressOf,
   type Reader,
   resultOf,
   statementOf,
@@ -99,7 +96,6 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addTransitionRoute(api, deps);
   addStatusRoute(api, deps);
   addResultsRoute(api, deps);
-  addListRoute(api, deps.tasks);
   addControlRoutes(api, deps);
   addDeleteRoute(api, deps);
 }
@@ -447,84 +443,6 @@ const batchNotFound = (): ZkraftError =>
     'use the task_id returned by a submission with leaf_indices, items or inputs, ' +
       'or GET /api/v1/tasks/{id} for the proof of a single task',
   );
-
-const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
-
-/**
- * Adds `GET /tasks`. Keyset pagination on (created_at, id) keeps pages stable while tasks are added. A forged cursor is
- * harmless, because the query is always restricted to the caller's tasks.
- */
-function addListRoute(api: HttpServer, tasks: TaskStore): void {
-  api.get(
-    '/tasks',
-    {
-      config: { scope: 'read' },
-      schema: {
-        operationId: 'listTasks',
-        summary: 'List your tasks, newest first',
-        description:
-          'Returns one page of tasks, without their proofs. Batch items are listed individually. If next_cursor is present, pass it ' +
-          'as cursor with the same filters to get the next page.',
-        tags: ['tasks'],
-        querystring: schemas.listQuery,
-        response: {
-          200: schemas.tasksResponse,
-          ...apiErrorResponses(),
-        },
-      },
-      preValidation: collectMetadata,
-    },
-    async (request) => {
-      const { cursor, status, batch_id: batchId, metadata } = request.query;
-      const limit = Number(request.query.limit);
-      const after = cursor === undefined ? undefined : readCursor(cursor);
-      const searchesMetadata = metadata !== undefined && !batchId;
-      const matches = searchesMetadata
-        ? await tasks.searchMetadata('tasks', request.owner, metadata, after)
-        : undefined;
-      const rows = await tasks.list(request.owner, {
-        limit,
-        ...(status === undefined ? {} : { status }),
-        ...(batchId === undefined ? {} : { batchId, ...(metadata && { metadata }) }),
-        ...(matches && { ids: matches.ids }),
-        ...(after && { after }),
-      });
-      const last = rows[limit - 1] ?? matches?.next;
-      return successBody(request, {
-        tasks: rows.map((row) => summarize(row, request)),
-        ...(last && { next_cursor: writeCursor(last) }),
-      });
-    },
-  );
-}
-
-export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }): string {
-  return Buffer.from(`${createdAt.getTime()} ${id}`).toString('base64url');
-}
-
-export function readCursor(cursor: string): { createdAt: Date; id: string } {
-  const match = CURSOR.exec(Buffer.from(cursor, 'base64url').toString('latin1'));
-  if (!match?.[1] || !match[2]) {
-    throw new ZkraftError('invalid_request', 'cursor is invalid', {
-      field: 'cursor',
-      remedy: 'use a next_cursor value from this route, or omit the cursor',
-    });
-  }
-  return { createdAt: new Date(Number(match[1])), id: match[2] };
-}
-
-export function summarize(row: TaskSummary, reader: Reader): schemas.TaskSummaryJson {
-  return {
-    task_id: row.id,
-    status: row.status,
-    ...statementOf(row, reader),
-    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
-    priority: row.priority,
-    ...(row.metadata && { metadata: row.metadata }),
-    ...failureOf(row),
-    ...progressOf(row),
-  };
-}
 
 const CONTROL_ERRORS: readonly ErrorCode[] = ['invalid_task_id', 'task_not_found'];
 

@@ -38,8 +38,9 @@ import {
 } from '../../store/index.ts';
 import type { GatewayMetrics } from '../metrics.ts';
 import type { TreeLimits } from '../options.ts';
+import { readCursor, writeCursor } from '../tasks/list-routes.ts';
 import { readMember } from '../tasks/references.ts';
-import { checkIdempotencyKey, readCursor, writeCursor } from '../tasks/routes.ts';
+import { checkIdempotencyKey } from '../tasks/routes.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { describePath, describeTree, describeVersion } from './responses.ts';
 import { hashRowArray, readLeafArray, readLeafLines } from './uploads.ts';

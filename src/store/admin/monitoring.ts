@@ -14,7 +14,7 @@ import type { Keyring } from '../encryption.ts';
 import { onlyRow, param, raw, type Sql, sql } from '../sql.ts';
 import { isOwnedBy } from '../tasks/control.ts';
 import { type InputColumns, SMALL_INPUT_COLUMN, withInputs } from '../tasks/inputs.ts';
-import { newestWith, type PageBounds, pageBounds } from '../tasks/lists.ts';
+import { type PageBounds, type PageQuery, pageBounds, pageOf, pageWith } from '../tasks/lists.ts';
 import {
   SUCCESSORS_COLUMN,
   SUMMARY_COLUMNS,
@@ -24,6 +24,7 @@ import {
   taskSummaryOf,
   withSuccessors,
 } from '../tasks/rows.ts';
+import { isInRange, type ListPage, type ListQuery, matches, readPage } from '../tasks/search.ts';
 import { capacityKey, HAS_LEADER, hasDedicatedWorkers, type Preparation } from '../tasks/waiting-reasons.ts';
 import { histogramOf, percentilesOf } from './latency-histogram.ts';
 
@@ -236,14 +237,8 @@ const SUBMISSION_STATUSES = {
 };
 type SubmissionStatus = keyof typeof SUBMISSION_STATUSES;
 
-export interface SubmissionQuery {
+export interface SubmissionQuery extends Omit<ListQuery, 'isOldestFirst'> {
   readonly status?: SubmissionStatus | undefined;
-  readonly circuitId?: string | undefined;
-  /** If set, the list contains only these tasks and batches, which must all follow `after`. */
-  readonly ids?: readonly string[] | undefined;
-  /** The last submission of the previous page. */
-  readonly after?: { readonly createdAt: Date; readonly id: string } | undefined;
-  readonly limit: number;
 }
 
 /** A single task, or a batch. A batch has `progress`, and the payload and tree of its first item. */
@@ -362,11 +357,11 @@ interface SubmissionFilter {
   readonly bounds: PageBounds;
 }
 
-const filterOf = (owner: string, { circuitId, after, limit }: SubmissionQuery): SubmissionFilter => ({
+const filterOf = (owner: string, { circuitId, ...page }: SubmissionQuery): SubmissionFilter => ({
   owner: param(owner),
   circuitId: param(circuitId),
   hasCircuitId: circuitId !== undefined,
-  bounds: pageBounds(after, limit),
+  bounds: pageBounds(page),
 });
 
 /** Reads the newest single tasks and batches for each of the statuses. */
@@ -377,7 +372,7 @@ function newestSubmissions({ owner, circuitId, hasCircuitId, bounds }: Submissio
   const newestOf = (table: string, condition: Sql) => sql`
     SELECT found.* FROM unnest(${statuses}::text[]) AS wanted (status), LATERAL (
       SELECT id, created_at, ${isBatch(table)} AS is_batch FROM ${raw(table)}
-      WHERE owner = ${owner} AND ${condition} AND ${newestWith(sql`status`, sql`wanted.status`, bounds)}) AS found`;
+      WHERE owner = ${owner} AND ${condition} AND ${pageWith(sql`status`, sql`wanted.status`, bounds)}) AS found`;
   return sql`${newestOf('tasks', sql`${ofCircuit} AND ${isSingle}`)} UNION ALL ${newestOf('batches', ofCircuit)}`;
 }
 
@@ -386,7 +381,7 @@ const isBatch = (table: string): Sql => (table === 'batches' ? sql`true` : sql`f
 /** Counts the submissions for each key of `SUBMISSION_STATUSES`. Each count stops at the filter's limit. */
 const submissionCounts = (filter: SubmissionFilter) => sql<{ key: SubmissionStatus; count: number }>`
 SELECT key, (SELECT count(*)::int FROM (
-  ${newestSubmissions(filter, sql`string_to_array(value, ',')`)} LIMIT ${filter.bounds.limit}::int) AS counted)
+  ${newestSubmissions(filter, sql`string_to_array(value, ',')`)} LIMIT ${filter.bounds.limit}) AS counted)
 FROM json_each_text(${SUBMISSION_STATUSES})`;
 
 /** A batch's row as JSON. */
@@ -398,19 +393,26 @@ interface BatchJson extends NonNullable<SubmissionRow['progress']> {
 }
 type SubmissionColumns = SummaryColumns & SuccessorsColumn & InputColumns & { batch: BatchJson | null };
 
-function submissions(filter: SubmissionFilter, { status, ids }: SubmissionQuery) {
-  const statuses = param(`{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`);
+const statusesOf = ({ status }: SubmissionQuery): Sql =>
+  param(`{${status ? SUBMISSION_STATUSES[status] : Object.values(SUBMISSION_STATUSES)}}`);
+
+/** Reads the submissions of a page, among `ids` if they are given. */
+function submissions(owner: string, query: SubmissionQuery, ids: readonly string[] | undefined) {
+  const filter = filterOf(owner, query);
+  const statuses = statusesOf(query);
   const givenIds = sql`${param(ids)}::uuid[]`;
   // OFFSET 0 makes the planner use the primary key.
-  const givenOf = (table: string) => sql`
-    SELECT id, created_at, ${isBatch(table)} FROM (SELECT * FROM ${raw(table)} WHERE id = ANY(${givenIds}) OFFSET 0) AS given
-    WHERE owner = ${filter.owner} AND status = ANY(${statuses}) AND circuit_id = coalesce(${filter.circuitId}, circuit_id)`;
+  const givenOf = (table: string, condition: Sql) => sql`
+    SELECT id, created_at, ${isBatch(table)} AS is_batch
+    FROM (SELECT * FROM ${raw(table)} WHERE id = ANY(${givenIds}) OFFSET 0) AS given
+    WHERE status = ANY(${statuses}) AND ${condition}`;
+  const batchMetadata = sql`(SELECT metadata FROM tasks WHERE batch_id = given.id ORDER BY position LIMIT 1)`;
+  const found = ids
+    ? sql`${givenOf('tasks', sql`NOT is_item AND ${matches(owner, query)}`)}
+      UNION ALL ${givenOf('batches', matches(owner, query, batchMetadata))}`
+    : sql`SELECT * FROM (${newestSubmissions(filter, statuses)}) AS newest WHERE ${isInRange(query)}`;
   return sql<SubmissionColumns>`
-WITH page AS (
-  SELECT * FROM (${newestSubmissions(filter, statuses)}) AS newest WHERE ${givenIds} IS NULL
-  UNION ALL ${givenOf('tasks')} UNION ALL ${givenOf('batches')}
-  ORDER BY created_at DESC, id DESC LIMIT ${filter.bounds.limit}::int
-)
+WITH page AS (SELECT * FROM (${found}) AS found WHERE ${pageOf(filter.bounds)})
 SELECT task.*, (SELECT to_jsonb(batches) FROM batches WHERE is_batch AND id = page.id) AS batch
 FROM page, LATERAL (
   SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM tasks
@@ -520,10 +522,16 @@ export class MonitoringStore {
   }
 
   /** Lists the owner's single tasks and batches, newest first. */
-  async submissions(owner: string, query: SubmissionQuery) {
-    const rows = await this.#database.query('listing submissions', submissions(filterOf(owner, query), query));
-    const inputs = rows.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
-    return withInputs(this.#keyring, inputs, submissionOf);
+  submissions(owner: string, query: SubmissionQuery): Promise<ListPage<SubmissionRow>> {
+    const run = this.#database.runner('listing submissions');
+    const read = async (page: PageQuery, ids?: readonly string[]): Promise<ListPage<SubmissionRow>> => {
+      const found = await run(submissions(owner, { ...query, ...page }, ids));
+      const inputs = found.map((row) => (row.batch === null ? row : { ...row, ciphertext: null }));
+      const rows = await withInputs(this.#keyring, inputs, submissionOf);
+      return { rows, next: rows[page.limit - 1] };
+    };
+    const entries = (page: PageQuery) => newestSubmissions(filterOf(owner, { ...query, ...page }), statusesOf(query));
+    return readPage(run, { name: 'submissions', owner, entries, read }, query);
   }
 
   /** Counts the owner's single tasks and batches in each status, up to `countMax`. */

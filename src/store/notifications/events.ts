@@ -11,7 +11,7 @@ import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { Sweep, type SweepStep } from '../sweep.ts';
-import type { Metadata } from '../tasks/metadata.ts';
+import type { Metadata } from '../tasks/submission-types.ts';
 
 const SUBJECTS = ['task', 'batch', 'item'] as const;
 const OUTCOMES = ['completed', 'failed', 'cancelled'] as const;

@@ -13,8 +13,7 @@ import {
   timingsOf,
 } from '../../tasks/index.ts';
 import { sql } from '../sql.ts';
-import type { Metadata } from './metadata.ts';
-import type { TreeReference } from './submission-types.ts';
+import type { Metadata, TreeReference } from './submission-types.ts';
 
 export const TASK_STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 export type TaskStatus = (typeof TASK_STATUSES)[number];

@@ -1,7 +1,9 @@
 /** New tasks and batches, as both the task store and the tree store accept them. */
 import type { TransitionLink } from '../../prover/internal.ts';
 import type { TaskContent, TaskPayload } from '../../tasks/index.ts';
-import type { Metadata } from './metadata.ts';
+
+/** The caller's own strings on a task. They are not encrypted, and the scheduler does not read them. */
+export type Metadata = Readonly<Record<string, string>>;
 
 /** The version of a stored tree from which a task's input was read. */
 export interface TreeReference {

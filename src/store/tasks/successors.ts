@@ -14,7 +14,7 @@ import { onlyRow, param, type Run, raw, type Sql, sql } from '../sql.ts';
 import { AUDIT_BYTES, INPUT_OVERHEAD_BYTES } from '../storage.ts';
 import { type ControlRequest, cancellationPending, concurrentChangeError, isOwnedBy, TRIES_MAX } from './control.ts';
 import { decryptInput, type EncryptedInput, encryptInput, INPUT_COLUMN, type InputColumns } from './inputs.ts';
-import { LAST_ID } from './metadata.ts';
+import { LAST_ID } from './lists.ts';
 import { IS_REPLACED, isUuid, TASK_COLUMNS, type TaskColumns, type TaskRow, taskRowOf } from './rows.ts';
 
 export interface ResubmitOptions {

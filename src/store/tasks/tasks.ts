@@ -10,6 +10,7 @@
 import { randomUUID } from 'node:crypto';
 import { ZkraftError } from '../../common/index.ts';
 import { pruneHistory, pruneStep } from '../admin/prune.ts';
+import { plainArray } from '../arrays.ts';
 import { cutoffTime } from '../clock.ts';
 import type { Database } from '../database.ts';
 import type { Keyring } from '../encryption.ts';
@@ -28,8 +29,7 @@ import {
   withInputs,
 } from './inputs.ts';
 import { type EncryptedTask, InsertBatcher, insertTasks } from './insert-batcher.ts';
-import { tasksOfPage } from './lists.ts';
-import { type ListPosition, type Metadata, type MetadataMatches, searchMetadata, type TaskList } from './metadata.ts';
+import { type PageQuery, pageBounds, tasksOfPage } from './lists.ts';
 import {
   IS_CURRENT_ITEM,
   isTerminal,
@@ -42,29 +42,24 @@ import {
   type TaskColumns,
   type TaskRow,
   type TaskStatus,
-  type TaskSummary,
   TERMINAL,
   taskRowOf,
-  taskSummaryOf,
   withSuccessors,
 } from './rows.ts';
+import { type ListPage, type ListQuery, matches, readPage } from './search.ts';
 import type { NewTask } from './submission-types.ts';
 import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
 import { PREPARATION_COLUMN, type WaitColumns, waitingColumn, waitOf } from './waiting-reasons.ts';
 
-export interface TaskListQuery {
-  readonly status?: TaskStatus;
+export interface TaskListQuery extends ListQuery {
+  readonly status?: TaskStatus | undefined;
   /** If set, the list contains only the items of this batch, in request order. */
-  readonly batchId?: string;
-  /** Applies only with `batchId`. For other lists, `searchMetadata` provides `ids`. */
-  readonly metadata?: Metadata;
-  /** If set, the list contains only these tasks. */
-  readonly ids?: readonly string[];
-  /** The last task of the previous page. */
-  readonly after?: ListPosition;
-  /** Page size, from 1 to 100. */
-  readonly limit: number;
+  readonly batchId?: string | undefined;
+  /** Whether those include the items that successors have replaced. Other lists always do. */
+  readonly withReplaced?: boolean;
+  /** Whether to read the proofs, public signals, links, timings and costs. */
+  readonly withResults?: boolean;
 }
 
 /** The task fields returned on submission. */
@@ -76,8 +71,12 @@ export interface InsertOutcome {
   readonly created: boolean;
 }
 
-/** Maximum page size for task lists. */
-const LIST_ROWS_MAX = 100;
+/** Size of the results and metadata at which a page of a list ends. One task has up to 128 KiB of public signals. */
+const LIST_BYTES_MAX = 512 * 1024;
+const SUMMARY_BYTES = sql`coalesce(octet_length(metadata::text), 0) + coalesce(octet_length(error_message), 0)`;
+const RESULT_BYTES = sql`${SUMMARY_BYTES} + coalesce(octet_length(public_signals), 0) + coalesce(octet_length(link::text), 0)`;
+const COLUMNS_WITHOUT_RESULT = sql`${SUMMARY_COLUMNS},
+  NULL AS proof, NULL AS public_signals, NULL AS link, NULL AS stages_ms, NULL AS proving_ms`;
 /**
  * Maximum insert attempts. After a conflict with an identical task, the store looks up that task. If that task has
  * failed or been cancelled in the meantime, the store retries the insert.
@@ -96,6 +95,36 @@ type OutcomeColumns = Pick<SummaryColumns, 'id' | 'owner' | 'status' | 'circuit_
 const findSame = (owner: string, contentHash: Buffer) => sql<OutcomeColumns & { is_cancelling: boolean }>`
 SELECT ${OUTCOME_COLUMNS}, cancel_requested_at IS NOT NULL AND status <> 'completed' AS is_cancelling FROM tasks
 WHERE owner = ${owner} AND content_hash = ${contentHash} AND status NOT IN ('failed', 'cancelled') AND NOT fresh`;
+
+/** Reads the tasks of a page, among `ids` if they are given. The task that reaches `bytesMax` is the last. */
+function listTasks(owner: string, query: TaskListQuery, ids: readonly string[] | undefined, bytesMax: number) {
+  const { status, batchId, after, withReplaced, withResults } = query;
+  const { time, id, limit, follows, direction } = pageBounds(query);
+  const conditions = [matches(owner, query)];
+  if (status !== undefined) conditions.push(sql`status = ${status}`);
+  // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
+  let source: Sql;
+  let order = sql`created_at ${direction}, id ${direction}`;
+  if (batchId !== undefined) {
+    const isListed = withReplaced ? sql`true` : IS_CURRENT_ITEM;
+    source = sql`(SELECT * FROM tasks WHERE batch_id = ${batchId} AND ${isListed} OFFSET 0) AS tasks`;
+    // A successor has the same position as the item that it replaces.
+    order = sql`position, created_at, id`;
+    if (after) conditions.push(sql`(${order}) > (SELECT ${order} FROM tasks WHERE id = ${id})`);
+  } else {
+    source = ids
+      ? sql`(SELECT * FROM tasks WHERE id = ANY(${plainArray(ids)}::uuid[]) OFFSET 0) AS tasks`
+      : sql`(SELECT * FROM ${tasksOfPage({ ...query, owner })} OFFSET 0) AS tasks`;
+    conditions.push(sql`(created_at, id) ${follows} (${time}, ${id})`);
+  }
+  return sql<TaskColumns & SuccessorsColumn & InputColumns & { page_bytes: number }>`
+    SELECT ${withResults ? TASK_COLUMNS : COLUMNS_WITHOUT_RESULT}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN}, page_bytes
+    FROM (
+      SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING)::int AS page_bytes FROM (
+        SELECT *, ${withResults ? RESULT_BYTES : SUMMARY_BYTES} AS bytes FROM ${source}
+        WHERE ${joinSql(conditions, ' AND ')} ORDER BY ${order} LIMIT ${limit}) AS page) AS tasks
+    WHERE page_bytes - bytes < ${bytesMax} ORDER BY ${order}`;
+}
 
 /** Task operations for the gateway. Methods can reject with `database_unavailable` or `overloaded`. */
 export class TaskStore {
@@ -160,37 +189,20 @@ export class TaskStore {
       .catch((error) => rethrowConfirmed(error, this.#keyring, dataKey));
   }
 
-  /** Lists the owner's tasks, newest first, with keyset pagination on (created_at, id). */
-  async list(owner: string, query: TaskListQuery): Promise<readonly TaskSummary[]> {
-    const { status, batchId, metadata, ids, after } = query;
-    const limit = Math.min(LIST_ROWS_MAX, Math.max(1, query.limit));
-    const conditions = [sql`owner = ${owner}`];
-    if (status !== undefined) conditions.push(sql`status = ${status}`);
-    if (metadata !== undefined) conditions.push(sql`metadata @> ${JSON.stringify(metadata)}`);
-    // OFFSET 0 keeps the other conditions out of a subquery, so the planner must read the tasks by their IDs or batch.
-    let source: Sql;
-    let order = sql`created_at DESC, id DESC`;
-    if (batchId !== undefined) {
-      source = sql`(SELECT * FROM tasks WHERE batch_id = ${batchId} AND ${IS_CURRENT_ITEM} OFFSET 0) AS tasks`;
-      // A successor has the same position as the item that it replaces.
-      order = sql`position, id`;
-      if (after) conditions.push(sql`(position, id) > (SELECT position, id FROM tasks WHERE id = ${after.id})`);
-    } else {
-      source = ids
-        ? sql`(SELECT * FROM tasks WHERE id = ANY(${ids}::uuid[]) OFFSET 0) AS tasks`
-        : tasksOfPage({ owner, status, after, limit });
-      if (after) conditions.push(sql`(created_at, id) < (${after.createdAt}, ${after.id}::uuid)`);
-    }
-    const list = sql<SummaryColumns & SuccessorsColumn & InputColumns>`
-      SELECT ${SUMMARY_COLUMNS}, ${SUCCESSORS_COLUMN}, ${SMALL_INPUT_COLUMN} FROM ${source}
-      WHERE ${joinSql(conditions, ' AND ')} ORDER BY ${order} LIMIT ${limit}`;
-    const rows = await this.#database.query('listing tasks', list);
-    return withInputs(this.#keyring, rows, (row) => withSuccessors(taskSummaryOf(row), row));
-  }
-
-  /** Returns the IDs of the newest entries of a list, after `after`, that have every pair of `metadata`. */
-  searchMetadata(list: TaskList, owner: string, metadata: Metadata, after?: ListPosition): Promise<MetadataMatches> {
-    return searchMetadata(this.#database.runner('searching by metadata'), list, owner, metadata, after);
+  /** Reads a page of the owner's tasks. The page ends early if its tasks are large. */
+  list(owner: string, query: TaskListQuery): Promise<ListPage<TaskRow>> {
+    const run = this.#database.runner('listing tasks');
+    let bytesLeft = LIST_BYTES_MAX;
+    const read = async (page: PageQuery, ids?: readonly string[]): Promise<ListPage<TaskRow>> => {
+      const found = await run(listTasks(owner, { ...query, ...page }, ids, bytesLeft));
+      const rows = await withInputs(this.#keyring, found, (row) => withSuccessors(taskRowOf(row), row));
+      bytesLeft -= found.at(-1)?.page_bytes ?? 0;
+      return { rows, next: rows.length === page.limit || bytesLeft <= 0 ? rows.at(-1) : undefined };
+    };
+    if (query.batchId !== undefined) return read(query);
+    const entries = (page: PageQuery) =>
+      sql`SELECT id, created_at FROM ${tasksOfPage({ ...page, owner, status: query.status })}`;
+    return readPage(run, { name: 'tasks', owner, entries, read }, query);
   }
 
   /**

@@ -1,0 +1,175 @@
+/** The lists of an owner's tasks and submissions, with their filters and cursors. */
+
+import { apiErrorResponses, successBody } from '../../api/common.ts';
+import { submissionsQuery, submissionsResponse } from '../../api/monitoring.ts';
+import * as schemas from '../../api/tasks.ts';
+import type { Static } from '../../api/typebox.ts';
+import type { HttpServer } from '../../common/http/index.ts';
+import { parseTime, ZkraftError } from '../../common/index.ts';
+import {
+  isUuid,
+  type ListQuery,
+  type MonitoringStore,
+  type SubmissionRow,
+  type TaskRow,
+  type TaskStore,
+  type TaskSummary,
+  type TreeStore,
+} from '../../store/index.ts';
+import type { Circuits } from '../circuits/cache.ts';
+import { collectMetadata } from './metadata.ts';
+import { accountOf, failureOf, linkOf, progressOf, type Reader, resultOf, statementOf } from './response.ts';
+
+interface ListDependencies {
+  readonly tasks: TaskStore;
+  readonly monitoring: MonitoringStore;
+  readonly trees: Pick<TreeStore, 'idOf'>;
+  readonly circuits: Circuits;
+}
+
+const CURSOR = /^(\d{1,15}) ([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})$/;
+const NEXT_PAGE = 'If next_cursor is present, pass it as cursor with the same filters to get the next page.';
+
+/**
+ * Adds `GET /tasks` and `GET /submissions`. Keyset pagination on (created_at, id) keeps pages stable while tasks are
+ * added. A forged cursor is harmless, because the query is always restricted to the caller's tasks.
+ */
+export function addListRoutes(api: HttpServer, deps: ListDependencies): void {
+  const options = { config: { scope: 'read' }, preValidation: collectMetadata } as const;
+  const tasksSchema = {
+    operationId: 'listTasks',
+    summary: 'List your tasks, newest first',
+    description: `Batch items are listed individually. ${NEXT_PAGE}`,
+    tags: ['tasks'],
+    querystring: schemas.listQuery,
+    response: { 200: schemas.tasksResponse, ...apiErrorResponses('tree_not_found') },
+  };
+  api.get('/tasks', { ...options, schema: tasksSchema }, async (request) => {
+    const { status, batch_id: batchId, include_replaced: replaced, order, include } = request.query;
+    const withResults = include === 'result';
+    const { rows, next } = await deps.tasks.list(request.owner, {
+      status,
+      batchId,
+      withReplaced: replaced === 'true',
+      withResults,
+      isOldestFirst: order === 'oldest',
+      ...(await readFilters(request.query, request.owner, deps)),
+    });
+    const tasks = [];
+    for (const row of rows) {
+      const summary = summarize(row, request);
+      tasks.push(withResults ? Object.assign(summary, await describeResult(row, deps)) : summary);
+    }
+    return successBody(request, { tasks, ...(next && { next_cursor: writeCursor(next) }) });
+  });
+
+  const submissionsSchema = {
+    operationId: 'listSubmissions',
+    summary: 'List your single tasks and batches, newest first',
+    description: `A batch is one entry with its progress; GET /api/v1/tasks?batch_id=ID lists its items. ${NEXT_PAGE}`,
+    tags: ['tasks'],
+    querystring: submissionsQuery,
+    response: { 200: submissionsResponse, ...apiErrorResponses('tree_not_found') },
+  };
+  api.get('/submissions', { ...options, schema: submissionsSchema }, async (request) => {
+    const { rows, next } = await deps.monitoring.submissions(request.owner, {
+      status: request.query.status,
+      ...(await readFilters(request.query, request.owner, deps)),
+    });
+    return successBody(request, {
+      submissions: rows.map((row) => describeSubmission(row, request)),
+      ...(next && { next_cursor: writeCursor(next) }),
+    });
+  });
+}
+
+type Filters = Omit<Static<typeof submissionsQuery>, 'status'>;
+
+/** Reads the parameters that both lists have. */
+async function readFilters(query: Filters, owner: string, { trees }: ListDependencies): Promise<ListQuery> {
+  const createdAfter = readTime(query, 'created_after');
+  const createdBefore = readTime(query, 'created_before');
+  if (createdAfter && createdBefore && createdAfter > createdBefore) {
+    const remedy = 'exchange the two times';
+    throw new ZkraftError('invalid_request', 'the time range ends before it starts', {
+      field: 'created_before',
+      remedy,
+    });
+  }
+  const hasRange = (createdAfter ?? createdBefore) !== undefined;
+  return {
+    limit: Number(query.limit),
+    after: query.cursor === undefined ? undefined : readCursor(query.cursor),
+    createdAfter,
+    createdBefore,
+    circuitId: query.circuit_id,
+    versionPrefix: query.circuit_version,
+    treeId: query.tree_id && (await readTree(query.tree_id, hasRange, owner, trees)),
+    metadata: query.metadata,
+  };
+}
+
+function readTime(query: Filters, field: 'created_after' | 'created_before'): Date | undefined {
+  const text = query[field];
+  if (text === undefined) return undefined;
+  const time = parseTime(text);
+  if (time) return time;
+  throw new ZkraftError('invalid_request', `${field} is not a date or a time with its zone`, {
+    field,
+    remedy: 'write it as 2026-03-01 or 2026-03-01T14:00Z; in a URL, a + must be written as %2B',
+  });
+}
+
+/** Returns the ID of a tree. No index has the tasks of a deleted tree, so the search for them needs a time range. */
+async function readTree(tree: string, hasRange: boolean, owner: string, trees: ListDependencies['trees']) {
+  if (hasRange && isUuid(tree)) return tree.toLowerCase();
+  return await trees.idOf(owner, tree).catch((cause: unknown) => {
+    if (ZkraftError.from(cause).code !== 'tree_not_found') throw cause;
+    throw new ZkraftError('tree_not_found', 'tree not found', {
+      field: 'tree_id',
+      remedy:
+        'zkraft trees ls lists your trees; to find the tasks of a deleted tree, give its ID and a time range ' +
+        '(created_after or created_before; --since or --until on the command line)',
+    });
+  });
+}
+
+export function writeCursor({ createdAt, id }: { createdAt: Date; id: string }): string {
+  return Buffer.from(`${createdAt.getTime()} ${id}`).toString('base64url');
+}
+
+export function readCursor(cursor: string): { createdAt: Date; id: string } {
+  const match = CURSOR.exec(Buffer.from(cursor, 'base64url').toString('latin1'));
+  if (!match?.[1] || !match[2]) {
+    throw new ZkraftError('invalid_request', 'cursor is invalid', {
+      field: 'cursor',
+      remedy: 'use a next_cursor value from this route, or omit the cursor',
+    });
+  }
+  return { createdAt: new Date(Number(match[1])), id: match[2] };
+}
+
+function summarize(row: TaskSummary, reader: Reader): schemas.TaskSummaryJson {
+  return {
+    task_id: row.id,
+    status: row.status,
+    ...statementOf(row, reader),
+    ...(row.batchItem === undefined ? {} : { batch_id: row.batchItem.batchId, position: row.batchItem.position }),
+    priority: row.priority,
+    ...(row.metadata && { metadata: row.metadata }),
+    ...failureOf(row),
+    ...progressOf(row),
+  };
+}
+
+/** Returns the fields that `include=result` adds. */
+async function describeResult(row: TaskRow, { circuits }: ListDependencies) {
+  const result = row.status === 'completed' ? resultOf(row, await circuits.pinnedBy(row)) : {};
+  return Object.assign(result, linkOf(row), accountOf(row));
+}
+
+function describeSubmission(row: SubmissionRow, reader: Reader) {
+  if (row.progress === undefined) return summarize(row, reader);
+  const { external_hash: _firstItemOnly, ...shared } = summarize(row, reader);
+  return { ...shared, progress: row.progress };
+}
