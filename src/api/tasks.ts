@@ -53,6 +53,19 @@ export const waitQuery = Type.Object(
   closed,
 );
 
+export const submitQuery = Type.Object(
+  {
+    wait: Type.Optional(
+      Type.String({
+        pattern: '^\\d{1,9}(ms|s|m|h)$',
+        description: 'maximum time to wait for the task to finish, such as 20s; capped at 30s; needs the read scope',
+        examples: ['20s'],
+      }),
+    ),
+  },
+  closed,
+);
+
 export const resultsQuery = Type.Object(
   {
     after: Type.Optional(
@@ -171,12 +184,6 @@ const resubmittedFrom = Type.Optional(
     format: 'uuid',
     description: 'ID of the failed or cancelled task from which this task was resubmitted',
   }),
-);
-
-export const submitResponse = successResponse(
-  'A new task was created.',
-  { task_id: taskId, status, message: Type.String(), ...treeFields },
-  { title: 'SubmitResponse' },
 );
 
 export const controlResponse = successResponse(
@@ -418,6 +425,22 @@ export const taskResponse = successResponse(
       },
     }),
   },
+);
+
+/**
+ * The fields of a task as optional ones, without their descriptions. A union with the task's schema would make every
+ * generated client choose a variant before it could read a submission's task_id.
+ */
+const outcomeFields: Record<never, never> = Object.fromEntries(
+  Object.entries(taskResponse.properties)
+    .filter(([name]) => name !== 'success' && name !== 'request_id')
+    .map(([name, field]) => [name, Type.Optional({ ...field, description: undefined })]),
+);
+
+export const submitResponse = successResponse(
+  'A new task was created. If it has finished within wait, the response also has the fields of GET /api/v1/tasks/{id}.',
+  { ...outcomeFields, task_id: taskId, status, message: Type.String(), ...treeFields },
+  { title: 'SubmitResponse' },
 );
 
 const batchResult = Type.Object(

@@ -1428,21 +1428,89 @@ export type UpdateLink = TransitionLinkFields & {
   }[];
 };
 
-/** A new task was created. */
+/**
+ * A new task was created. If it has finished within wait, the response also has the fields of GET
+ * /api/v1/tasks/{id}.
+ */
 export interface SubmitResponse {
   success: true;
   task_id: string;
   /** Task status; completed, failed and cancelled are final. */
   status: TaskStatus;
-  message: string;
+  proof?: Groth16Proof;
+  public_signals?: readonly string[];
+  named_public_signals?: Readonly<Record<string, string>>;
+  link?: TransitionLink;
+  calldata?: HexString;
+  circuit_type?: string;
+  circuit_id?: string;
+  circuit_version?: string;
+  merkle_root?: string;
+  external_hash?: string;
+  leaf_index?: number;
   /** ID of the stored tree, if the task uses one. */
   tree_id?: string;
   /** Version of the stored tree, fixed at submission; for a transition chain and its links, to_version. */
   version?: number;
   /** For a request with paths, each tree version that it uses. */
   trees?: readonly UsedTree[];
+  from_version?: number;
+  trusted_setup?: TrustedSetup;
+  ptau_file?: string;
+  verification_key_id?: string;
+  verification_key_url?: string;
+  error?: string;
+  code?: string;
+  fault?: Fault;
+  waiting_reason?: string;
+  attempt?: number;
+  worker_id?: string;
+  created_at?: string;
+  started_at?: string;
+  completed_at?: string;
+  resubmitted_as?: readonly string[];
+  timings_ms?: TaskTimings;
+  proving_seconds?: number;
+  submission_request_id?: string;
+  trace_id?: string;
+  cancel_requested_at?: string;
+  resubmitted_from?: string;
+  metadata?: Metadata;
+  batch_id?: string;
+  position?: number;
+  size?: number;
+  counts?: {
+    pending: number;
+    assigned: number;
+    in_progress: number;
+    completed: number;
+    failed: number;
+    cancelled: number;
+  };
+  proofs_per_second?: number;
+  estimated_completion_at?: string;
+  message: string;
   /** X-Request-ID, as in the logs. */
   request_id: string;
+}
+
+export interface TaskTimings {
+  /** Waiting for a worker or in its queue, and earlier attempts. */
+  queue: number;
+  /** Waiting for the worker to download the circuit's files. */
+  download: number;
+  /** Waiting for the worker to load the proving key. */
+  load: number;
+  /** Generating the witness. */
+  witness: number;
+  /** Computing the proof. */
+  proof: number;
+  /** Verifying the proof on the worker and on the leader. */
+  verification: number;
+  /** Delivering the task and its result, and all the time of a worker that reports no stages. */
+  other: number;
+  /** The sum of the others, from submission to completion. */
+  total: number;
 }
 
 /** The current state of the task or batch. */
@@ -1621,26 +1689,6 @@ export type Batch = TaskOrBatchFields & {
   /** Time at which the batch or chain ends if it keeps proofs_per_second (UTC). */
   estimated_completion_at?: string;
 };
-
-/** The stages of a completed task, in milliseconds; tasks that a worker reported together have their mean. */
-export interface TaskTimings {
-  /** Waiting for a worker or in its queue, and earlier attempts. */
-  queue: number;
-  /** Waiting for the worker to download the circuit's files. */
-  download: number;
-  /** Waiting for the worker to load the proving key. */
-  load: number;
-  /** Generating the witness. */
-  witness: number;
-  /** Computing the proof. */
-  proof: number;
-  /** Verifying the proof on the worker and on the leader. */
-  verification: number;
-  /** Delivering the task and its result, and all the time of a worker that reports no stages. */
-  other: number;
-  /** The sum of the others, from submission to completion. */
-  total: number;
-}
 
 /** An entry of a task list, which omits the proof. */
 export interface TaskSummary {

@@ -150,8 +150,11 @@ export type CircuitTaskRequest =
 /** A batch of proofs of a registered circuit. `expected_public_signals` and `paths` have one entry for each input. */
 export type CircuitBatchRequest = ProofOf<'inputs', readonly ExpectedSignals[], readonly NamedPaths[]>;
 
-/** The response to a submission. `created` is false if the gateway returned an existing task. */
-export type SubmittedTask = SubmitResponse & { created: boolean };
+/**
+ * The response to a submission. `created` is false if the gateway returned an existing task. `finished` is the task or
+ * batch, if it has finished within `SubmitOptions.waitMs`.
+ */
+export type SubmittedTask = SubmitResponse & { created: boolean; finished?: FinishedTask | Batch };
 
 export type FinishedTask = CompletedTask | FailedTask | CancelledTask;
 /** A single task or an item of a batch. `status` determines whether it has `proof` and `public_signals`, or `error`. */
@@ -232,7 +235,7 @@ export interface AdminClient {
   cancelInvitation(invitationId: string, options?: CallOptions): Promise<void>;
 }
 
-export interface EventOptions extends Pick<CallOptions, 'signal'> {
+export interface EventOptions extends Pick<CallOptions, 'signal'>, TraceOptions {
   /** ID of the last event that the caller has processed. By default, the stream starts with the next event. */
   readonly after?: string | undefined;
   /** The event types to receive. Default: all. */
@@ -417,7 +420,18 @@ export type GatewayHealth = Partial<Omit<Health, 'can_prove'>> &
     can_prove: boolean | null;
   };
 
-export interface CallOptions {
+/** Headers for every request of a call. An invalid value rejects the call with `invalid_request`, before anything is sent. */
+export interface TraceOptions {
+  /**
+   * The `X-Request-ID`, of 1 to 64 ASCII letters, digits, dots, hyphens or underscores. The logs have it, and a task keeps
+   * it as `submission_request_id`. By default, the gateway gives each request a random one.
+   */
+  readonly requestId?: string | undefined;
+  /** The `traceparent` of the caller's span, as W3C Trace Context defines it. A task keeps its `trace_id`. */
+  readonly traceparent?: string | undefined;
+}
+
+export interface CallOptions extends TraceOptions {
   /** Aborting rejects the call with `cancelled`. The request may still take effect. */
   readonly signal?: AbortSignal | undefined;
   /** Override of the client's `retry.retriesMax` for each request of this call. */
@@ -434,7 +448,16 @@ export interface WriteOptions extends CallOptions {
   readonly idempotencyKey?: string | undefined;
 }
 
-export interface WaitOptions<T = Task> extends Pick<CallOptions, 'signal'> {
+export interface SubmitOptions extends WriteOptions {
+  /**
+   * Time in milliseconds, at most 30 seconds, for which the gateway holds its response until the task has finished. The
+   * result then has `finished`. The client skips the wait if it is busy, or if the API key lacks the `read` scope.
+   * If `signal` aborts during the wait, the call takes up to 1 second to get the task's ID, and resolves if it does.
+   */
+  readonly waitMs?: number | undefined;
+}
+
+export interface WaitOptions<T = Task> extends Pick<CallOptions, 'signal'>, TraceOptions {
   /**
    * Maximum time in milliseconds to wait for the task to finish. A timeout does not cancel the task. Default 10
    * minutes.
@@ -450,7 +473,7 @@ export interface WaitOptions<T = Task> extends Pick<CallOptions, 'signal'> {
 
 export type ProveOptions = WriteOptions & WaitOptions;
 
-export interface ResultsOptions extends Pick<CallOptions, 'signal'> {
+export interface ResultsOptions extends Pick<CallOptions, 'signal'>, TraceOptions {
   /** Maximum time in milliseconds to read all results. A timeout does not cancel the batch. Default 1 hour. */
   readonly timeoutMs?: number;
   /** The `position` of the last result already received. Set this option to resume an interrupted read. */
@@ -840,6 +863,7 @@ export interface TaskClient {
    * Submits one task, waits for it and returns it with its proof. Rejects with a `TaskError` if the task fails or is
    * cancelled, with `request_timeout` after `timeoutMs`, and with `cancelled` if `signal` aborts. Neither a timeout nor
    * an abort cancels the task, so repeating the call waits for the same task unless the request sets `fresh`.
+   * Without `onUpdate`, a proof that is ready within 5 seconds normally takes one request.
    *
    * @example
    * const { proof, public_signals } = await client.prove({ circuit_id: 'multiplier', input: { a: 3, b: 11 } });
@@ -849,12 +873,12 @@ export interface TaskClient {
    * Submits a task to prove membership of one leaf. An identical request returns the existing task, unless `fresh` is
    * set or that task failed or was cancelled.
    */
-  submitMerkleTask(request: MerkleTaskRequest, options?: WriteOptions): Promise<SubmittedTask>;
+  submitMerkleTask(request: MerkleTaskRequest, options?: SubmitOptions): Promise<SubmittedTask>;
   /**
    * Submits a batch that proves the membership of several leaves of one tree, with one proof per leaf. Use
    * `batchResults` to stream the proofs, or `waitForTask` to wait for the whole batch.
    */
-  submitMerkleBatch(request: MerkleBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
+  submitMerkleBatch(request: MerkleBatchRequest, options?: SubmitOptions): Promise<SubmittedTask>;
   /**
    * Submits a task or batch for a registered circuit. The operator and the workers can read the private inputs. With
    * `paths`, a value can be a `ref`, and the response has the version and root of each tree. Rejects with
@@ -862,7 +886,7 @@ export interface TaskClient {
    * large or for another number of wires. A witness that violates a constraint fails the task with `wtns_invalid`,
    * or with `witness_or_prover_failed` on a worker with an external prover.
    */
-  submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions): Promise<SubmittedTask>;
+  submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: SubmitOptions): Promise<SubmittedTask>;
   /**
    * Submits a transition chain, which is a batch. `batchResults` yields the links in order, each with `link` and
    * `calldata`. To retry a failed link, pass its `task_id` to `resubmitTask` and read the results again. Rejects with

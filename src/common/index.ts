@@ -11,7 +11,6 @@ export type { Logger } from './logging/index.ts';
 export * from './network.ts';
 export * from './node/index.ts';
 export * from './service-exit.ts';
-export * from './trace-context.ts';
 export * from './worker-facts.ts';
 export * from './worker-id.ts';
 export * from './wrap.ts';

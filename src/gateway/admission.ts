@@ -136,7 +136,7 @@ export class RequestAdmission {
   readonly #context: AdmissionContext;
   readonly #client: string;
   readonly #owner: string;
-  readonly #memory: Grant;
+  #memory: Grant;
   readonly #held: Grant[];
   #slot: Grant | undefined;
   #quota: { readonly account: QuotaAccount; tasks: number; bytes: number; isStored: boolean } | undefined;
@@ -180,6 +180,21 @@ export class RequestAdmission {
     this.reserve(bytes - this.#peakBytes);
     this.#peakBytes = bytes;
   };
+
+  /** Reserves memory for a response of this size, unless it is small. */
+  reserveResponse(bytes: number): void {
+    if (bytes > SMALL_BYTES) this.reserve(2 * bytes);
+  }
+
+  /** Returns the memory and the reserved quotas of a request that has stored its input, and no longer refers to it. */
+  releaseInput(): void {
+    this.#releaseQuota();
+    this.#memory.release();
+    this.#memory = this.#context.resources.memory.acquire(this.#client, 0);
+    this.#held[0] = this.#memory;
+    this.#reservedBytes = 0;
+    this.#peakBytes = 0;
+  }
 
   /**
    * Reserves part of the owner's quotas until the response is ready, and fails as `QuotaAccount.#reserve` does. The amount
@@ -262,14 +277,18 @@ export class RequestAdmission {
     if (event === 'closed') this.#isClosed = true;
     else {
       this.#isAnswered = true;
-      this.#quota?.account.release(this.#quota.tasks, this.#quota.bytes, this.#quota.isStored);
-      this.#quota = undefined;
+      this.#releaseQuota();
       this.leaveSlot();
     }
     const hasEnded = this.#isAnswered && this.#isClosed;
     if (!hasEnded) return;
     const grants = this.#held.splice(0);
     for (const grant of grants) grant.release();
+  }
+
+  #releaseQuota(): void {
+    this.#quota?.account.release(this.#quota.tasks, this.#quota.bytes, this.#quota.isStored);
+    this.#quota = undefined;
   }
 
   async #wait(name: ResourceName, key?: string): Promise<Grant> {
@@ -330,10 +349,9 @@ export function addAdmission(api: HttpServer, resources: Resources, quotas: Quot
   api.addHook('onSend', async ({ admission, method }, _reply, payload) => {
     // A request that access control rejected holds nothing.
     if (admission === undefined) return;
-    // Only the response to a read can be large, and only a read can still be rejected without an effect.
+    // Only a read can still be rejected without an effect. A submission that waits reserves its own response.
     const bytes = typeof payload === 'string' || payload instanceof Uint8Array ? payload.length : 0;
-    const isLargeRead = method === 'GET' && bytes > SMALL_BYTES;
-    if (isLargeRead) admission.reserve(2 * bytes);
+    if (method === 'GET') admission.reserveResponse(bytes);
     admission.settle('answered');
   });
 }

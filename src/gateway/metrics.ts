@@ -51,7 +51,7 @@ export function createGatewayMetrics(
     }),
     durations: new Histogram({
       name: 'gateway_http_request_duration_seconds',
-      help: 'HTTP request duration in seconds, excluding long polls (requests with ?wait=) and event streams.',
+      help: 'HTTP request duration in seconds, excluding long polls (requests with ?wait=) and event streams. A submission with ?wait= counts until its task is stored.',
       labelNames: ['route', 'method'],
       buckets: [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10],
       registers,

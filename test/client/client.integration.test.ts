@@ -297,10 +297,13 @@ describe('prove', () => {
     replies = [json(202, submitted), json(200, completed)];
     await client().prove({ circuit_id: 'c', input: { inA: 3n, in_b: 11 } }, { idempotencyKey: 'mine' });
     const [merkle, circuit] = received.filter(({ method }) => method === 'POST');
-    assert.deepEqual([merkle?.url, merkle?.body], ['/api/v1/tasks/merkle', { leaves: ['1'], leaf_index: 0 }]);
+    assert.deepEqual(
+      [merkle?.url, merkle?.body],
+      ['/api/v1/tasks/merkle?wait=5000ms', { leaves: ['1'], leaf_index: 0 }],
+    );
     assert.deepEqual(
       [circuit?.url, circuit?.body, circuit?.headers['idempotency-key']],
-      ['/api/v1/tasks/prove', { circuit_id: 'c', input: { inA: '3', in_b: '11' } }, 'mine'],
+      ['/api/v1/tasks/prove?wait=5000ms', { circuit_id: 'c', input: { inA: '3', in_b: '11' } }, 'mine'],
     );
   });
 

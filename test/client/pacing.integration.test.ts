@@ -186,6 +186,16 @@ for (const [where, waits, pollsMax] of [
   });
 }
 
+it('submissions that wait for slow tasks leave room for other submissions', async (t) => {
+  const { client, gateway } = setUp(t, { requestsPerSecond: 200, burst: 400 });
+  gateway.isFinished = () => false;
+  const waiting = Promise.all(times(100, () => client.submitMerkleTask(REQUEST, { waitMs: 5_000 })));
+  await client.submitMerkleTask(REQUEST);
+  assert.ok(Date.now() < 1_000, `${Date.now()} simulated ms`);
+  await waiting;
+  assert.equal(gateway.pollsMax, 32);
+});
+
 it('a busy client speeds up after the limit has been raised', async (t) => {
   const { client, gateway } = setUp(t);
   const calls = Promise.all(times(1_500, () => client.getTask('t')));

@@ -112,9 +112,7 @@ const GATEWAY: readonly Mutant[] = [
   {
     id: 'gateway-response-memory',
     description: 'An unread response reserves no memory.',
-    edits: [
-      { file: 'src/gateway/admission.ts', find: 'admission.reserve(2 * bytes)', replace: 'admission.reserve(0)' },
-    ],
+    edits: [{ file: 'src/gateway/admission.ts', find: 'this.reserve(2 * bytes)', replace: 'this.reserve(0)' }],
   },
   {
     id: 'gateway-download-memory',

@@ -6,6 +6,7 @@ import type {
   CircuitTaskRequest,
   ExpectedSignals,
   MerkleTaskRequest,
+  SubmitOptions,
   SubmittedTask,
   TreeSource,
 } from '../../client/index.ts';
@@ -165,13 +166,19 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
   }
   if (argv.path !== undefined) return await submitPath(argv.path, argv, context, collector);
   if ((argv.leaf ?? argv.row) !== undefined) {
-    const task = await withMember(argv, context, async (leaf) =>
-      client.submitMerkleTask({ ...common, leaf, ...(await sourceOf(argv, context)) }, { signal }),
-    );
-    return await collector.collectTasks([collector.track(task)], [{ root }]);
+    const submitMember = (options: SubmitOptions) =>
+      withMember(argv, context, async (leaf) =>
+        client.submitMerkleTask({ ...common, leaf, ...(await sourceOf(argv, context)) }, options),
+      );
+    return await collector.collectTask(submitMember, { root });
   }
   const requests = await singleRequests(argv, context);
   const requested = requests.map(({ leaf_index: leafIndex }) => ({ leafIndex, root }));
+  const [first, second] = requests;
+  if (first !== undefined && second === undefined) {
+    const submitOne = (options: SubmitOptions) => client.submitMerkleTask({ ...common, ...first }, options);
+    return await collector.collectTask(submitOne, { leafIndex: first.leaf_index, root });
+  }
   const submitted = [];
   for (const request of requests)
     submitted.push(collector.track(await client.submitMerkleTask({ ...common, ...request }, { signal })));
@@ -271,7 +278,7 @@ async function sourceOf(argv: Args, context: GatewayContext): Promise<TreeSource
 }
 
 /** Submits the saved path of a leaf or a key, and returns the exit code. */
-async function submitPath(file: string, argv: Args, { client, signal }: GatewayContext, collector: ProofCollector) {
+async function submitPath(file: string, argv: Args, { client }: GatewayContext, collector: ProofCollector) {
   const { pathFromJson, sparseCircuitId, sparseInput, sparsePathFromJson } = await import('../../prover/internal.ts');
   const json = await readJson(file, 'path');
   const common = { ...sharedFields(argv), fresh: argv.fresh };
@@ -279,11 +286,11 @@ async function submitPath(file: string, argv: Args, { client, signal }: GatewayC
   if (lookup !== undefined) {
     const input = sparseInput(lookup, parseTreeValue(argv['external-hash'] ?? 0n, '--external-hash')) as CircuitInput;
     const request = { ...common, circuit_id: sparseCircuitId(lookup.siblings.length), input };
-    return await collector.collectTasks([await client.submitProof(request, { signal })], [{}]);
+    return await collector.collectTask((options) => client.submitProof(request, options), {});
   }
   const { leafIndex, ...path } = pathFromJson(json);
   const request = { ...common, external_hash: argv['external-hash'], path: { ...path, leaf_index: leafIndex } };
-  return await collector.collectTasks([await client.submitMerkleTask(request, { signal })], [{ leafIndex }]);
+  return await collector.collectTask((options) => client.submitMerkleTask(request, options), { leafIndex });
 }
 
 /** Returns the requests for `--key` or `--index`. Requests for a stored tree all use the same version. */
@@ -361,7 +368,7 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
     const requested = Array.isArray(request.expected_public_signals)
       ? { expected: request.expected_public_signals }
       : {};
-    return await collector.collectTasks([await client.submitProof(request, { signal })], [requested]);
+    return await collector.collectTask((options) => client.submitProof(request, options), requested);
   }
   if (argv.inputs === undefined) {
     const expected = await read<ExpectedSignals | undefined>('expected-public-signals');
@@ -370,7 +377,7 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
         ? { input: await read<CircuitInput>('input') }
         : { witness: await readWitnessFile(argv.wtns, 'wtns') };
     const request = { ...common, ...given, expected_public_signals: expected };
-    return await collector.collectTasks([await client.submitProof(request, { signal })], [{ expected }]);
+    return await collector.collectTask((options) => client.submitProof(request, options), { expected });
   }
   const inputs = await read<CircuitInput[]>('inputs');
   const expected = await read<ExpectedSignals[] | undefined>('expected-public-signals');

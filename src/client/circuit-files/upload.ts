@@ -107,7 +107,7 @@ export async function upload(
       if (current.partBytes < largestBytes || current.missingParts.length === 0) continue;
       if (isReplaced) throw thrown;
       const message = `${problem}. The gateway cannot store this file in smaller parts`;
-      throw new ZkraftError(code, message, { remedy: proxyLimitRemedy(current.partBytes), details });
+      throw new ZkraftError(code, message, { remedy: proxyLimitRemedy(current.partBytes), details, cause: thrown });
     }
   }
 }

@@ -26,7 +26,9 @@ import {
   pause,
   type Request,
   type Shape,
+  sourceOf,
   type Transport,
+  traceOptions,
   withQuery,
 } from '../transport/transport.ts';
 import type { CallOptions, CircuitClient, CircuitFile, RegisterOptions, RegisterProgress } from '../types.ts';
@@ -108,10 +110,11 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     const { signal = transport.signalOf(options), onProgress } = options;
     checkSignal(options);
     // This request does not use the caller's signal: an aborted call needs the response to cancel the registration.
-    const unabortable = { signal: new AbortController().signal };
+    const trace = traceOptions(options);
+    const unabortable = { ...trace, signal: new AbortController().signal };
     const created = await transport.call<Registration>({ method: 'POST', path, body }, unabortable, REGISTRATION);
     const registrationId = created.registration_id;
-    const polling = { signal, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
+    const polling = { ...trace, signal, retriesMax: options.retriesMax ?? Number.POSITIVE_INFINITY };
     const pollPath = withQuery(registrationPath(registrationId), { wait: `${PROGRESS_MS}ms` });
     try {
       onProgress?.({ phase: 'validating', step: 'pending', fraction: 0, registrationId });
@@ -128,7 +131,7 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     } catch (error) {
       if (!signal?.aborted) throw error;
       const isCancelled = await client
-        .cancelRegistration(registrationId, { signal: AbortSignal.timeout(CANCEL_MS) })
+        .cancelRegistration(registrationId, { ...trace, signal: AbortSignal.timeout(CANCEL_MS) })
         .then(
           ({ status }) => status === 'cancelled',
           () => false,
@@ -167,8 +170,10 @@ export function createCircuitClient(transport: Transport, access: FileAccess): C
     async checkRegistration(planned, options = {}) {
       // The transport would retry after disk_full (507), but a disk that is too small stays so.
       const request = { method: 'POST', path: 'api/v1/registration-checks', body: planned, accept: [507] } as const;
-      const { status, body } = await transport.send({ ...request, ...callOptions(options) });
-      if (status === 507) throw new ZkraftError('disk_full', String(body.error), { quotes: readErrorData(body) });
+      const response = await transport.send({ ...request, ...callOptions(options) });
+      const { status, body } = response;
+      if (status === 507)
+        throw new ZkraftError('disk_full', String(body.error), { quotes: readErrorData(body), ...sourceOf(response) });
       return checkShape<RegistrationLimits>(body, { witness_wires_max: 'number' });
     },
     async publishCircuit({ circuit_id, manifest, files }, options = {}) {

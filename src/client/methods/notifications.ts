@@ -9,9 +9,10 @@ import {
   pause,
   type Shape,
   type Transport,
+  traceOptions,
   withQuery,
 } from '../transport/transport.ts';
-import type { EventOptions, NotificationClient } from '../types.ts';
+import type { CallOptions, EventOptions, NotificationClient } from '../types.ts';
 
 /** Time without data after which a stream is considered broken. The gateway sends a heartbeat every 10 seconds. */
 const SILENCE_MS = 30_000;
@@ -26,11 +27,11 @@ export function createNotificationClient(transport: Transport): NotificationClie
   const pathOf = (id: string, suffix = ''): string => `api/v1/webhooks/${pathSegment(id, 'webhookId')}${suffix}`;
 
   /** Yields the messages of one connection. */
-  async function* connect(path: string, signal: AbortSignal | undefined): AsyncGenerator<EventSourceMessage, void> {
+  async function* connect(path: string, call: CallOptions): AsyncGenerator<EventSourceMessage, void> {
     const messages: EventSourceMessage[] = [];
     const parser = createParser({ onEvent: (message) => messages.push(message), maxBufferSize: MESSAGE_CHARS_MAX });
     const decoder = new TextDecoder();
-    for await (const chunk of transport.download(path, { signal, retriesMax: 0 }, SILENCE_MS)) {
+    for await (const chunk of transport.download(path, call, SILENCE_MS)) {
       parser.feed(decoder.decode(chunk, { stream: true }));
       yield* messages.splice(0);
     }
@@ -38,6 +39,7 @@ export function createNotificationClient(transport: Transport): NotificationClie
 
   async function* events(options: EventOptions = {}): AsyncGenerator<TaskEvent, void> {
     const { signal = transport.signalOf(options), types, retriesMax = Number.POSITIVE_INFINITY } = options;
+    const call = { ...traceOptions(options), signal, retriesMax: 0 };
     let { after } = options;
     for (let retries = 0; ; retries += 1) {
       let error = new ZkraftError('gateway_unavailable', 'the gateway closed the event stream');
@@ -45,7 +47,7 @@ export function createNotificationClient(transport: Transport): NotificationClie
         let isOpen = false;
         // Send the position in the query, because a Last-Event-ID header would need its own CORS permission.
         const path = withQuery('api/v1/events', { after, types: types?.join() });
-        for await (const { event, id, data } of connect(path, signal)) {
+        for await (const { event, id, data } of connect(path, call)) {
           after = id ?? after;
           if (!isOpen) options.onOpen?.(after ?? '');
           isOpen = true;

@@ -6,6 +6,7 @@
  * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
  * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
+ * So it does for a submission that waits, whose task can fail before the response is lost.
  */
 import {
   AbortScope,
@@ -41,20 +42,23 @@ import {
   type Request,
   type Shape,
   type Transport,
+  traceOptions,
   withQuery,
 } from '../transport/transport.ts';
 import type {
   CallOptions,
   CircuitBatchRequest,
   CircuitTaskRequest,
+  FinishedTask,
   MerkleBatchRequest,
   MerkleTaskRequest,
   ProveOptions,
   ResultsOptions,
+  SubmitOptions,
+  SubmittedTask,
   Task,
   TaskClient,
   WaitOptions,
-  WriteOptions,
 } from '../types.ts';
 import { exactJson, witnessText } from '../values.ts';
 
@@ -63,6 +67,10 @@ const POLL_MS = 20_000;
 const POLL_SLACK_MS = 10_000;
 /** Interval at which the status of a batch is read for `onUpdate`. A long poll does not end when the batch advances. */
 const UPDATE_MS = 2_000;
+/** Time for which the submission of `prove` waits. It is short, because the task's ID is unknown until the response. */
+const OUTCOME_WAIT_MS = 5_000;
+/** The longest wait that a gateway grants. */
+const OUTCOME_WAIT_MS_MAX = 30_000;
 const WAIT_MS = 10 * 60_000;
 const RESULTS_MS = 60 * 60_000;
 /** Minimum interval between requests for batch results, unless the previous response contained a full page. */
@@ -101,7 +109,10 @@ export class TaskError extends ZkraftError {
     const outcome = task.status === 'failed' ? `failed: ${task.error}` : 'was cancelled';
     const successor = task.resubmitted_as?.at(-1);
     const remedy = successor && `wait for its successor, task ${successor}`;
-    super(isErrorCode(code) ? code : 'internal', `task ${task.task_id} ${outcome}`, { remedy });
+    super(isErrorCode(code) ? code : 'internal', `task ${task.task_id} ${outcome}`, {
+      remedy,
+      requestId: task.submission_request_id,
+    });
     this.task = task;
   }
 }
@@ -110,26 +121,45 @@ export class TaskError extends ZkraftError {
 const stateOf = (task: TaskOrBatch): string =>
   JSON.stringify([task.status, task.attempt, task.waiting_reason, task.counts, task.proofs_per_second]);
 
-type SubmitOptions = WriteOptions & Pick<Request, 'hasDeadline'>;
+type SubmissionCall = SubmitOptions & Pick<Request, 'hasDeadline' | 'outcomeWaitMs'>;
+
+/** Returns the function for `Request.outcomeWaitMs`, if the call waits. */
+function outcomeWaitOf({ waitMs = 0, outcomeWaitMs }: SubmissionCall): Request['outcomeWaitMs'] {
+  if (waitMs === 0) return outcomeWaitMs;
+  if (typeof waitMs === 'number' && waitMs > 0) return () => Math.min(waitMs, OUTCOME_WAIT_MS_MAX);
+  const remedy = 'pass a number of milliseconds that is not negative';
+  throw new ZkraftError('invalid_request', 'waitMs is invalid', { field: 'waitMs', remedy });
+}
 
 export function createTaskClient(transport: Transport): TaskClient {
   const pathOf = (taskId: string, suffix = ''): string => `api/v1/tasks/${encodeURIComponent(taskId)}${suffix}`;
 
-  async function submit(path: string, request: object | undefined, needsKey: boolean, options: SubmitOptions = {}) {
-    const headers = needsKey || options.idempotencyKey !== undefined ? idempotencyHeader(options) : {};
+  async function submit(
+    path: string,
+    request: object | undefined,
+    needsKey: boolean,
+    options: SubmissionCall = {},
+  ): Promise<SubmittedTask> {
+    const outcomeWaitMs = outcomeWaitOf(options);
+    const hasKey = needsKey || outcomeWaitMs !== undefined || options.idempotencyKey !== undefined;
     const { status, body } = await transport.send({
       method: 'POST',
       path,
       body: request,
-      headers,
+      headers: hasKey ? idempotencyHeader(options) : {},
+      outcomeWaitMs,
       hasDeadline: options.hasDeadline,
       ...callOptions(options),
     });
-    return { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
+    const submitted = { ...checkShape<SubmitResponse>(body, RECEIPT), created: status === 202 };
+    const isWholeTask = IS_FINAL[submitted.status] && submitted.circuit_id !== undefined;
+    if (!isWholeTask) return submitted;
+    const { message: _, ...task } = body;
+    return { ...submitted, finished: checkShape<TaskOrBatch>(task, TASK) as SubmittedTask['finished'] };
   }
 
   // The gateway handles this request in `addMerkleRoute` in src/gateway/tasks/routes.ts.
-  const submitMerkle = (request: MerkleTaskRequest | MerkleBatchRequest, options?: WriteOptions) =>
+  const submitMerkle = (request: MerkleTaskRequest | MerkleBatchRequest, options?: SubmissionCall) =>
     submit(
       'api/v1/tasks/merkle',
       request,
@@ -137,7 +167,7 @@ export function createTaskClient(transport: Transport): TaskClient {
       options,
     );
 
-  async function submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: WriteOptions) {
+  async function submitProof(request: CircuitTaskRequest | CircuitBatchRequest, options?: SubmissionCall) {
     const body: Record<string, unknown> = { ...request, witness: witnessText(request.witness, 'witness') };
     for (const field of ['input', 'inputs', 'expected_public_signals']) {
       if (body[field] !== undefined) body[field] = exactJson(body[field], field);
@@ -158,9 +188,13 @@ export function createTaskClient(transport: Transport): TaskClient {
     const { signal = transport.signalOf(options), timeoutMs = WAIT_MS } = options;
     const startMs = performance.now();
     const deadline = new AbortScope(signal, checkTimeout(timeoutMs));
-    const call = { ...options, hasDeadline: true, signal: deadline.signal };
+    // The response must come early enough for a timeout to name the task, and at once for `onUpdate`.
+    const outcomeWaitMs = options.onUpdate
+      ? undefined
+      : () => Math.min(OUTCOME_WAIT_MS, (startMs + timeoutMs - performance.now()) / 2 - 1_000);
+    const call = { ...options, outcomeWaitMs, hasDeadline: true, signal: deadline.signal };
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
-    const { task_id } = await submitting
+    const { task_id, finished } = await submitting
       .finally(() => deadline.release())
       .catch((cause: unknown) => {
         if (signal?.aborted || !deadline.isTimedOut) throw cause;
@@ -170,7 +204,8 @@ export function createTaskClient(transport: Transport): TaskClient {
         const remedy = 'check the gateway and the network, then retry';
         throw new ZkraftError('request_timeout', message, { cause, remedy });
       });
-    const task = await waitForTask<Task>(task_id, options, startMs + timeoutMs);
+    const task =
+      (finished as FinishedTask | undefined) ?? (await waitForTask<Task>(task_id, options, startMs + timeoutMs));
     if (task.status === 'completed')
       return checkShape<CompletedTask>(task, { proof: 'object', public_signals: 'array' });
     throw new TaskError(task);
@@ -188,7 +223,9 @@ export function createTaskClient(transport: Transport): TaskClient {
     endMs: number,
   ): Promise<Exclude<T, UnfinishedTask>> {
     const { signal = transport.signalOf(options), timeoutMs = WAIT_MS, onUpdate } = options;
+    const trace = traceOptions(options);
     const deadline = new AbortScope(signal, checkTimeout(endMs - performance.now()));
+    const call = { ...trace, signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY };
     let last: T | undefined;
     let idlePolls = 0;
     try {
@@ -200,7 +237,7 @@ export function createTaskClient(transport: Transport): TaskClient {
         const firstMs = onUpdate || transport.arePollsBusy ? 0 : leftMs / 2;
         const pollMs = onUpdate && last?.counts ? UPDATE_MS : POLL_MS;
         const waitMs = Math.min(pollMs, last === undefined ? firstMs : leftMs);
-        const task: T = await poll(taskId, waitMs, { signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY });
+        const task: T = await poll(taskId, waitMs, call);
         const changed = last === undefined || stateOf(last) !== stateOf(task);
         const wasImmediate = last !== undefined && performance.now() - requestedMs < IDLE_BACKOFF.initialMs;
         last = task;
@@ -228,6 +265,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     const { signal = transport.signalOf(options), timeoutMs = RESULTS_MS, after, onUpdate } = options;
     const endMs = performance.now() + timeoutMs;
     const waitMs = onUpdate ? UPDATE_MS : POLL_MS;
+    const trace = traceOptions(options);
     let updatedMs = performance.now();
     let next = after;
     for (;;) {
@@ -235,7 +273,7 @@ export function createTaskClient(transport: Transport): TaskClient {
       const path = withQuery(pathOf(taskId, '/results'), { after: next });
       // No scope spans a `yield`, after which the caller may drop the iterator.
       const deadline = new AbortScope(signal, checkTimeout(endMs - requestedMs));
-      const call = { signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY };
+      const call = { ...trace, signal: deadline.signal, retriesMax: Number.POSITIVE_INFINITY };
       let page: ResultsPage;
       try {
         if (onUpdate && requestedMs - updatedMs >= UPDATE_MS) {

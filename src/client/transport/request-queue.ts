@@ -41,6 +41,10 @@ export class RequestQueue {
     return this.#active + this.#waiting >= this.#width;
   }
 
+  get isHalfFull(): boolean {
+    return this.#active + this.#waiting > this.#width / 2;
+  }
+
   get #waiting(): number {
     return this.#retries.size + this.#newRequests.size;
   }

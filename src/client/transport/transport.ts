@@ -24,14 +24,16 @@ import {
   formatBytes,
   isErrorCode,
   isPlaintextUrl,
+  isRequestId,
   plaintextRefused,
   readErrorData,
   systemCodeOf,
   timerMs,
+  traceparentOf,
   untilAborted,
   ZkraftError,
 } from '../../common/core/index.ts';
-import type { CallOptions, ClientOptions, RetryOptions, WriteOptions } from '../types.ts';
+import type { CallOptions, ClientOptions, RetryOptions, TraceOptions, WriteOptions } from '../types.ts';
 import { jsonOf } from '../values.ts';
 import { GatewaySelector } from './gateways.ts';
 import { RequestQueue } from './request-queue.ts';
@@ -52,6 +54,8 @@ const PAGE_LONG_POLLS_MAX = 4;
 const SMALL_BODY_BYTES = 1_000_000;
 /** Number of consecutive lost connections after which a larger body counts as refused by a proxy. */
 const LOSSES_MAX = 3;
+/** Time for which an aborted submission that was waiting for its task asks for the task's ID. */
+const RECEIPT_MS = 1_000;
 
 /** Returns the origin of the web page or web worker in which the client runs, if any. */
 const pageOrigin = (): string | undefined => (globalThis as { location?: { origin?: string } }).location?.origin;
@@ -89,7 +93,7 @@ const GATEWAY_FAULTS: readonly ErrorCode[] = [
   'internal',
 ];
 
-export interface Request {
+export interface Request extends TraceOptions {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   /** Path relative to the gateway URL, without a leading slash. */
   readonly path: string;
@@ -105,6 +109,11 @@ export interface Request {
   readonly timeoutMs?: number;
   /** Makes the request a long poll, with this `wait` parameter. It is shortened if other long polls wait for their turn. */
   readonly waitMs?: number | undefined;
+  /**
+   * For a submission with an idempotency key, returns how long the gateway may wait for the task. Only the first attempt
+   * waits, and only if that delays no other request.
+   */
+  readonly outcomeWaitMs?: (() => number) | undefined;
   readonly retriesMax?: number;
   /** Whether `signal` has the call's own timeout, which then replaces the limit on the wait for a turn. */
   readonly hasDeadline?: boolean | undefined;
@@ -153,7 +162,23 @@ export function callOptions(options: CallOptions): CallOptions {
     ...(signal === undefined ? {} : { signal }),
     ...(retriesMax === undefined ? {} : { retriesMax }),
     ...(onFailure === undefined ? {} : { onFailure }),
+    ...traceOptions(options),
   };
+}
+
+/** Returns the options that every request of a call carries. Throws `invalid_request` for one that a gateway would ignore. */
+export function traceOptions({ requestId, traceparent: given }: TraceOptions): TraceOptions {
+  if (requestId !== undefined && !isRequestId(requestId)) {
+    const remedy = 'pass 1 to 64 ASCII letters, digits, dots, hyphens or underscores';
+    throw new ZkraftError('invalid_request', 'requestId is invalid', { field: 'requestId', remedy });
+  }
+  const traceparent = given === undefined ? undefined : traceparentOf({ headers: { traceparent: given } });
+  if (given !== undefined && traceparent === undefined) {
+    const remedy =
+      'pass 00-TRACE_ID-SPAN_ID-FLAGS, with 32, 16 and 2 lower-case hexadecimal digits and IDs other than 0';
+    throw new ZkraftError('invalid_request', 'traceparent is invalid', { field: 'traceparent', remedy });
+  }
+  return { ...(requestId && { requestId }), ...(traceparent && { traceparent }) };
 }
 
 export const hexOf = (bytes: Uint8Array): string =>
@@ -281,6 +306,8 @@ export class Transport {
       if (!hasTurn) throw signal?.aborted ? cancelled(signal) : noTurn(queue, startMs);
       let failure: unknown;
       try {
+        const outcomeWaitMs = retries === 0 && !queue.isHalfFull ? (request.outcomeWaitMs?.() ?? 0) : 0;
+        if (outcomeWaitMs > 0) return await this.#submitAndWait(request, outcomeWaitMs, tried);
         const sent = request.waitMs === undefined ? request : asLongPoll(request, request.waitMs * queue.coverage);
         return await (only ? this.#attempt(only, sent, false) : this.#attemptWithFailover(sent, tried));
       } catch (thrown) {
@@ -304,7 +331,7 @@ export class Transport {
       const suspected = failure instanceof Failure ? failure.suspectedLimit : undefined;
       const isGatewayUp = suspected && (await this.#probe(suspected.gateway, signal).catch(() => false));
       losses = isGatewayUp ? losses + 1 : 0;
-      if (suspected && losses === LOSSES_MAX) throw refusedByProxy(suspected.gateway, suspected.bytes, false);
+      if (suspected && losses === LOSSES_MAX) throw refusedByProxy(suspected.gateway, suspected.bytes);
       const mayWaitForKeys = retriesMax > 0 && performance.now() - startMs < PREPARING_MS_MAX;
       if (mayWaitForKeys && failure instanceof Failure && failure.error.code === 'circuit_preparing') {
         queue.slowDown(failure.error, 0);
@@ -330,9 +357,13 @@ export class Transport {
     return queue;
   }
 
+  get #polls(): RequestQueue {
+    return this.#queueOf({ method: 'GET', path: '', waitMs: 1 });
+  }
+
   /** Whether a new long poll would have to wait for its turn. */
   get arePollsBusy(): boolean {
-    return this.#queueOf({ method: 'GET', path: '', waitMs: 1 }).isFull;
+    return this.#polls.isFull;
   }
 
   /** Returns the last rejection that has delayed the submissions of tasks since `sinceMs` (`performance.now()`), if any. */
@@ -348,6 +379,33 @@ export class Transport {
     if (!thrown.retry || retries >= retriesMax || thrown.afterMs > RETRY_AFTER_MS_MAX) throw thrown.error;
     options.onFailure?.(thrown.error);
     await pause(Math.max(backoffMs(retries, this.#retry, Math.random()), thrown.afterMs), signal);
+  }
+
+  /**
+   * Attempts a submission as one of the client's long polls. The wait is only a shortcut, so the request is repeated
+   * without it if the gateway refuses the parameter, or if an abort would otherwise leave the task's ID unknown.
+   */
+  async #submitAndWait(request: Request, waitMs: number, tried: Set<URL>): Promise<GatewayResponse> {
+    if (!this.#polls.tryEnter()) return await this.#attemptWithFailover(request, tried);
+    // A request that is aborted before the next turn of the event loop has not been sent.
+    let mayBeStored = false;
+    const timer = setTimeout(() => {
+      mayBeStored = true;
+    }, 0);
+    try {
+      const waiting = asLongPoll({ ...request, timeoutMs: this.timeoutMs + waitMs }, waitMs);
+      return await this.#attemptWithFailover(waiting, tried);
+    } catch (thrown) {
+      if (!(thrown instanceof Failure)) throw thrown;
+      if (thrown.error.field === 'wait') return await this.#attemptWithFailover(request, new Set());
+      if (!mayBeStored || !request.signal?.aborted) throw thrown;
+      const limit = new AbortScope(undefined, RECEIPT_MS);
+      const asking = this.#attemptWithFailover({ ...request, signal: limit.signal }, new Set());
+      return await asking.finally(() => limit.release());
+    } finally {
+      clearTimeout(timer);
+      this.#polls.leave();
+    }
   }
 
   /** Tries the current gateway and, if that one is at fault, the others that are not yet in `tried`. */
@@ -408,8 +466,8 @@ export class Transport {
 
   /** Sends a GET request whose query parameters are the fields of `options` other than the `CallOptions`. */
   query<T>(path: string, options: CallOptions | undefined, shape: Shape<NoInfer<T>>): Promise<T> {
-    const { signal: _signal, retriesMax: _retriesMax, onFailure: _onFailure, ...parameters } = options ?? {};
-    return this.get(withQuery(path, parameters), options, shape);
+    const { signal, retriesMax, onFailure, requestId, traceparent, ...parameters } = options ?? {};
+    return this.get(withQuery(path, parameters), { signal, retriesMax, onFailure, requestId, traceparent }, shape);
   }
 
   /**
@@ -461,7 +519,7 @@ export class Transport {
 
   /** Sends a request once. With `mayAbandon`, it fails before its timeout if another gateway should take over. */
   async #attempt(gateway: URL, request: Request, mayAbandon: boolean): Promise<GatewayResponse> {
-    const { method, path, body, headers, isText, isStream, accept = [] } = request;
+    const { method, path, body, headers, isText, isStream, requestId, traceparent, accept = [] } = request;
     const encoded = body === undefined ? undefined : encodeBody(body);
     const timeoutMs = checkTimeout(request.timeoutMs ?? this.timeoutMs);
     const { apiKey } = this.#options;
@@ -510,6 +568,8 @@ export class Transport {
           ...(apiKey === undefined ? {} : { authorization: `Bearer ${apiKey}` }),
           // Learn early that keys are being generated. In a web page, this header would need its own CORS permission.
           ...(pageOrigin() === undefined && { prefer: 'wait=1' }),
+          ...(requestId && { 'x-request-id': requestId }),
+          ...(traceparent && { traceparent }),
           ...headers,
         },
         ...(encoded && { body: encoded.content }),
@@ -531,7 +591,7 @@ export class Transport {
       if (parsed !== undefined && (response.ok || accept.includes(response.status))) {
         return { status: response.status, headers: response.headers, body: parsed, text };
       }
-      throw failureOf(response, parsed, gateway, encoded?.content);
+      throw failureOf(response, parsed, gateway, requestId, encoded?.content);
     };
 
     let result: GatewayResponse | undefined;
@@ -556,7 +616,7 @@ export class Transport {
     if (text !== undefined) return text;
     const message = `the gateway's response is larger than the limit of ${bytesMax} bytes`;
     const remedy = 'raise the client option responseBytesMax';
-    throw new Failure(new ZkraftError('internal', message, { remedy }), false);
+    throw new Failure(new ZkraftError('internal', message, { remedy, ...sourceOf(response) }), false);
   }
 }
 
@@ -566,8 +626,12 @@ async function waitForTurn(queue: RequestQueue, signal: AbortSignal | undefined,
   return await queue.enter(deadline.signal, isRetry).finally(() => deadline.release());
 }
 
-const rejectionSince = ({ rejection }: RequestQueue, sinceMs: number): ZkraftError | undefined =>
-  rejection !== undefined && rejection.atMs >= sinceMs ? rejection.error : undefined;
+/** Returns a queue's last rejection without its request ID, which can be that of another call. */
+function rejectionSince({ rejection }: RequestQueue, sinceMs: number): ZkraftError | undefined {
+  if (rejection === undefined || rejection.atMs < sinceMs) return undefined;
+  const { code, message, remedy, details, status } = rejection.error;
+  return new ZkraftError(code, message, { quotes: { remedy, details, status } });
+}
 
 /** Returns the error of a request that has waited in vain for its turn since `startMs`. */
 function noTurn(queue: RequestQueue, startMs: number): ZkraftError {
@@ -623,15 +687,16 @@ export function proxyLimitRemedy(bytes: number): string {
   return `make the proxy accept request bodies of at least ${bytes} bytes (in nginx, set client_max_body_size ${mib}m)`;
 }
 
-/** Returns the error of a body of `bytes` that a proxy refused with a response, or else by closing the connection. */
-function refusedByProxy({ origin }: URL, bytes: number, hasResponse: boolean): ZkraftError {
+/** Returns the error of a body of `bytes` that a proxy refused with `response`, or else by closing the connection. */
+function refusedByProxy({ origin }: URL, bytes: number, response?: ErrorSource): ZkraftError {
   const request = `a request of ${formatBytes(bytes)}`;
-  const message = hasResponse
+  const message = response
     ? `a proxy at ${origin} refused ${request} as too large (HTTP 413)`
     : `${origin} responds to small requests, but the connection was lost ${LOSSES_MAX} times during ${request}, which is probably too large for a proxy`;
   return new ZkraftError('body_too_large', message, {
     remedy: proxyLimitRemedy(bytes),
     details: { refused_bytes: bytes },
+    ...response,
   });
 }
 
@@ -705,7 +770,8 @@ const wasRefused = ({ cause }: ZkraftError): boolean =>
 function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {
   if (!isGatewayFault) return error;
   const remedy = 'the request may have taken effect, so check that before you repeat it';
-  return new ZkraftError(error.code, error.message, { cause: error.cause, remedy });
+  const { code, message, cause, requestId, status } = error;
+  return new ZkraftError(code, message, { cause, remedy, requestId, status });
 }
 
 export function parseObject<T = Record<string, unknown>>(text: string): T | undefined {
@@ -717,19 +783,33 @@ export function parseObject<T = Record<string, unknown>>(text: string): T | unde
   }
 }
 
+type ErrorSource = Pick<ZkraftError, 'requestId' | 'status'>;
+
+/** Returns the fields of an error that identify its response. A proxy may send no request ID, so `otherIds` come next. */
+export function sourceOf(
+  { status, headers }: Pick<Response, 'status' | 'headers'>,
+  ...otherIds: unknown[]
+): ErrorSource {
+  // A browser reports a redirect with the status 0.
+  return { requestId: [headers.get('x-request-id'), ...otherIds].find(isRequestId), status: status || undefined };
+}
+
 function failureOf(
   response: Response,
   body: Record<string, unknown> | undefined,
   base: URL,
+  sentId: string | undefined,
   sent?: string | Uint8Array,
 ): Failure {
   const { status, headers } = response;
   const afterMs = retryAfterMs(headers.get('retry-after'));
+  const source = sourceOf(response, body?.request_id, sentId);
   const code = body?.code;
   if (typeof code === 'string' && typeof body?.error === 'string') {
     const requestId = typeof body.request_id === 'string' ? ` (request ${body.request_id})` : '';
     const message = `${body.error.slice(0, MESSAGE_CHARS_MAX)}${code === 'internal' ? requestId : ''}`;
-    const options = { field: typeof body.field === 'string' ? body.field : undefined, quotes: readErrorData(body) };
+    const field = typeof body.field === 'string' ? body.field : undefined;
+    const options = { field, quotes: readErrorData(body), ...source };
     if (isErrorCode(code)) {
       const error = new ZkraftError(code, message, options);
       return new Failure(error, error.retryable, afterMs);
@@ -737,18 +817,18 @@ function failureOf(
     // A newer gateway can send a code that this client does not know. Fall back to the HTTP status.
     return new Failure(new ZkraftError(codeOfStatus(status), `${code}: ${message}`, options), status === 503, afterMs);
   }
-  if (status === 413) return new Failure(refusedByProxy(base, byteLengthOf(sent), true), false);
+  if (status === 413) return new Failure(refusedByProxy(base, byteLengthOf(sent), source), false);
   if (status === 0 || (status >= 300 && status < 400)) {
     const message = `${base.href} redirects, and this client does not follow redirects`;
     return new Failure(
-      new ZkraftError('invalid_request', message, { field: 'url', remedy: 'use the target URL instead' }),
+      new ZkraftError('invalid_request', message, { field: 'url', remedy: 'use the target URL instead', ...source }),
       false,
     );
   }
   const error = new ZkraftError(
     codeOfStatus(status),
     `${base.origin} returned HTTP ${status} with a body that is not a gateway response`,
-    { remedy: 'check the gateway URL and any proxy in front of the gateway' },
+    { remedy: 'check the gateway URL and any proxy in front of the gateway', ...source },
   );
   return new Failure(error, error.code === 'gateway_unavailable' || error.code === 'rate_limited', afterMs);
 }

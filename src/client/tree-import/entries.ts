@@ -90,7 +90,7 @@ async function storeEntries(
     const error = entries.locateIn(ZkraftError.from(thrown), (i) => positions[i] as number);
     if (error.code !== 'key_collision' || safeDepth(entries) <= first.depth) return error;
     const remedy = `for a new tree that fits all keys of the source, ${passing('depth', wording)} ${fittingDepth(entries.largestKey.toString(2).length)} (161 fits all addresses, and 254 all hashes)`;
-    return new ZkraftError(error.code, error.problem, { field: error.field, remedy });
+    return new ZkraftError(error.code, error.problem, { field: error.field, remedy, cause: thrown });
   }
   function explain(thrown: unknown): unknown {
     const { code, problem } = ZkraftError.from(thrown);

@@ -109,7 +109,7 @@ export async function importLeaves(
       return await duplicateError([{ first, index }], 1, base, leaves, start, wording);
     }
     const remedy = `remove the rows that the tree has (the error names one if the API key has the leaves scope) or, to store a leaf twice, ${passing('allow-duplicates', wording)}`;
-    return new ZkraftError(code, problem, { field: 'leaves', remedy });
+    return new ZkraftError(code, problem, { field: 'leaves', remedy, cause: thrown });
   }
   const writer: LeafWriter = {
     appendLeavesMax,

@@ -85,7 +85,7 @@ const DETAIL_CHECKS: Readonly<Record<keyof ErrorDetails, (value: unknown) => boo
   worker: matches(/^[\w.-]{1,128}$/),
 };
 
-type ErrorData = Pick<ErrorOptions, 'remedy' | 'details'>;
+type ErrorData = Pick<ErrorOptions, 'remedy' | 'details' | 'requestId' | 'status'>;
 
 /** Reads the remedy and the details of a received error. Drops whatever is unknown, malformed or too long. */
 export function readErrorData({ remedy, details }: { remedy?: unknown; details?: unknown }): ErrorData {
@@ -103,6 +103,8 @@ export interface ErrorJson {
   readonly field?: string;
   readonly remedy?: string;
   readonly details?: ErrorDetails;
+  readonly request_id?: string;
+  readonly status?: number;
 }
 
 export interface ErrorOptions {
@@ -112,6 +114,9 @@ export interface ErrorOptions {
   /** What to do, as a clause without a final period. The message becomes `PROBLEM; REMEDY`. */
   readonly remedy?: string;
   readonly details?: ErrorDetails;
+  /** Default: that of `cause`, if it is a `ZkraftError`. The same applies to `status`. */
+  readonly requestId?: string;
+  readonly status?: number;
   /**
    * An error whose message the new one repeats. Its remedy and details are kept, and nothing is added to the message.
    * @internal
@@ -143,6 +148,10 @@ export class ZkraftError extends Error {
   /** What to do, such as `retry later`: advice for this error, or else the general advice for `code`, if it has any. */
   readonly remedy: string | undefined;
   readonly details: ErrorDetails;
+  /** The `X-Request-ID` of the request that got the error response, by which an operator finds it in the logs. */
+  declare readonly requestId?: string;
+  /** The HTTP status of the error response, also from a proxy. Absent if the error has another source. */
+  declare readonly status?: number;
 
   readonly #hasLines: boolean;
 
@@ -157,6 +166,10 @@ export class ZkraftError extends Error {
     this.field = field;
     this.remedy = remedy || (quotes?.remedy ?? ERROR_TABLE[code]?.remedy);
     this.details = details ?? quotes?.details ?? {};
+    const source = quotes ?? (cause instanceof ZkraftError ? cause : undefined);
+    const { requestId = source?.requestId, status = source?.status } = options;
+    if (requestId !== undefined) this.requestId = requestId;
+    if (status !== undefined) this.status = status;
   }
 
   /**
@@ -196,13 +209,15 @@ export class ZkraftError extends Error {
   }
 
   toJSON(): ErrorJson {
-    const { code, message, field, remedy, details } = this;
+    const { code, message, field, remedy, details, requestId, status } = this;
     return {
       code,
       message,
       ...(field !== undefined && { field }),
       ...(remedy !== undefined && { remedy }),
       ...(Object.keys(details).length > 0 && { details }),
+      ...(requestId !== undefined && { request_id: requestId }),
+      ...(status !== undefined && { status }),
     };
   }
 

@@ -24,5 +24,6 @@ export * from './printable.ts';
 export * from './setup-status.ts';
 export * from './shell-word.ts';
 export type * from './snarkjs-json.ts';
+export * from './trace-context.ts';
 export * from './units.ts';
 export * from './witness-limit.ts';

@@ -31,6 +31,7 @@ import fastify, {
 import type { Registry } from 'prom-client';
 import type { ErrorCode } from '../core/error-table.ts';
 import { ZkraftError } from '../core/errors.ts';
+import { isRequestId } from '../core/trace-context.ts';
 import type { Logger } from '../logging/index.ts';
 import { isLoopback } from '../network.ts';
 import { VERSION } from '../node/package.ts';
@@ -110,7 +111,6 @@ export interface TlsIdentity {
 /** Connections of a port that serves only health checks and metrics. */
 export const SERVICE_CONNECTIONS_MAX = 64;
 
-const REQUEST_ID = /^[A-Za-z0-9._-]{1,64}$/;
 /**
  * Maximum amount of a rejected request's body to read and discard, as a multiple of the body size limit. Reading the
  * body lets the client finish sending and receive the error response.
@@ -282,7 +282,7 @@ const compileOnFirstUse: NonNullable<FastifyServerOptions['ajv']>['onCreate'] = 
 
 function requestIdOf(raw: IncomingMessage): string {
   const header = raw.headers['x-request-id'];
-  return typeof header === 'string' && REQUEST_ID.test(header) ? header : randomUUID();
+  return isRequestId(header) ? header : randomUUID();
 }
 
 /**

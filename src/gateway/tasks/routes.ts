@@ -26,7 +26,7 @@ import {
 } from '../../store/index.ts';
 import type { HealthChecks } from '../service-routes.ts';
 import { checkItemSchemas } from './item-checks.ts';
-import { type LongPollDependencies, longPoll } from './long-polls.ts';
+import { longPoll } from './long-polls.ts';
 import { MERKLE_ERRORS, type MerkleDependencies, MerkleRequests } from './merkle-request.ts';
 import { readMetadata } from './metadata.ts';
 import {
@@ -39,8 +39,6 @@ import {
 } from './prove-request.ts';
 import { requestHash } from './request-hash.ts';
 import {
-  describeBatch,
-  describeTask,
   failureOf,
   hasPaths,
   linkOf,
@@ -50,18 +48,17 @@ import {
   taskNotFound,
   treeOf,
 } from './response.ts';
-import { type SubmissionDependencies, submit, type TaskRequest } from './submission.ts';
+import { awaitOutcome, readStatus, type StatusDependencies, type WaitingRequest } from './status.ts';
+import { submit, type TaskRequest } from './submission.ts';
 import { TRANSITION_ERRORS, type Transitions } from './transitions.ts';
 
 export interface TaskRouteDependencies
-  extends LongPollDependencies,
-    SubmissionDependencies,
+  extends StatusDependencies,
     MerkleDependencies,
     Pick<Settings, 'server.body_limit_bytes'> {
   readonly transitions: Transitions;
   readonly checks: Pick<HealthChecks, 'recordSubmission'>;
   readonly leavesMax: number;
-  readonly longPollMaxMs: number;
 }
 
 const SUBMIT_ERRORS: readonly ErrorCode[] = [
@@ -100,7 +97,7 @@ export function addTaskRoutes(api: HttpServer, deps: TaskRouteDependencies): voi
   addDeleteRoute(api, deps);
 }
 
-/** Adds `POST /tasks/merkle`. The response identifies the task, and does not contain the proof. */
+/** Adds `POST /tasks/merkle`. The response identifies the task, and has the proof only with `wait`. */
 function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
   const requests = new MerkleRequests(deps);
   api.post(
@@ -119,7 +116,7 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'leaf_indices or items, the task is a batch whose proofs are at /api/v1/tasks/{id}/results. If items are invalid, no task is created, ' +
           'and details.rejected_items lists them all. A leaf, row or key in a stored tree also needs the leaves scope.',
         tags: ['tasks'],
-        querystring: noQuery,
+        querystring: schemas.submitQuery,
         headers: schemas.submitHeaders,
         body: merkleBody(deps.leavesMax, deps['zkp.merkle_tree_depth']),
         response: {
@@ -127,9 +124,10 @@ function addMerkleRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           ...apiErrorResponses(...SUBMIT_ERRORS, ...MERKLE_ERRORS),
         },
       },
+      onRequest: checkWaitScope,
       ...submitHooks(deps),
     },
-    async (request, reply) => await accept(await requests.parse(request.body, request), request, reply, deps),
+    (request, reply) => acceptAndWait(() => requests.parse(request.body, request), request, reply, deps),
   );
 }
 
@@ -157,7 +155,7 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           'untrusted strings into such a request. With witness, the proof has all public signals of the witness, and the task fails with ' +
           'wtns_invalid or witness_or_prover_failed if the witness does not satisfy the constraints. A request with paths also needs the leaves scope.',
         tags: ['tasks'],
-        querystring: noQuery,
+        querystring: schemas.submitQuery,
         headers: schemas.submitHeaders,
         body: proveBody,
         response: {
@@ -165,9 +163,10 @@ function addProveRoute(api: HttpServer, deps: TaskRouteDependencies): void {
           ...apiErrorResponses(...SUBMIT_ERRORS, ...PROVE_ERRORS),
         },
       },
+      onRequest: checkWaitScope,
       ...submitHooks(deps),
     },
-    async (request, reply) => await accept(await parseProveRequest(request.body, request, deps), request, reply, deps),
+    (request, reply) => acceptAndWait(() => parseProveRequest(request.body, request, deps), request, reply, deps),
   );
 }
 
@@ -208,26 +207,49 @@ const submitHooks = (deps: TaskRouteDependencies) => ({
   },
   onError: async (_request: FastifyRequest, _reply: FastifyReply, error: Error) => deps.checks.recordSubmission(error),
   onResponse: async (request: FastifyRequest, reply: FastifyReply) => {
-    if (request.errorCode === 'circuit_preparing') return;
-    if (reply.statusCode === 202) deps.checks.recordSubmission();
-    deps.metrics.submissions.inc({ outcome: submissionOutcome(reply.statusCode) });
+    // `accept` counts the stored tasks, because their responses can come much later, or never.
+    if (reply.statusCode < 400 || request.errorCode === 'circuit_preparing') return;
+    deps.metrics.submissions.inc({ outcome: reply.statusCode >= 500 ? 'failed' : 'refused' });
     if (reply.statusCode >= 500) request.log.warn({ code: request.errorCode }, 'task submission failed');
   },
 });
 
-function submissionOutcome(statusCode: number) {
-  if (statusCode === 202) return 'created';
-  if (statusCode === 200) return 'repeated';
-  return statusCode >= 500 ? 'failed' : 'refused';
+/** Requires the scope of the status route for `wait`. The error names the parameter, so that a client can omit it. */
+async function checkWaitScope(request: FastifyRequest): Promise<void> {
+  if (Object(request.query).wait === undefined) return;
+  try {
+    request.requireScope('read');
+  } catch (thrown) {
+    throw ZkraftError.from(thrown).withField('wait');
+  }
+}
+
+type SubmissionRequest = FastifyRequest & {
+  body: { priority?: number; fresh?: boolean; metadata?: Metadata };
+  headers: { 'idempotency-key'?: string };
+};
+
+/** Like `accept`. With `wait`, adds the whole task to the response if it finishes in time. */
+async function acceptAndWait(
+  parse: () => Promise<TaskRequest>,
+  request: SubmissionRequest & WaitingRequest,
+  reply: FastifyReply,
+  deps: TaskRouteDependencies,
+) {
+  // No variable here holds the parsed input, so that it is freed during the wait.
+  const receipt = await parse().then((parsed) => accept(parsed, request, reply, deps));
+  if (request.query.wait === undefined) return receipt;
+  deps.metrics.durations.observe({ route: request.routeOptions.url, method: 'POST' }, reply.elapsedTime / 1_000);
+  const task = await awaitOutcome(request, receipt.task_id, deps);
+  if (task === undefined) return receipt;
+  const results = task.size === undefined ? '' : `; read the proofs at /api/v1/tasks/${task.task_id}/results`;
+  return { ...task, ...receipt, status: task.status, message: `the task is ${task.status}${results}` };
 }
 
 /** Stores a submission, sets the status and headers of the response, and returns the response body. */
 async function accept(
   parsed: TaskRequest,
-  request: FastifyRequest & {
-    body: { priority?: number; fresh?: boolean; metadata?: Metadata };
-    headers: { 'idempotency-key'?: string };
-  },
+  request: SubmissionRequest,
   reply: FastifyReply,
   deps: TaskRouteDependencies,
 ) {
@@ -255,12 +277,10 @@ async function accept(
   request.log.info('size' in row ? { ...fields, items: row.size } : fields, 'task submitted');
   reply.header('x-cache', created ? 'MISS' : 'HIT').header('location', `/api/v1/tasks/${row.id}`);
   reply.code(created ? 202 : 200);
-  return successBody(request, {
-    task_id: row.id,
-    status: row.status,
-    message: messageFor(row, created),
-    ...(parsed.describeTrees ? { trees: await parsed.describeTrees(row.trees ?? []) } : treeOf(row)),
-  });
+  const trees = parsed.describeTrees ? { trees: await parsed.describeTrees(row.trees ?? []) } : treeOf(row);
+  if (created) deps.checks.recordSubmission();
+  deps.metrics.submissions.inc({ outcome: created ? 'created' : 'repeated' });
+  return successBody(request, { task_id: row.id, status: row.status, message: messageFor(row, created), ...trees });
 }
 
 /** Adds `GET /tasks/{id}`, which returns the proof. With `wait`, the request stays open until the task has finished. */
@@ -284,13 +304,9 @@ function addStatusRoute(api: HttpServer, deps: TaskRouteDependencies): void {
       },
     },
     async (request) => {
-      const id = request.params.id.toLowerCase();
-      const waitMs = Math.min(parseDurationMs(request.query.wait ?? '0s', 'wait'), deps.longPollMaxMs);
-      const row = await findTask(request, id, waitMs, deps);
-      if (row) return describeTask(row, await deps.circuits.pinnedBy(row), request);
-      const batch = await findBatch(request, id, waitMs, deps);
-      if (batch) return describeBatch(batch, await deps.circuits.pinnedBy(batch), request);
-      throw taskNotFound();
+      const task = await readStatus(request, request.params.id.toLowerCase(), deps);
+      if (task === undefined) throw taskNotFound();
+      return task;
     },
   );
 }
@@ -311,43 +327,6 @@ export function checkIdempotencyKey(request: FastifyRequest): void {
   throw new ZkraftError('invalid_idempotency_key', 'the Idempotency-Key header must be sent only once', {
     field: 'Idempotency-Key',
   });
-}
-
-/**
- * Returns a task after waiting up to `waitMs` for it to finish. Returns early if the client disconnects or the server
- * shuts down.
- */
-async function findTask(
-  request: FastifyRequest,
-  id: string,
-  waitMs: number,
-  deps: TaskRouteDependencies,
-): Promise<TaskRow | undefined> {
-  const { tasks } = deps;
-  const current = await tasks.find(request.owner, id);
-  if (!current || waitMs === 0 || isTerminal(current.status)) return current;
-  const wait = (signal: AbortSignal) => tasks.waitTerminal(request.owner, id, waitMs, signal);
-  return await longPoll<TaskRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
-}
-
-/** Returns a batch after waiting up to `waitMs` for it to finish, like `findTask`. */
-async function findBatch(
-  request: FastifyRequest,
-  id: string,
-  waitMs: number,
-  deps: TaskRouteDependencies,
-): Promise<BatchRow | undefined> {
-  const { batches } = deps;
-  const read = () => batches.findBatch(request.owner, id);
-  const current = await read();
-  if (!current || waitMs === 0 || isTerminal(current.status)) return current;
-  const wait = async (signal: AbortSignal) => {
-    await batches.waitBatch(request.owner, id, waitMs, signal);
-    // This read counts all items of the batch, and all polls of a batch wake together when it finishes. A poll holds no slot
-    // while it waits, so take one again. Otherwise one client's polls could occupy every database connection.
-    return await request.admission.inSlot('handlers', async () => (signal.aborted ? current : await read()));
-  };
-  return await longPoll<BatchRow | undefined>(request, deps, current, wait, (row) => !!row && isTerminal(row.status));
 }
 
 /** Number of published leaves or public signals at which a page ends. It keeps a response below about 5 MB. */

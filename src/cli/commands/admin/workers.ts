@@ -260,7 +260,7 @@ async function idToBlock(given: string, context: GatewayContext): Promise<string
     const { code, message } = ZkraftError.from(thrown);
     if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
     const remedy = `to block the ID ${given} before a worker registers with it, add --force`;
-    throw new ZkraftError(code, message, { field: 'id', remedy });
+    throw new ZkraftError(code, message, { field: 'id', remedy, cause: thrown });
   }
 }
 

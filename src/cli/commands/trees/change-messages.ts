@@ -19,7 +19,7 @@ export function refusalOf(thrown: unknown, argv: RowArgs, rows: readonly (Update
     if (argv['row-length'] !== undefined) return error.withField('--row-length');
     const remedy =
       "give the member's values with --row or, if the leaf is such a hash, declare the number of values with --row-length";
-    return new ZkraftError(error.code, error.problem, { field: 'leaf', remedy });
+    return new ZkraftError(error.code, error.problem, { field: 'leaf', remedy, cause: error });
   }
   const [, position, column] = /^(?:updates|set)\[(\d+)\]\.(\w+)$/.exec(error.field ?? '') ?? [];
   const row = rows[Number(position)];
@@ -28,12 +28,14 @@ export function refusalOf(thrown: unknown, argv: RowArgs, rows: readonly (Update
   const named = error.withField(row.place === undefined ? flag : `${row.place}: column ${column}`);
   const remedy =
     error.code === 'invalid_leaf_index' ? 'count from 0, or add a leaf with zkraft trees append TREE' : error.remedy;
-  return new ZkraftError(error.code, named.problem, { field: row.place === undefined ? flag : column, remedy });
+  const field = row.place === undefined ? flag : column;
+  return new ZkraftError(error.code, named.problem, { field, remedy, cause: error });
 }
 
-function duplicateError({ code, problem, details }: ZkraftError, updates: readonly Update[]): ZkraftError {
+function duplicateError(error: ZkraftError, updates: readonly Update[]): ZkraftError {
+  const { code, problem, details } = error;
   const remedy = 'leave that leaf out or, to store it twice, pass --allow-duplicates';
-  const options = { field: 'leaf', remedy, details };
+  const options = { field: 'leaf', remedy, details, cause: error };
   if (details.leaf_indices === undefined) return new ZkraftError(code, problem, options);
   const [other, written] = details.leaf_indices;
   const placeOf = (index: number | undefined) => updates.findLast((update) => update.leaf_index === index)?.place;

@@ -206,7 +206,8 @@ async function rollBackWithConsent(
   } catch (thrown) {
     const { code, problem } = ZkraftError.from(thrown);
     if (code !== 'rollback_restores_members') throw thrown;
-    if (!isTTY) throw new ZkraftError(code, problem, { field: 'yes', remedy: 'to confirm that, add --yes' });
+    if (!isTTY)
+      throw new ZkraftError(code, problem, { field: 'yes', remedy: 'to confirm that, add --yes', cause: thrown });
     if (!(await confirm([`${problem}.`, 'Roll the tree back?'], context)))
       throw new ZkraftError('cancelled', 'the rollback was not confirmed, so nothing was changed');
   }

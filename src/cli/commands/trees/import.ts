@@ -141,7 +141,10 @@ export const importFile = gatewayCommand(
       if (signal.aborted) throw interrupted(latest);
       if (error?.code !== 'tree_not_found' || stage !== 'Validating') throw error;
       const flags = unit === 'entries' ? '--kind sparse --depth N' : await flagsFor(leafFileOf(argv, terminal));
-      throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, { remedy: `to create it, add ${flags}` });
+      throw new ZkraftError(error.code, `there is no tree ${argv.tree}`, {
+        remedy: `to create it, add ${flags}`,
+        cause: error,
+      });
     });
     const action = 'written' in counts ? 'Entries set' : 'Leaves appended';
     const sent = 'written' in counts ? counts.written : counts.appended;

@@ -7,6 +7,8 @@ import type {
   Batch,
   BatchResult,
   ExpectedSignals,
+  FinishedTask,
+  SubmitOptions,
   SubmittedTask,
   Task,
   TaskOrBatch,
@@ -29,6 +31,8 @@ import { PROOF_INFO } from './saved-proofs.ts';
 
 /** Time without a result after which the collector reports why a task waits. Shorter waits are ordinary. */
 const WAITING_CHECK_MS = 5_000;
+/** Time after which a progress bar should appear. */
+const BAR_DELAY_MS = 1_000;
 const SIGNALS_SHOWN_MAX = 16;
 const IDS_SHOWN_MAX = 5;
 
@@ -98,8 +102,25 @@ export class ProofCollector {
     }
   }
 
-  /** Collects one proof for each task, prints the result and returns the exit code. */
-  async collectTasks(submitted: readonly SubmittedTask[], requested: readonly RequestedProof[]): Promise<number> {
+  /** Submits a single task, and collects it like `collectTasks`. A fast proof arrives with the response to the submission. */
+  async collectTask(
+    submit: (options: SubmitOptions) => Promise<SubmittedTask>,
+    requested: RequestedProof,
+  ): Promise<number> {
+    const { wait, timeoutMs } = this.#options;
+    const silenceMs = this.#context.terminal.hasBars ? BAR_DELAY_MS : WAITING_CHECK_MS;
+    const waitMs = wait ? Math.min(silenceMs, timeoutMs / 2) : 0;
+    const startMs = performance.now();
+    const submitted = await submit({ waitMs });
+    return await this.collectTasks([submitted], [requested], Math.min(waitMs, performance.now() - startMs));
+  }
+
+  /** Collects one proof for each task, prints the result and returns the exit code. `waitedMs` counts towards the timeout. */
+  async collectTasks(
+    submitted: readonly SubmittedTask[],
+    requested: readonly RequestedProof[],
+    waitedMs = 0,
+  ): Promise<number> {
     const { client, terminal } = this.#context;
     const { wait, timeoutMs, out } = this.#options;
     if (!wait) {
@@ -117,10 +138,13 @@ export class ProofCollector {
     let done = 0;
     progress.count(done, submitted.length, 'proofs');
     for (const task of submitted) this.track(task);
-    const timer = this.#watchWaiting();
+    const timer = setInterval(this.#checkWaiting, WAITING_CHECK_MS);
+    if (waitedMs >= WAITING_CHECK_MS && submitted[0]?.finished === undefined) this.#checkWaiting();
     const tasks = await Promise.all(
-      submitted.map(async ({ task_id: taskId }, i) => {
-        const task = await client.waitForTask(taskId, { timeoutMs });
+      submitted.map(async ({ task_id: taskId, finished }, i) => {
+        const task =
+          (finished as FinishedTask | undefined) ??
+          (await client.waitForTask(taskId, { timeoutMs: timeoutMs - waitedMs }));
         this.#unfinished.delete(taskId);
         timer.refresh();
         if (task.status === 'completed') {
@@ -275,15 +299,12 @@ export class ProofCollector {
     return results;
   }
 
-  /** Starts a timer that reports why the first unfinished task waits. The caller refreshes it at each result. */
-  #watchWaiting(): NodeJS.Timeout {
-    const { client } = this.#context;
-    return setInterval(() => {
-      const [taskId] = this.#unfinished;
-      if (taskId !== undefined)
-        client.getTask<TaskOrBatch>(taskId, { retriesMax: 0 }).then(this.#noteWaiting, () => {});
-    }, WAITING_CHECK_MS);
-  }
+  /** Reports why the first unfinished task waits. */
+  readonly #checkWaiting = (): void => {
+    const [taskId] = this.#unfinished;
+    if (taskId === undefined) return;
+    this.#context.client.getTask<TaskOrBatch>(taskId, { retriesMax: 0 }).then(this.#noteWaiting, () => {});
+  };
 
   readonly #noteWaiting = ({ waiting_reason: waitingReason }: TaskOrBatch): void => {
     if (waitingReason === this.#waitingReason) return;

@@ -39,7 +39,7 @@ export async function withMember<T>(
     } else if (tree?.row_length === null && rowLength !== undefined) {
       remedy = `if the tree's leaves are not hashes of rows, give the member with --leaf; otherwise ${remedy}`;
     }
-    throw new ZkraftError(error.code, error.withField(field).problem, { field, remedy });
+    throw new ZkraftError(error.code, error.withField(field).problem, { field, remedy, cause: error });
   }
 }
 
