@@ -406,7 +406,7 @@ describe('circuit downloads', () => {
 });
 
 describe('worker logging', () => {
-  it('a worker logs a task with its request ID and lease, and logs neither leaf values nor the worker token', async () => {
+  it('a worker logs a task with its ID and its request ID, and logs neither leaf values nor the worker token', async () => {
     const dir = temporaryDirectory('log');
     const file = join(dir, 'worker.log');
     const secret = 918273645546372819n;
@@ -429,7 +429,7 @@ describe('worker logging', () => {
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line) as Record<string, unknown>);
-    const taskLines = lines.filter(({ lease }) => String(lease).startsWith(valid.lease.taskId));
+    const taskLines = lines.filter(({ task_id }) => task_id === valid.lease.taskId);
     assert.ok(lines.some(({ exception, frames }) => exception === 'TypeError' && /onProve/.test(String(frames))));
     assert.ok(taskLines.length >= 4, 'accepted, proving, proved, acknowledged');
     assert.ok(taskLines.every(({ request_id }) => request_id === 'req-1'));
