@@ -13,7 +13,7 @@ A mistyped file name must not destroy a file. Every command therefore follows th
 
 - **A command replaces only an earlier output of the same kind**, or an empty file such as that of \`mktemp\`. Otherwise it fails with \`file_exists\`,
   and changes nothing. It checks before any slow work if the file's name and kind are known by then, and again before it writes.
-- **What cannot be made again is never replaced:** the keys of \`setup\` and \`ceremony\`, master keys, join tokens, benchmark reports and backups.
+- **What cannot be made again is never replaced:** the keys of \`setup\` and \`ceremony\`, master keys, join tokens, benchmark reports, exports of tasks and backups.
   \`admin certs\` replaces files only with \`--force\`.
 - **A symbolic link** must lead to an earlier output of the same kind, or to a pipe or device.
 - **If a command fails, the old file stays intact.** The command writes \`NAME.RANDOM.tmp\` and then renames it.
@@ -24,7 +24,7 @@ A mistyped file name must not destroy a file. Every command therefore follows th
 - **Pipes and devices** work wherever a flag names a file, also as \`/dev/stdout\` or \`>(COMMAND)\`. If the output goes to standard output,
   the command prints its result on standard error. If the reader closes the pipe early, as \`head\` does, the command fails.
   \`/dev/fd/N\` needs a redirection such as \`N> FILE\`. Only on Linux does the command check that it has one.
-- **Private output has mode 0600**, also if it replaces a file. That applies to leaves, paths, sample inputs, a job's results, tokens and secret keys.
+- **Private output has mode 0600**, also if it replaces a file. That applies to leaves, paths, sample inputs, a job's results, exports of tasks, tokens and secret keys.
   The file belongs to the user who ran the command. Private output does not go to another user's named pipe or device.
   Without an output flag, a file that you create with \`>\` has the mode that the shell gives it.
 - **In an output directory**, the rules apply to each file that the command writes. A job resumes in its directory, and

@@ -15,7 +15,7 @@ import { prove } from './commands/prove.ts';
 import { setup } from './commands/setup.ts';
 import { status } from './commands/status.ts';
 import { submit } from './commands/submit.ts';
-import { tasks } from './commands/tasks.ts';
+import { tasks } from './commands/tasks/index.ts';
 import { trees } from './commands/trees/index.ts';
 import { verify } from './commands/verify.ts';
 import { webhooks } from './commands/webhooks.ts';

@@ -59,6 +59,10 @@ const CASES: Readonly<Record<string, readonly Case[]>> = {
     { args: '--tree members --index 0', file: 'TASK/proof.json', ...REPLACED },
     { args: '--tree members --items items.csv', ...JOB },
   ],
+  'tasks export --out': [
+    { args: '', shape: /^(\{"task_id".*"proof".*\}\n)+$/, again: 'refuses', isPrivate: true },
+    { args: '--format csv', shape: /^task_id,status,/, again: 'refuses', isPrivate: true },
+  ],
   'circuits export --out': [
     { args: 'product', file: 'circuit.zkey', shape: /^zkey/, again: 'replaces' },
     { args: 'product --sample-input input.json', file: 'sample_input.json', ...REPLACED, isPrivate: true },

@@ -46,7 +46,7 @@ export async function checkSelectiveFilters(t: TestContext, count: number): Prom
         SELECT indexrelid AS id FROM pg_index WHERE indrelid IN (TABLE tables) UNION TABLE tables) AS relations`);
     return rows[0].rows;
   };
-  async function check(name: string, expected: number, list: () => Promise<[unknown[], string | undefined]>) {
+  async function check(name: string, expected: number, list: () => Promise<[readonly unknown[], string | undefined]>) {
     const query = t.mock.method(Database.prototype, 'query');
     const [entries, cursor] = await list();
     const statements = query.mock.calls.map(({ arguments: [, statement] }) => compile(statement));

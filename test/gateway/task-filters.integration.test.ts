@@ -51,7 +51,7 @@ test('filters select the same entries as a filter of the whole list, in both ord
   await addFinishedTasks(pg, { to: 2_600, run: 50 }, columns);
   const submissionsOf = async (query: SubmissionsQuery) => {
     let page = await client.submissions({ ...query, limit: 100 });
-    const all = page.submissions;
+    const all = [...page.submissions];
     while (page.next_cursor !== undefined) {
       page = await client.submissions({ ...query, limit: 100, cursor: page.next_cursor });
       all.push(...page.submissions);

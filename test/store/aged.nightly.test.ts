@@ -179,6 +179,14 @@ async function requestsByRoute(): Promise<Record<string, string[]>> {
   const outcomes = each('status', ['unfinished', 'completed', 'failed', 'cancelled']);
   const circuits = each('circuit_id', [CIRCUIT, 'c1', 'unused']);
   const month = `from=${await scalar('SELECT (current_date - 30)::text')}`;
+  const yesterday = await scalar('SELECT (current_date - 1)::text');
+  const filters = [
+    `circuit_version=${seeds.circuitDigest}`,
+    'circuit_version=0000',
+    'tree_id=members',
+    `created_after=${yesterday}`,
+    `created_before=${yesterday}`,
+  ];
   const [tree, webhook] = ['/trees/members', `/webhooks/${seeds.webhookId}`];
   return {
     '/usage': [`/usage?from=${await scalar('SELECT (current_date - 365)::text')}`],
@@ -189,13 +197,22 @@ async function requestsByRoute(): Promise<Record<string, string[]>> {
       ...each('batch_id', batches),
       ...metadata,
       `${metadata[0]}&status=failed`,
+      ...filters,
+      ...circuits.map((filter) => `${filter}&order=oldest&include=result`),
     ),
     '/tasks/{id}': [task, await firstOf('tasks', `status = 'pending'`), ...batches].map((id) => `/tasks/${id}`),
     '/tasks/{id}/results': batches.map((id) => `/tasks/${id}/results`),
     '/tasks/{id}/calldata': [`/tasks/${task}/calldata`],
     '/tasks/{id}/history': [`/tasks/${task}/history`],
     '/task-ids/{prefix}': [`/task-ids/${task.slice(0, 8)}`],
-    '/submissions': pages('/submissions', ...outcomes, ...circuits, ...metadata, `${circuits[1]}&status=failed`),
+    '/submissions': pages(
+      '/submissions',
+      ...outcomes,
+      ...circuits,
+      ...metadata,
+      ...filters,
+      `${circuits[1]}&status=failed`,
+    ),
     '/submissions/counts': ['', ...circuits].map((filter) => `/submissions/counts?${filter}`),
     '/statistics': windows.map((window) => `/statistics?${window}`),
     '/cluster/statistics': windows.map((window) => `/cluster/statistics?${window}`),

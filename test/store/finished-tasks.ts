@@ -1,4 +1,4 @@
-/** Inserts many finished tasks by SQL, for the tests of filters and exports. */
+/** Inserts many tasks by SQL, for the tests of filters and exports. They have just finished, so no gateway prunes them. */
 import type { Client } from 'pg';
 import { sampleTask } from '../support/store-samples.ts';
 
@@ -37,11 +37,11 @@ SELECT n, first, CASE WHEN is_item THEN md5('batch' || first)::uuid END AS batch
 FROM (SELECT n, n / ${run} % 2 = 1 AS is_item, n - n / ${run} % 2 * (n % ${run}) AS first
       FROM generate_series(${from}, ${to - 1}) AS n) AS numbered;
 INSERT INTO batches (id, ${shared}, size, completed, ended_at)
-SELECT batch_id, ${shared}, ${run}, ${run}, created_at FROM plan WHERE batch_id IS NOT NULL AND n = first;
+SELECT batch_id, ${shared}, ${run}, ${run}, now() FROM plan WHERE batch_id IS NOT NULL AND n = first;
 INSERT INTO tasks (id, ${shared}, payload, group_key, batch_id, position, metadata, status, completed_at, proof,
   public_signals, error_code, proving_ms, stages_ms)
 SELECT md5(n::text)::uuid, ${shared}, ${given.payload}, sha256(''), batch_id, CASE WHEN batch_id IS NOT NULL THEN n - first END,
-  metadata, status, created_at + interval '1 s', CASE WHEN status = 'completed' THEN ${given.proof} END,
+  metadata, status, now(), CASE WHEN status = 'completed' THEN ${given.proof} END,
   CASE WHEN status = 'completed' THEN ${given.public_signals} END, CASE WHEN status = 'failed' THEN 'attempts_exhausted' END,
   125, CASE WHEN status = 'completed' THEN '{0,0,25,100,5,1}'::int[] END FROM plan;
 DROP VIEW plan`);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { describe, test } from 'node:test';
 import type { Client } from 'pg';
-import { parseSince } from '../../src/cli/commands/admin/requeue.ts';
+import { parseTimeFlag } from '../../src/cli/framework/options.ts';
 import { type NewTask, type RequeueSelection, readyFromStart, type Store } from '../../src/store/index.ts';
 import type { Fault } from '../../src/tasks/index.ts';
 import { start, zkraft } from '../support/cli.ts';
@@ -11,9 +11,9 @@ import { sampleBatch, sampleContent, sampleTask } from '../support/store-samples
 import { databasePerTest, eventually } from './support.ts';
 
 test('--since takes an age or an unambiguous past time', () => {
-  assert.equal(parseSince('2020-03-01 14:00+02:00').toISOString(), '2020-03-01T12:00:00.000Z');
+  assert.equal(parseTimeFlag('2020-03-01 14:00+02:00', 'since').toISOString(), '2020-03-01T12:00:00.000Z');
   for (const text of ['', '2', '2w', 'yesterday', '2020-02-30', '2020-03-01T14:00', '2999-01-01'])
-    assert.throws(() => parseSince(text), { field: 'since' }, text);
+    assert.throws(() => parseTimeFlag(text, 'since'), { field: 'since' }, text);
 });
 
 describe('requeue', () => {
@@ -22,7 +22,7 @@ describe('requeue', () => {
   let client: Client;
   databasePerTest((database) => ({ url, store, client } = database));
 
-  const since = parseSince('1h');
+  const since = parseTimeFlag('1h', 'since');
   const COPIED = 'owner, content_hash, fresh, circuit_id, circuit_digest, payload, group_key, priority, request_id';
   const COMMAND = ['admin', 'tasks', 'requeue'];
   const cli = (...args: string[]) => zkraft([...COMMAND, ...args, '--json'], { DATABASE_URL: url });

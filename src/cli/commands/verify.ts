@@ -75,6 +75,7 @@ export const verify = defineCommand(
         const { place, fraction } = proof;
         progress.update(fraction, 'verifying');
         if (key === undefined) {
+          if (proof.advice) terminal.note(`Note: ${proof.advice}.`);
           report(false, [`The proof in ${place} does NOT verify.`], paths.length > 0 ? { invalid: place } : {});
           return 3;
         }

@@ -8,7 +8,7 @@ import { type InputContext, readStdin, readText } from '../framework/inputs.ts';
 import { argument, PAGE_OPTIONS, stringOption, usageError } from '../framework/options.ts';
 import { facts, type Terminal, table } from '../framework/terminal.ts';
 import { type GatewayContext, gatewayCommand, gatewayFlags } from '../shared/network/gateway-calls.ts';
-import { eventTypesOf } from './tasks.ts';
+import { eventTypesOf } from './tasks/index.ts';
 
 const TEST_POLL_MS = 250;
 const TEST_WAIT_MS = 60_000;

@@ -1,6 +1,6 @@
 /** Options shared by commands, including the flags derived from the settings table. */
 import type { Argv } from 'yargs';
-import { ZkraftError } from '../../common/index.ts';
+import { parseDurationMs, parseTime, ZkraftError } from '../../common/index.ts';
 import {
   type Config,
   findPathViolation,
@@ -73,6 +73,18 @@ export function metadataOf(flags: readonly string[] | undefined): Record<string,
   if (pairs.every(({ length }) => length > 0) && Object.keys(metadata).length === pairs.length) return metadata;
   const message = 'each --metadata must be KEY=VALUE with a different key, as in --metadata order=17';
   throw usageError(message, 'metadata');
+}
+
+/** Parses an age, a UTC date, or an ISO 8601 time with a zone. Only `--until` may be in the future. */
+export function parseTimeFlag(text: string, flag: 'since' | 'until'): Date {
+  if (/^\d+[a-z]+$/.test(text)) return new Date(Math.max(0, Date.now() - parseDurationMs(text, flag)));
+  const time = parseTime(text);
+  if (time && (flag === 'until' || time.getTime() <= Date.now())) return time;
+  const kind = flag === 'since' ? 'a past time' : 'a time';
+  throw usageError(
+    `--${flag} must be an age such as 2h, a UTC date, or ${kind} with its zone such as 2026-03-01T14:00Z, got "${text}"`,
+    flag,
+  );
 }
 
 export const PAGE_OPTIONS = {

@@ -1,26 +1,11 @@
-/** The work of `zkraft admin tasks requeue`: reads `--since`, runs the steps with progress, and totals their outcomes. */
-import { parseDurationMs, plural, type ZkraftError } from '../../../common/index.ts';
+/** The work of `zkraft admin tasks requeue`: runs the steps with progress, and totals their outcomes. */
+import { plural, type ZkraftError } from '../../../common/index.ts';
 import type { RequeueSelection, Store } from '../../../store/index.ts';
-import { usageError } from '../../framework/options.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import type { CommandContext } from '../../framework/run.ts';
 
-const TIME = /^(\d{4}-\d\d-\d\d)([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d))?$/;
 /** Without a terminal, progress is a line for every so many tasks. */
 const NOTE_TASKS = 5_000;
-
-/** Parses an age, a UTC date, or an ISO 8601 time with a zone. */
-export function parseSince(text: string): Date {
-  if (/^\d+[a-z]+$/.test(text)) return new Date(Math.max(0, Date.now() - parseDurationMs(text, 'since')));
-  const day = TIME.exec(text)?.[1];
-  const time = new Date(text);
-  // Date would read February 30 as a day in March.
-  if (day && time.getTime() <= Date.now() && new Date(day).toJSON()?.startsWith(day)) return time;
-  throw usageError(
-    `--since must be an age such as 2h, or a past time with its zone such as 2026-03-01T14:00Z, got "${text}"`,
-    'since',
-  );
-}
 
 /** The tasks of one owner that cannot be requeued for one reason. `id` is the first of them. */
 interface Refusal {

@@ -3,13 +3,13 @@ import type { Argv } from 'yargs';
 import { plural, ZkraftError } from '../../../common/index.ts';
 import type { BatchRow, RequeueSelection, Store, TaskEvent, TaskHistory, TaskRow } from '../../../store/index.ts';
 import { defineCommand, parentCommand } from '../../framework/command.ts';
-import { argument, numberOption, stringOption, usageError } from '../../framework/options.ts';
+import { argument, numberOption, parseTimeFlag, stringOption, usageError } from '../../framework/options.ts';
 import { auditIdentity } from '../../framework/process-info.ts';
 import { facts, table } from '../../framework/terminal.ts';
 import { withDatabaseSettings } from '../../shared/network/network.ts';
 import { timingsText } from '../../shared/network/task-view.ts';
 import { databaseFlags, withStore } from './database.ts';
-import { parseSince, requeueAll, totalsJson, totalsLines } from './requeue.ts';
+import { requeueAll, totalsJson, totalsLines } from './requeue.ts';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
@@ -128,7 +128,7 @@ const requeue = defineCommand(
   async (argv, context) => {
     const { terminal } = context;
     const { ids = [], owner, 'dry-run': isDryRun } = argv;
-    const since = argv.since === undefined ? undefined : parseSince(argv.since);
+    const since = argv.since === undefined ? undefined : parseTimeFlag(argv.since, 'since');
     if (since ? ids.length > 0 : ids.length === 0) throw usageError('give either IDs or --since', 'since');
     if (!since && owner !== undefined) throw usageError('--owner requires --since', 'owner');
     return await withStore(argv, terminal, async (store) => {

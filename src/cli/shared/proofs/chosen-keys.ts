@@ -166,5 +166,5 @@ async function findKey(proof: SavedProof, keys: ChosenKeys, verifier: ProofVerif
   // The versions of a circuit can have different numbers of public signals.
   const [error] = errors;
   if (error === undefined || errors.includes(undefined)) return undefined;
-  throw new ZkraftError(error.code, `${proof.place}: ${error.message}`, { field: error.field });
+  throw new ZkraftError(error.code, `${proof.place}: ${error.message}`, { field: error.field, remedy: proof.advice });
 }

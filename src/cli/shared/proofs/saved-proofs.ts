@@ -1,6 +1,6 @@
 /**
- * Finds and reads the proofs that `zkraft submit` and `zkraft prove` write. The files can come from an attacker, so
- * nothing that they say about themselves may make a check weaker.
+ * Finds and reads the proofs that `zkraft submit`, `zkraft prove` and `zkraft tasks export` write. The files can come
+ * from an attacker, so nothing that they say about themselves may make a check weaker.
  */
 import { existsSync } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
@@ -30,6 +30,8 @@ export interface SavedProof {
   readonly keyPath: string;
   /** The circuit that the files name, if any. */
   readonly circuitId: unknown;
+  /** What to try if the chosen keys do not verify the proof. */
+  readonly advice?: string | undefined;
   /** The `named_public_signals` in the files, if any. */
   readonly namedSignals: unknown;
   /** The part of all results that precedes this one, from 0 to 1. */
@@ -48,13 +50,17 @@ export const PROOF_INFO = 'proof-info';
 export const PATHS_ARGUMENT = {
   type: 'string',
   array: true,
-  describe: 'Directories or files that zkraft submit or zkraft prove wrote',
+  describe: 'Directories or files that zkraft submit, prove or tasks export wrote',
 } as const;
 
 const KEY_FILE = 'verification_key.json';
 const PROOF_FILES = ['proof.json', 'proofs.json', 'proofs.ndjson', 'results.jsonl'];
 /** The results of a batch, as the console saves them. */
 const DOWNLOADED_RESULTS = /^results-[0-9a-f]{8}\.jsonl$/;
+/** The start of the JSON Lines of `zkraft tasks export`, whose file can have any name. */
+const EXPORT_START = /^\{"task_id":"[0-9a-f-]{36}","status":"completed",/;
+const EXPORT_ADVICE =
+  'if the file has several circuits or versions, export and verify each circuit with --circuit ID, which tries all its versions';
 /** Files that accompany proofs and hold none. `job.lock` remains of a job that was killed under 1.0.0-rc.3. */
 const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
 const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
@@ -271,7 +277,7 @@ export class SavedProofs {
       const info = await readOptional(join(directory, `${PROOF_INFO}.json`));
       const json = { proof, public_signals: signals, named_public_signals: info.named_public_signals };
       yield { json, place: directory, circuitId: info.circuit_id, fraction: 0 };
-    } else if (/\.(jsonl|ndjson)$/i.test(path)) yield* this.#resultsInLines(path);
+    } else if (/\.(jsonl|ndjson)$/i.test(path) || (await startsLikeExport(path))) yield* this.#resultsInLines(path);
     else yield* resultsInDocument(path);
   }
 
@@ -283,6 +289,7 @@ export class SavedProofs {
     let count = 0;
     let lastRow = -1;
     let hasRows = false;
+    const advice = (await startsLikeExport(path)) ? EXPORT_ADVICE : undefined;
     for await (const { text, number, fraction } of readProofLines(path, 'paths')) {
       count += 1;
       const place = `line ${number} of ${path}`;
@@ -302,7 +309,7 @@ export class SavedProofs {
         );
       }
       lastRow = row;
-      yield { json, place, circuitId, fraction };
+      yield { json, place, circuitId: Object(json).circuit_id ?? circuitId, advice, fraction };
     }
     this.#noteMissing(path, count, job.rowCount ?? lastRow + 1);
   }
@@ -376,7 +383,7 @@ function checkResult(json: unknown, place: string) {
   if (link !== undefined) {
     throw malformed(
       `${place} is a link of a transition chain`,
-      'check the chain with zkraft trees verify --chain FILE --depth N --vkey CIRCUIT_ID=FILE',
+      'check the chain with zkraft trees verify --chain FILE --depth N --vkey CIRCUIT_ID=FILE, or select other proofs with zkraft tasks export --circuit ID',
     );
   }
   if ((proof ?? error) === undefined) {
@@ -432,6 +439,10 @@ async function bundleHead(path: string): Promise<Record<string, unknown> | undef
   }
   return undefined;
 }
+
+/** Reading the start of a pipe would consume it. */
+const startsLikeExport = async (path: string): Promise<boolean> =>
+  (await stat(path)).isFile() && EXPORT_START.test(await fileHead(path).catch(() => ''));
 
 function parseLine(text: string, place: string): unknown {
   try {

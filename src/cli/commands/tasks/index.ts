@@ -1,11 +1,13 @@
 /** `zkraft tasks`: the caller's tasks and batches. `zkraft admin tasks` covers those of all owners. */
 import type { Argv } from 'yargs';
-import type { EventType, TaskHistory, TaskOrBatch } from '../../client/index.ts';
-import { parentCommand } from '../framework/command.ts';
-import { argument, METADATA_OPTION, metadataOf, PAGE_OPTIONS, stringOption } from '../framework/options.ts';
-import { facts, table } from '../framework/terminal.ts';
-import { gatewayCommand, gatewayFlags, integerFlag } from '../shared/network/gateway-calls.ts';
-import { timingsText } from '../shared/network/task-view.ts';
+import type { EventType, TaskHistory, TaskOrBatch } from '../../../client/index.ts';
+import { parentCommand } from '../../framework/command.ts';
+import { argument, PAGE_OPTIONS, stringOption } from '../../framework/options.ts';
+import { facts, table } from '../../framework/terminal.ts';
+import { gatewayCommand, gatewayFlags, integerFlag } from '../../shared/network/gateway-calls.ts';
+import { timingsText } from '../../shared/network/task-view.ts';
+import { exportTasks } from './export.ts';
+import { FILTER_OPTIONS, filtersOf } from './filters.ts';
 
 /** Splits a `--types` flag. The gateway validates the names. */
 export const eventTypesOf = (flag: string | undefined) => flag?.split(',').map((type) => type.trim() as EventType);
@@ -27,24 +29,23 @@ const ls = gatewayCommand(
         choices: ['unfinished', 'completed', 'failed', 'cancelled'] as const,
         describe: 'Filter by status',
       })
-      .option('circuit', stringOption('Filter by circuit ID'))
-      .option('metadata', { ...METADATA_OPTION, describe: 'Filter by KEY=VALUE of the metadata; may be repeated' })
+      .options(FILTER_OPTIONS)
       .option('count', {
         type: 'boolean',
-        conflicts: ['status', 'metadata', 'cursor'],
+        conflicts: ['status', 'since', 'until', 'circuit-version', 'tree', 'metadata', 'cursor'],
         describe: 'Print the number in each status instead',
       })
       .options(PAGE_OPTIONS)
       .example('$0 tasks ls --status unfinished', 'Show the progress of your batches')
       .example('$0 tasks ls --metadata order=17', 'Find the tasks of one order'),
-  async ({ status, circuit, metadata, count, limit, cursor }, { client, terminal, signal }) => {
+  async ({ status, count, limit, cursor, ...flags }, { client, terminal, signal }) => {
     terminal.note("Showing the tasks of this API key's owner. For all owners, an operator runs zkraft admin tasks ls.");
     if (count) {
-      const result = await client.submissionCounts({ circuit_id: circuit, signal });
+      const result = await client.submissionCounts({ circuit_id: flags.circuit, signal });
       const rows = Object.entries(result.counts).map(([name, n]) => [name, `${n}${n < result.count_max ? '' : '+'}`]);
       return terminal.result(result, table(['STATUS', 'COUNT'], rows));
     }
-    const filter = { status, circuit_id: circuit, metadata: metadataOf(metadata) };
+    const filter = { status, ...filtersOf(flags) };
     const page = await client.submissions({ ...filter, limit, cursor, signal });
     const rows = page.submissions.map(({ progress, ...task }) => [
       task.task_id,
@@ -145,8 +146,8 @@ const watch = gatewayCommand(
 
 export const tasks = parentCommand(
   'tasks',
-  'List, show, cancel and watch your tasks',
-  [ls, show, cancel, resubmit, rm, watch],
+  'List, show, export, cancel and watch your tasks',
+  [ls, show, exportTasks, cancel, resubmit, rm, watch],
   ['$0 tasks ls', 'List your most recent tasks'],
 );
 

@@ -1,0 +1,155 @@
+/** Tests `zkraft tasks export` and the filters of `tasks ls`, and that `verify` and `calldata` read an export. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, beforeEach, test } from 'node:test';
+import { parse } from 'csv-parse/sync';
+import { csvOf } from '../../src/cli/commands/tasks/csv.ts';
+import { createClient, type ListedTask } from '../../src/client/index.ts';
+import { ZkraftError } from '../../src/common/index.ts';
+import type { TaskProjection } from '../../src/store/index.ts';
+import { DEPTH, LEAVES } from '../coordinator/fixture.ts';
+import { gatewayOn } from '../gateway/support.ts';
+import { addFinishedTasks } from '../store/finished-tasks.ts';
+import { callCli, succeeded } from '../support/cli.ts';
+import { completed, failed, pending } from '../support/store-samples.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { CIRCUIT, exportFixture } from './export-fixture.ts';
+
+const dir = temporaryDirectory('export');
+const { store, pg, proofs, proved } = await exportFixture();
+const gateway = await gatewayOn(store, { artifacts: store.artifacts });
+after(() => gateway.close());
+beforeEach(() => pg.query('DELETE FROM batches; DELETE FROM tasks'));
+
+const client = createClient({ url: gateway.url });
+const cli = (line: string) => callCli(line.split(' '), { ZKRAFT_URL: gateway.url }, dir);
+const linesOf = (text: string): ListedTask[] => text.match(/.+/g)?.map((line) => JSON.parse(line)) ?? [];
+const rowsOf = (text: string): Record<string, string>[] => parse(text, { columns: true });
+
+test('JSON Lines has the proofs of all pages, oldest first, and verify and calldata read it under any name', async () => {
+  await addFinishedTasks(
+    pg,
+    { to: 1_200 },
+    { ...proved, status: `CASE WHEN n = 7 THEN 'failed' ELSE 'completed' END` },
+  );
+  const { stdout, stderr } = succeeded(await cli('tasks export'));
+  const { rows } = await pg.query(`SELECT id FROM tasks WHERE status = 'completed' ORDER BY created_at, id`);
+  assert.deepEqual(
+    linesOf(stdout).map(({ task_id }) => task_id),
+    rows.map(({ id }) => id),
+  );
+  assert.match(stderr, /1,199 proofs.*\n.*1 failed/);
+
+  const range = '--since 2026-01-01T00:00:00.005Z --until 2026-01-01T00:00:00.010Z';
+  assert.equal(succeeded(await cli(`tasks export ${range} --out saved --json`)).json().exported, 4);
+  const [{ merkle_root: root }] = linesOf(readFileSync(join(dir, 'saved'), 'utf8')) as [ListedTask];
+  assert.equal(succeeded(await cli(`verify saved --circuit ${CIRCUIT} --root ${root} --json`)).json().proofs, 4);
+  assert.equal(succeeded(await cli('calldata saved')).stdout.match(/.+/g)?.length, 4);
+  const listed = succeeded(await cli(`tasks ls ${range} --circuit-version ${proofs.circuitDigest.slice(0, 8)} --json`));
+  assert.equal((listed.json().submissions as unknown[]).length, 5);
+  assert.match((await cli('tasks ls --tree missing')).stderr, /tree_not_found/);
+});
+
+test('verify refuses an export with the proofs of another circuit, and says how to separate them', async () => {
+  await addFinishedTasks(pg, { to: 1 }, proved);
+  const other = { ...proved, circuit_id: `'other'` };
+  await addFinishedTasks(pg, { from: 1, to: 2 }, { ...other, public_signals: `decode(repeat('00', 64), 'hex')` });
+  await addFinishedTasks(pg, { from: 2, to: 3 }, { ...other, public_signals: `decode(repeat('00', 32), 'hex')` });
+  for (const [name, filter, code] of [
+    ['mixed.jsonl', '--until 2100-01-01', 3],
+    ['shorter.jsonl', '--since 2026-01-01T00:00:00.002Z', 2],
+  ] as const) {
+    succeeded(await cli(`tasks export ${filter} --out ${name}`));
+    const result = await cli(`verify ${name} --circuit ${CIRCUIT}`);
+    assert.equal(result.code, code, result.stderr);
+    assert.match(result.stderr, /several circuits/);
+  }
+  succeeded(await cli(`tasks export --circuit ${CIRCUIT} --out one.jsonl`));
+  succeeded(await cli(`verify one.jsonl --circuit ${CIRCUIT}`));
+});
+
+test('the costs in the CSV add up to the usage, with failed, cancelled and replaced items', async () => {
+  async function project(rowOf: typeof pending, id: string | undefined, fields: Partial<TaskProjection>) {
+    const cluster = await store.scheduling.claimCluster('cluster');
+    const index = cluster.cursor + 1;
+    await store.scheduling.project(cluster, cluster.cursor, index, [rowOf(id as string, index, fields)]);
+  }
+  const batch = await client.submitMerkleBatch({ leaves: LEAVES, depth: DEPTH, leaf_indices: [2, 1, 0] });
+  const [first, second, third] = (await client.tasks({ batch_id: batch.task_id })).tasks.map(({ task_id }) => task_id);
+  await project(failed, first, { provingMs: 1_001 });
+  await project(completed, second, { provingMs: 20 });
+  await project(pending, third, { status: 'cancelled', provingMs: 300 });
+  const { task_id: successor } = await client.resubmitTask(first as string);
+  const command = `tasks export ${batch.task_id.slice(0, 8)}`;
+  const early = await cli(`${command} --format csv`);
+  assert.deepEqual([early.code, rowsOf(early.stdout).length], [1, 3]);
+  assert.match(early.stderr, /1 unfinished task/);
+
+  await project(completed, successor, { provingMs: 4_000 });
+  assert.equal(succeeded(await cli(`${command} --out batch.csv --json`)).json().proving_seconds, 5.321);
+  const rows = rowsOf(readFileSync(join(dir, 'batch.csv'), 'utf8'));
+  assert.deepEqual(
+    rows.map((row) => [row.task_id, row.status, row.proving_seconds, row.resubmitted_as]),
+    [
+      [first, 'failed', '1.001', successor],
+      [successor, 'completed', '4', ''],
+      [second, 'completed', '0.02', ''],
+      [third, 'cancelled', '0.3', ''],
+    ],
+  );
+  assert.equal((await client.usage()).proving_seconds, 5.321);
+  assert.equal(rows[1]?.['signal.root'], `0x9${'09'.repeat(31)}`);
+  const lines = await cli(command);
+  assert.deepEqual([lines.code, linesOf(lines.stdout).map(({ task_id }) => task_id)], [1, [successor, second]]);
+  assert.match((await cli(`tasks export ${successor}`)).stderr, /not a batch/);
+});
+
+test('an export that fails after its first page leaves no file', async (t) => {
+  await addFinishedTasks(pg, { to: 1_200 }, proved);
+  const list = store.tasks.list.bind(store.tasks);
+  const failing: typeof list = (owner, query) =>
+    query.after ? Promise.reject(new ZkraftError('forbidden', 'the key was revoked')) : list(owner, query);
+  t.mock.method(store.tasks, 'list', failing);
+  const before = readdirSync(dir);
+  for (const name of ['cut.jsonl', 'cut.csv'])
+    assert.match((await cli(`tasks export --out ${name}`)).stderr, /\[forbidden\]/);
+  assert.deepEqual(readdirSync(dir), before);
+});
+
+async function csvRows(tasks: readonly Partial<ListedTask>[]): Promise<Record<string, string>[]> {
+  async function* groups() {
+    for (const task of tasks) yield [task as ListedTask];
+  }
+  let text = '';
+  for await (const part of csvOf(groups(), () => {})) text += part;
+  return rowsOf(text);
+}
+
+test('the CSV keeps every digit, runs no formula, and has the columns of its last task', async () => {
+  const kept = ['17', '0', '1.5', '999999999999999', '0xab', 'a,"b";c\nd', 'Zoë', ''];
+  const marked = ['=1+1', '+1', '-1', '@A1', ' =1', '007', '1e5', '1.50', '1234567890123456', '1,234,567,890,123,456'];
+  const rows = await csvRows([
+    ...[...kept, ...marked].map((value) => ({ metadata: { status: value }, error: value })),
+    { named_public_signals: { small: '999999999999999', 'out[0]': '1000000000000000' }, metadata: { '-1': 'x' } },
+  ]);
+  const last = rows.pop() as Record<string, string>;
+  const expected = [...kept, ...marked.map((value) => `'${value}`)];
+  for (const column of ['metadata.status', 'error']) {
+    assert.deepEqual(
+      rows.map((row) => row[column]),
+      expected,
+    );
+  }
+  assert.deepEqual(Object.entries(last).slice(-4), [
+    ['signal.small', '999999999999999'],
+    ['signal.out[0]', '0x38d7ea4c68000'],
+    ['metadata.-1', 'x'],
+    ['metadata.status', ''],
+  ]);
+});
+
+test('a CSV with more columns than a spreadsheet has is refused', async () => {
+  const metadata = Object.fromEntries(Array.from({ length: 16_384 }, (_, i) => [`k${i}`, '']));
+  await assert.rejects(csvRows([{ metadata }]), { code: 'usage', field: 'format' });
+});
