@@ -239,7 +239,7 @@ const GATEWAY: readonly Mutant[] = [
   },
   {
     id: 'metadata-search-unbounded',
-    description: 'A search by metadata examines every task that has the pair.',
+    description: 'A search examines every task that one of its filters matches.',
     edits: [{ file: 'src/store/tasks/search.ts', find: 'SEARCH_ROWS_MAX = 1_000', replace: 'SEARCH_ROWS_MAX = 1e9' }],
   },
   {
