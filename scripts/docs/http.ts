@@ -104,6 +104,7 @@ export async function withGateway<T>(use: (url: string) => Promise<T>): Promise<
     health: absent,
     monitoring: absent,
     keys: absent,
+    audit: absent,
     workerRequests: absent,
     artifacts: absent,
     trees: absent,

@@ -67,6 +67,10 @@ export const pageCursor = (pattern = '^[A-Za-z0-9_-]{1,128}$') =>
     Type.String({ pattern, description: 'the next_cursor value of the previous page; omit for the first page' }),
   );
 
+/** Builds a query parameter that `readTimeRange` reads. */
+export const timeFilter = (description: string) =>
+  Type.Optional(Type.String({ maxLength: 64, 'x-sdk-type': 'string | Date', description }));
+
 export const nextCursor = Type.Optional(
   Type.String({ description: 'cursor for the next page; absent on the last page' }),
 );

@@ -20,6 +20,7 @@ import {
   submittedMetadata,
   successResponse,
   time,
+  timeFilter,
   trustedSetup,
   UUID,
   VERSION_PREFIX,
@@ -86,9 +87,6 @@ export const resultsQuery = Type.Object(
   },
   closed,
 );
-
-const timeFilter = (description: string) =>
-  Type.Optional(Type.String({ maxLength: 64, 'x-sdk-type': 'string | Date', description }));
 
 /** The filters that the lists of tasks and of submissions share. */
 export const listFilters = {

@@ -19,6 +19,7 @@ import {
   SCHEMA,
   sql,
   withConnection,
+  writeAudit,
 } from '../store/index.ts';
 import { findPgTool, libpqEnvironment, runPgTool } from './pg-tools.ts';
 import { listS3Files, type S3File } from './s3-objects.ts';
@@ -357,5 +358,13 @@ export async function restoreDatabase(options: RestoreOptions): Promise<Database
 export async function assignDatabase(database: DatabaseOptions, clusterId: string): Promise<void> {
   await withConnection(database, 'assigning the database to the cluster', (run) =>
     run(sql`UPDATE cluster SET cluster_id = ${clusterId}, generation = generation + 1, cursor = 0`),
+  );
+}
+
+/** Marks the place in the audit log at which a restore has dropped the rows that were written after the backup. */
+export async function auditRestore(database: DatabaseOptions, startedAt: string): Promise<void> {
+  const by = { actor: 'admin restore', requestId: 'restore' };
+  await withConnection(database, 'recording the restore', (run) =>
+    writeAudit(run, by, 'backup.restore', 'database', { backup_started_at: startedAt }),
   );
 }

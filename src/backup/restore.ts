@@ -44,7 +44,7 @@ import {
   whyUnusable,
 } from '../store/index.ts';
 import type { DatabaseSummary, DumpSource } from './database.ts';
-import { assignDatabase, inspectTarget, readDumpedMigrations, restoreDatabase } from './database.ts';
+import { assignDatabase, auditRestore, inspectTarget, readDumpedMigrations, restoreDatabase } from './database.ts';
 import { findLosses, type Losses } from './losses.ts';
 import {
   type DatabasePart,
@@ -161,6 +161,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     await uploadFiles(from, missing, options);
     if (parts.database) onProgress?.(0.7, 'restoring the database');
     database = parts.database && (await restoreAndVerifyDatabase(from, parts.database, losses, options));
+    if (database) await auditRestore(options.database, manifest.started_at);
     const clusterId = owner?.identity.clusterId ?? (options.forceNewCluster && !target ? NO_CLUSTER : undefined);
     if (database && clusterId) await assignDatabase(options.database, clusterId);
   } catch (error) {

@@ -7,6 +7,53 @@
 import type { CalldataJson, Groth16Proof } from '../common/core/index.ts';
 import type { CircuitInput, FieldElement, HexString, Metadata } from './values.ts';
 
+export interface AuditQuery {
+  /** Maximum number of entries per page, 1 to 100 (default 100). */
+  limit?: number;
+  /** The next_cursor value of the previous page; omit for the first page. */
+  cursor?: string;
+  /** An action, such as worker.drain, or a subject, such as worker. */
+  action?: string;
+  /** The name of an actor. */
+  actor?: string;
+  /** TIME. */
+  created_after?: string;
+  /** TIME. */
+  created_before?: string;
+}
+
+/** A page of entries, newest first. */
+export interface AuditPage {
+  success: true;
+  entries: readonly AuditEntry[];
+  /** Cursor for the next page; absent on the last page. */
+  next_cursor?: string;
+  /** X-Request-ID, as in the logs. */
+  request_id: string;
+}
+
+export interface AuditEntry {
+  id: string;
+  /** Time of the action (UTC). */
+  created_at: string;
+  /** The owner, command or service that acted. */
+  actor: string;
+  /** ID of the actor's API key, if known. */
+  key_id: null | string;
+  /** SUBJECT.VERB, such as key.create. */
+  action: string;
+  /** ID or name of what was acted on. */
+  target: string;
+  /** Unknown if the action is still running, or if its end was not recorded. */
+  outcome: 'succeeded' | 'failed' | 'cancelled' | 'unknown';
+  /** The error code, if the action failed or was cancelled. */
+  code: null | string;
+  /** The action's X-Request-ID. */
+  request_id: string;
+  /** Further fields, which depend on the action. */
+  detail: {};
+}
+
 export interface AddCircuitBody {
   /**
    * 1 to 63 characters from [A-Za-z0-9._-], starting with a letter or digit, but not with the prefix of a

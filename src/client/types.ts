@@ -9,6 +9,8 @@ import type { EntrySource, LeafReader, Wording } from '../common/inputs/core.ts'
 import type {
   AddCircuitBody,
   ApiKey,
+  AuditPage,
+  AuditQuery,
   Batch,
   BatchResult,
   CancelledTask,
@@ -193,7 +195,7 @@ export interface MonitoringClient {
 }
 
 /**
- * The methods for API keys, workers and invitations. They need the `admin` scope, unless they name another.
+ * The methods for API keys, the audit log, workers and invitations. They need the `admin` scope, unless they name another.
  *
  * The leader handles the methods for workers and invitations, and a change resolves after its Raft commit. They reject
  * with `no_leader` if the request had no effect, and with `outcome_unknown` if it may still take effect. The gateway
@@ -209,6 +211,8 @@ export interface AdminClient {
   keys(options?: KeysQuery & CallOptions): Promise<KeyPage>;
   /** Revokes a key by its ID or the first 4 or more characters of its ID. Rejects with `key_not_found`. */
   revokeKey(keyId: string, options?: CallOptions): Promise<ApiKey>;
+  /** Lists a page of the audit log, newest first: the administrative entries, and those of the caller's owner. */
+  auditLog(options?: AuditQuery & CallOptions): Promise<AuditPage>;
   /** Lists a page of workers. Unlike `clusterStatus`, this method reaches all workers, but needs a leader. */
   workers(options?: WorkersQuery & CallOptions): Promise<WorkerPage>;
   /** Rejects with `worker_not_found`, as do `drainWorker` and `releaseWorker`. */

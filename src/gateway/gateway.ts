@@ -14,6 +14,7 @@ import { expiriesOf } from '../common/x509/index.ts';
 import type { Settings } from '../config/index.ts';
 import { DatabaseClock } from '../store/index.ts';
 import { addAccessControl } from './access.ts';
+import { addAuditRoute } from './admin/audit-route.ts';
 import { addKeyRoutes } from './admin/key-routes.ts';
 import { addMonitoringRoutes } from './admin/monitoring-routes.ts';
 import { addOwnerRoutes } from './admin/owner-routes.ts';
@@ -146,6 +147,7 @@ export async function startGateway(given: GatewayOptions): Promise<Gateway> {
       addOnChainRoutes(api, { ...options, circuits });
       addMonitoringRoutes(api, options);
       addKeyRoutes(api, options.keys);
+      addAuditRoute(api, options.audit);
       addWorkerRoutes(api, options.workerRequests);
       addCircuitRoutes(api, { ...options, circuits });
       addPublishRoute(api, { ...options, circuits });

@@ -6,6 +6,7 @@ import { DEFAULT_SETTINGS, type Settings } from '../config/index.ts';
 import { MERKLE_LEAVES_MAX, type TreeHasher, type validateCircuit } from '../prover/internal.ts';
 import type {
   ApiKeyStore,
+  AuditLog,
   BatchStore,
   MonitoringStore,
   NetworkArtifacts,
@@ -31,6 +32,7 @@ export interface GatewayOptions extends Partial<Settings>, Partial<typeof LIMITS
   readonly health: StoreHealth & StoreClock & Pick<Store, 'isEmbedded' | 'trySubmission'>;
   readonly monitoring: MonitoringStore;
   readonly keys: ApiKeyStore;
+  readonly audit: AuditLog;
   readonly workerRequests: WorkerRequestStore;
   readonly artifacts: NetworkArtifacts;
   readonly circuitLimits?: Partial<CircuitLimits>;

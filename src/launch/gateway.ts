@@ -42,6 +42,7 @@ export async function launchGateway(
     health: dependencies.store,
     monitoring: dependencies.store.monitoring,
     keys: dependencies.store.keys,
+    audit: dependencies.store.audit,
     workerRequests: dependencies.store.workerRequests,
     artifacts: dependencies.store.artifacts,
     keyProvider: dependencies.keyProvider,

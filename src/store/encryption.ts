@@ -5,6 +5,7 @@
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, randomFillSync } from 'node:crypto';
 import { FairCache, ZkraftError } from '../common/index.ts';
+import { type AuditContext, withOutcome, writeAudit } from './audit.ts';
 import type { Database } from './database.ts';
 import { type Run, raw, type Sql, sql } from './sql.ts';
 
@@ -282,10 +283,15 @@ export class Keyring {
    * Makes the first configured master key active and rewraps every data key with it. Returns the number of rewrapped
    * keys. Each statement commits separately, so a later call completes an interrupted rotation.
    */
-  async rotate(signal?: AbortSignal): Promise<number> {
+  async rotate(by: AuditContext, signal?: AbortSignal): Promise<number> {
     // In an empty database, creating the task key is what activates the first master key.
     if ((await this.#readTaskKey()) === undefined) await this.#insertTaskKey(this.#run);
     const targetId = this.#firstMasterKeyId();
+    const attempt = await writeAudit(this.#run, by, 'encryption.rotate', targetId);
+    return await withOutcome(this.#run, attempt, this.#rewrapAll(targetId, signal));
+  }
+
+  async #rewrapAll(targetId: string, signal: AbortSignal | undefined): Promise<number> {
     // The task key has the lowest ID, so the first update activates the target key. The scan can miss the key of a tree
     // that is created just before that update, so repeat the scan until no key is left to rewrap.
     for (let count = 0, fromId = TASK_KEY_ID; ; ) {

@@ -10,6 +10,7 @@ export {
   SCOPES,
   type Scope,
 } from './admin/api-keys.ts';
+export { AUDIT_CURSOR, AUDIT_OUTCOMES, type AuditLog } from './admin/audit-log.ts';
 export type {
   FailedAttempts,
   HealthFacts,
@@ -30,7 +31,7 @@ export type { DayRange, OwnerQuota, OwnerSettings, OwnerStore, OwnerUsage, Usage
 export { type Pruned, prune } from './admin/prune.ts';
 export * from './admin/worker-requests.ts';
 export { advisoryLockKey } from './advisory-locks.ts';
-export type { AuditContext } from './audit.ts';
+export { type AuditContext, writeAudit } from './audit.ts';
 export { S3_SOCKETS_MAX, S3Bucket, type S3Options } from './circuits/blobs/index.ts';
 export { UPLOAD_PART_BYTES, type UploadStore } from './circuits/blobs/uploads.ts';
 export {

@@ -7,6 +7,7 @@ import { silentLogger } from '../common/logging/index.ts';
 import { DEFAULT_SETTINGS } from '../config/index.ts';
 import type { ArtifactStore } from '../prover/internal.ts';
 import { ApiKeyStore, storeFirstKey } from './admin/api-keys.ts';
+import { AuditLog } from './admin/audit-log.ts';
 import { MonitoringStore } from './admin/monitoring.ts';
 import { OwnerStore } from './admin/owners.ts';
 import { WorkerRequestStore } from './admin/worker-requests.ts';
@@ -96,6 +97,7 @@ export interface Store {
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;
+  readonly audit: AuditLog;
   readonly owners: OwnerStore;
   readonly uploads: UploadStore;
   readonly notifications: NotificationStore;
@@ -212,6 +214,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     artifacts: { blobs, circuits, registrations: new RegistrationStore(database, keyring) },
     trees: new TreeStore(database, treeWriter, keyring),
     keys: new ApiKeyStore(database),
+    audit: new AuditLog(database),
     owners: new OwnerStore(database),
     uploads: new UploadStore(database, objects, blobs),
     notifications: {

@@ -77,6 +77,7 @@ describe('a restore over a database', NEEDS_SERVER, () => {
     }
     const audited = await execute(url, "SELECT FROM audit WHERE action = 'key.revoke' AND actor = 'admin restore'");
     assert.equal(audited.length, 2);
+    assert.equal((await execute(url, "SELECT FROM audit WHERE action = 'backup.restore'")).length, 1);
   });
 
   test('commits the dump only together with the revocations', async () => {

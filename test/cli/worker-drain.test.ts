@@ -6,7 +6,7 @@ import { Terminal } from '../../src/cli/framework/terminal.ts';
 import { type ErrorCode, ZkraftError } from '../../src/common/index.ts';
 
 /** Each step is a number of leases, an error or an event. The last step repeats. */
-function drain(steps: (number | ErrorCode | 'release' | 'leave' | 'interrupt')[], timeoutMs = 5_000) {
+function drain(steps: (number | ErrorCode | 'release' | 'leave' | 'interrupt')[], timeoutMs = 5_000, isKnown = true) {
   const calls: string[] = [];
   const stop = new AbortController();
   const respond = (method: string) => async () => {
@@ -18,7 +18,15 @@ function drain(steps: (number | ErrorCode | 'release' | 'leave' | 'interrupt')[]
     if (typeof step === 'string') throw new ZkraftError(step === 'interrupt' ? 'cancelled' : step, 'scripted');
     return { drained: true, leases: new Array(step) };
   };
-  const client = { drainWorker: respond('drain'), getWorker: respond('get') } as never;
+  let isDrained = false;
+  const client = {
+    drainWorker: async () => {
+      const worker = await respond('drain')();
+      isDrained = true;
+      return worker;
+    },
+    getWorker: async () => (isDrained || !isKnown ? await respond('get')() : { drained: false, leases: [] }),
+  } as never;
   const context = { client, terminal: new Terminal(true), signal: stop.signal };
   return { calls, done: drainAndWait('w', { timeoutMs, pollMs: 1 }, context) };
 }
@@ -32,8 +40,11 @@ test('the wait outlasts elections and outages, and ends with the last lease', as
 test('a worker that is forgotten has no task, but a wrong name or URL is an error', async () => {
   assert.equal(await drain([1, 'worker_not_found']).done, null);
   assert.equal(await drain([1, 'leave']).done, null);
-  for (const code of ['worker_not_found', 'gateway_unavailable'] as const)
-    await assert.rejects(drain([code]).done, { code });
+  for (const code of ['worker_not_found', 'gateway_unavailable'] as const) {
+    const { calls, done } = drain([code], 5_000, false);
+    await assert.rejects(done, { code });
+    assert.deepEqual(calls, ['get']);
+  }
 });
 
 test('the wait fails if the worker is released, time runs out or the user interrupts it', async () => {

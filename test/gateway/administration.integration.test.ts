@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Client as Pg } from 'pg';
-import { type Client, createClient } from '../../src/client/index.ts';
+import { type AuditPage, type AuditQuery, type Client, createClient } from '../../src/client/index.ts';
 import { parseJoinToken, sha256Hex } from '../../src/common/index.ts';
 import { silentLogger } from '../../src/common/logging/index.ts';
 import { loadConfig } from '../../src/config/index.ts';
@@ -19,7 +19,7 @@ import {
 } from '../../src/prover/internal.ts';
 import { DEFAULT_SCOPES, type Store, type WorkerRequest, type WorkerResponse } from '../../src/store/index.ts';
 import { createApiKey, openTestStore } from '../store/support.ts';
-import { zkraft } from '../support/cli.ts';
+import { callCli, zkraft } from '../support/cli.ts';
 import { until } from '../support/polling.ts';
 import { auditRows, startTestPostgres } from '../support/postgres.ts';
 import { putMerkleKeys } from '../support/shared-keys.ts';
@@ -90,6 +90,7 @@ describe('scopes', () => {
     const needAdmin = (client: Client) => [
       () => client.keys(),
       () => client.revokeKey('0000'),
+      () => client.auditLog(),
       () => client.workers(),
       () => client.invitations(),
       () => client.cancelInvitation('0'.repeat(12)),
@@ -163,6 +164,44 @@ describe('API keys', () => {
   });
 });
 
+describe('the audit log', () => {
+  test("the CLI shows another owner's entries only from the database", async () => {
+    await clientOf(STATIC_KEY).createTree({ name: 'theirs', depth: 4 });
+    const { tree_id: treeId } = await operator.createTree({ name: 'mine', depth: 4 });
+    const args = ['admin', 'audit', '--action', 'tree', '--since', '1h'];
+    const { stdout } = await cli(args);
+    assert.match(stdout, new RegExp(`^TIME.*\\n\\S+ +operator +tree.create +${treeId} +succeeded .*name=mine\\n$`));
+    const direct = (...flags: string[]) => callCli([...args, '--json', ...flags], { DATABASE_URL: connectionString });
+    const first = (await direct('--limit', '1')).json() as unknown as AuditPage;
+    const second = (await direct('--cursor', String(first.next_cursor))).json() as unknown as AuditPage;
+    assert.deepEqual(first.entries, (await operator.auditLog({ action: 'tree' })).entries);
+    assert.deepEqual(
+      second.entries.map(({ actor }) => actor),
+      ['static'],
+    );
+    for (const flag of ['--cursor=x', '--limit=0', '--until=x']) assert.equal((await direct(flag)).code, 2, flag);
+  });
+
+  test('the route selects by time, and refuses a malformed filter', async () => {
+    const { id } = await operator.createKey({ name: 'audited' });
+    const [entry = assert.fail('no entry')] = (await operator.auditLog({ limit: 1 })).entries;
+    const own = (await operator.keys()).keys.find(({ name }) => name === 'operator');
+    assert.deepEqual([entry.action, entry.target, entry.key_id], ['key.create', id, own?.id]);
+    const hasEntry = async (query: AuditQuery) => (await operator.auditLog(query)).entries[0]?.id === entry.id;
+    const [at, later] = [entry.created_at, new Date(Date.parse(entry.created_at) + 1).toISOString()];
+    const queries = [
+      { created_after: at },
+      { created_after: later },
+      { created_before: at },
+      { created_before: later },
+    ];
+    assert.deepEqual(await Promise.all(queries.map(hasEntry)), [true, false, false, true]);
+    for (const [field, value] of Object.entries({ created_after: 'x', cursor: '1', action: 'a%', actor: '\0' })) {
+      await assert.rejects(operator.auditLog({ [field]: value }), { code: 'invalid_request', field });
+    }
+  });
+});
+
 describe('requests to the leader', () => {
   const claim = () => store.workerRequests.claim(CLUSTER_ID, TERM);
   const isStored = async () => (await pg.query('SELECT FROM worker_requests')).rowCount === 1;
@@ -179,16 +218,20 @@ describe('requests to the leader', () => {
   test("a change returns the leader's result or rejection, and is audited", async () => {
     const details = { ...sampleWorker('w1'), remedy: null, command: null, memory_bytes: 1, usage: null, leases: [] };
     const draining = cli(['admin', 'workers', 'drain', 'w1']);
+    await respond({ result: details });
     const { action, args } = await respond({ result: details });
     assert.deepEqual([action, args], ['drain', { workerId: 'w1' }]);
     assert.match((await draining).stdout, /State +drained/);
     const rejected = assert.rejects(operator.revokeWorker('w1'), { code: 'worker_not_found', message: 'not joined' });
     await respond({ error: { code: 'worker_not_found', message: 'not joined' } });
     await rejected;
-    const audit = await auditRows(connectionString, { target: 'w1' });
+    const { entries } = await operator.auditLog({ action: 'worker' });
     assert.deepEqual(
-      audit.map(({ actor, action }) => `${actor} ${action}`),
-      ['operator worker.drain', 'operator worker.revoke'],
+      entries.map(({ actor, action, target, outcome, code }) => [actor, action, target, outcome, code]),
+      [
+        ['operator', 'worker.revoke', 'w1', 'failed', 'worker_not_found'],
+        ['operator', 'worker.drain', 'w1', 'succeeded', null],
+      ],
     );
     await assert.rejects(operator.quarantineWorker('no name'), { code: 'invalid_worker_id' });
     const headers = { authorization: `Bearer ${operatorKey}` };
@@ -207,14 +250,15 @@ describe('requests to the leader', () => {
       usage: null,
       leases: [],
     };
-    for (const action of ['drain', 'quarantine']) {
+    for (const action of ['drain', 'quarantine', 'release', 'revoke']) {
       const running = cli(['admin', 'workers', action, 'vm-cc79']);
       await respond({ error: { code: 'worker_not_found', message: 'not registered' } });
       await respond({ result: [sampleWorker(workerId)] });
-      if (action === 'quarantine') await respond({ result: details });
-      const request = await respond({ result: details });
+      await respond({ result: details });
+      const request = await respond({ result: { ...details, cancelledInvitationId: null, revoked: 1 } });
       assert.deepEqual([request.action, request.args, (await running).code], [action, { workerId }, 0]);
     }
+    assert.deepEqual(await auditRows(connectionString, { target: 'vm-cc79' }), []);
   });
 
   test('the CLI quarantines an ID that no worker has only with --force', async () => {

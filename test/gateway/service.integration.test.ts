@@ -370,6 +370,7 @@ const ROUTES = [
   'delete /api/v1/uploads/{id}',
   'delete /api/v1/webhooks/{id}',
   'get /',
+  'get /api/v1/audit',
   'get /api/v1/circuits',
   'get /api/v1/circuits/{id}',
   'get /api/v1/circuits/{id}/files/{file}',

@@ -217,6 +217,7 @@ async function requestsByRoute(): Promise<Record<string, string[]>> {
     '/statistics': windows.map((window) => `/statistics?${window}`),
     '/cluster/statistics': windows.map((window) => `/cluster/statistics?${window}`),
     '/cluster/workers/{id}': ['/cluster/workers/w1'],
+    '/audit': ['', 'action=key', 'action=task.delete', 'actor=o1'].map((filter) => `/audit?limit=100&${filter}`),
     '/keys': ['/keys?limit=1000'],
     '/trees': ['/trees?limit=100'],
     '/trees/{id}': [tree],
@@ -298,7 +299,13 @@ for (const isAnalyzed of [false, true]) {
           ...more,
         })),
       );
-      const commands = ['tasks ls', `tasks show ${id.slice(0, 8)}`, 'keys ls', 'encryption status'];
+      const commands = [
+        'tasks ls',
+        `tasks show ${id.slice(0, 8)}`,
+        'keys ls',
+        'audit --action key',
+        'encryption status',
+      ];
       const run = async (command: string): Promise<void> => {
         const { code, stderr } = await zkraft(['admin', ...command.split(' ')], { DATABASE_URL: connectionString });
         assert.equal(code, 0, stderr);

@@ -11,6 +11,7 @@ import { startTestPostgres, type TestPostgres } from '../support/postgres.ts';
 import { sampleBatch, sampleTask } from '../support/store-samples.ts';
 import { eventually, HOUR_MS, openTestStore } from './support.ts';
 
+const BY = { actor: 'operator root', requestId: 'test' };
 const [OLD, NEW] = [randomBytes(32), randomBytes(32)];
 const PLAINTEXT = Buffer.from('a private leaf');
 
@@ -101,7 +102,7 @@ describe('Keyring', () => {
         () => ring.tasks(),
         () => ring.get(id),
         () => create(ring),
-        () => ring.rotate(),
+        () => ring.rotate(BY),
       ])
         await assert.rejects(call, { code, message: new RegExp(masterKeyId(OLD)) });
     }
@@ -112,7 +113,7 @@ describe('Keyring', () => {
     await keyring(OLD).tasks();
     await create(keyring(NEW, OLD));
     assert.deepEqual(await counts(), [2, 0]);
-    await keyring(NEW, OLD).rotate();
+    await keyring(NEW, OLD).rotate(BY);
     await create(keyring(OLD, NEW));
     assert.deepEqual(await counts(), [0, 3]);
   });
@@ -126,12 +127,12 @@ describe('Keyring', () => {
     });
     const { signal } = new AbortController();
     t.mock.method(signal, 'throwIfAborted').mock.mockImplementationOnce(() => assert.fail('interrupted'), 1);
-    await assert.rejects(keyring(NEW, OLD).rotate(signal), /interrupted/);
+    await assert.rejects(keyring(NEW, OLD).rotate(BY, signal), /interrupted/);
     assert.deepEqual(await counts(), [11, 500]);
     for (const key of [OLD, NEW]) await assert.rejects(keyring(key).check(), { code: 'encryption_key_wrong' });
-    assert.equal(await keyring(NEW, OLD).rotate(), 11);
+    assert.equal(await keyring(NEW, OLD).rotate(BY), 11);
     const rotated = keyring(NEW);
-    assert.equal(await rotated.rotate(), 0);
+    assert.equal(await rotated.rotate(BY), 0);
     for (const [id, record] of records) assert.deepEqual((await rotated.get(id)).decrypt(id, record), PLAINTEXT);
   });
 
@@ -140,7 +141,7 @@ describe('Keyring', () => {
     const { rotation } = await database.transaction('testing', async (run) => {
       // This ID sorts before the ID of the existing tree key, so the rotation's first scan misses the new key.
       await keyring(OLD).create('00000000-0000-0000-0000-000000000001', run);
-      const started = { rotation: keyring(NEW, OLD).rotate() };
+      const started = { rotation: keyring(NEW, OLD).rotate(BY) };
       const waiting = sql`SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`;
       await eventually(async () => assert.equal((await database.query('testing', waiting)).length, 1));
       return started;

@@ -1,4 +1,4 @@
-/** The SDK's methods for administering API keys, workers and invitations. */
+/** The SDK's methods for administering API keys, workers and invitations, and for reading the audit log. */
 import type { InvitationList, WorkerResponse } from '../api-types.ts';
 import { pathSegment, type Transport } from '../transport/transport.ts';
 import type { AdminClient, CallOptions } from '../types.ts';
@@ -24,6 +24,7 @@ export function createAdminClient(transport: Transport): AdminClient {
       const path = `api/v1/keys/${pathSegment(keyId, 'keyId')}`;
       return await transport.call({ method: 'DELETE', path }, options, { id: 'string' });
     },
+    auditLog: (options) => transport.query('api/v1/audit', options, { entries: 'array' }),
     workers: (options) => transport.query('api/v1/cluster/workers', withOneRetry(options), { workers: 'array' }),
     getWorker: workerCall('GET', ''),
     drainWorker: workerCall('POST', '/drain'),

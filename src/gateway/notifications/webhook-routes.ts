@@ -46,7 +46,7 @@ export function addWebhookRoutes(api: HttpServer, options: WebhookRouteOptions):
   const { webhooks } = options;
   const isAllowed = addressMatcher(options.allowedPrivateAddresses, 'webhooks.allowed_private_addresses');
   const describe = (row: WebhookRow) => ({ ...describeWebhook(row), ...warningFor(row, isAllowed) });
-  const callerOf = (request: FastifyRequest) => ({ owner: request.owner, requestId: request.id });
+  const callerOf = ({ owner, id, keyId }: FastifyRequest) => ({ owner, requestId: id, keyId });
 
   api.post(
     '/webhooks',

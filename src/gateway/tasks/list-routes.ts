@@ -5,7 +5,7 @@ import { submissionsQuery, submissionsResponse } from '../../api/monitoring.ts';
 import * as schemas from '../../api/tasks.ts';
 import type { Static } from '../../api/typebox.ts';
 import type { HttpServer } from '../../common/http/index.ts';
-import { parseTime, ZkraftError } from '../../common/index.ts';
+import { ZkraftError } from '../../common/index.ts';
 import {
   isUuid,
   type ListQuery,
@@ -17,6 +17,7 @@ import {
   type TreeStore,
 } from '../../store/index.ts';
 import type { Circuits } from '../circuits/cache.ts';
+import { readTimeRange } from '../time-range.ts';
 import { collectMetadata } from './metadata.ts';
 import { accountOf, failureOf, linkOf, progressOf, type Reader, resultOf, statementOf } from './response.ts';
 
@@ -87,15 +88,7 @@ type Filters = Omit<Static<typeof submissionsQuery>, 'status'>;
 
 /** Reads the parameters that both lists have. */
 async function readFilters(query: Filters, owner: string, { trees }: ListDependencies): Promise<ListQuery> {
-  const createdAfter = readTime(query, 'created_after');
-  const createdBefore = readTime(query, 'created_before');
-  if (createdAfter && createdBefore && createdAfter > createdBefore) {
-    const remedy = 'exchange the two times';
-    throw new ZkraftError('invalid_request', 'the time range ends before it starts', {
-      field: 'created_before',
-      remedy,
-    });
-  }
+  const { createdAfter, createdBefore } = readTimeRange(query);
   const hasRange = (createdAfter ?? createdBefore) !== undefined;
   return {
     limit: Number(query.limit),
@@ -107,17 +100,6 @@ async function readFilters(query: Filters, owner: string, { trees }: ListDepende
     treeId: query.tree_id && (await readTree(query.tree_id, hasRange, owner, trees)),
     metadata: query.metadata,
   };
-}
-
-function readTime(query: Filters, field: 'created_after' | 'created_before'): Date | undefined {
-  const text = query[field];
-  if (text === undefined) return undefined;
-  const time = parseTime(text);
-  if (time) return time;
-  throw new ZkraftError('invalid_request', `${field} is not a date or a time with its zone`, {
-    field,
-    remedy: 'write it as 2026-03-01 or 2026-03-01T14:00Z; in a URL, a + must be written as %2B',
-  });
 }
 
 /** Returns the ID of a tree. No index has the tasks of a deleted tree, so the search for them needs a time range. */

@@ -427,8 +427,8 @@ const CONTROL_ERRORS: readonly ErrorCode[] = ['invalid_task_id', 'task_not_found
 
 /** Adds `POST /tasks/{id}/cancel` and `POST /tasks/{id}/resubmit`. */
 function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRouteDependencies): void {
-  const cancelBatch = async (owner: string, id: string, requestId: string) => {
-    const found = await batches.cancelBatch(owner, id, requestId);
+  const cancelBatch = async (owner: string, id: string, requestId: string, keyId: string | undefined) => {
+    const found = await batches.cancelBatch(owner, id, requestId, keyId);
     return found && { task: found.batch, outcome: found.outcome };
   };
 
@@ -457,8 +457,8 @@ function addControlRoutes(api: HttpServer, { tasks, batches, circuits }: TaskRou
     async (request, reply) => {
       const id = request.params.id.toLowerCase();
       const found =
-        (await tasks.requestCancel(request.owner, id, request.id)) ??
-        (await cancelBatch(request.owner, id, request.id));
+        (await tasks.requestCancel(request.owner, id, request.id, request.keyId)) ??
+        (await cancelBatch(request.owner, id, request.id, request.keyId));
       if (found === undefined) throw taskNotFound();
       const { task, outcome } = found;
       if (outcome === 'finished') {

@@ -7,7 +7,7 @@
 
 import { randomBytes, randomUUID } from 'node:crypto';
 import { sha256, ZkraftError } from '../../common/index.ts';
-import type { AuditContext } from '../audit.ts';
+import { type AuditContext, auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, type Run, sql } from '../sql.ts';
 
@@ -110,9 +110,7 @@ export class ApiKeyStore {
          VALUES (${randomUUID()}, ${key.name}, ${key.hash}, ${distinct(key.scopes)},
            now() + ${key.expiresInMs}::float8 * interval '1 millisecond') RETURNING ${COLUMNS}
        ), audited AS (
-         INSERT INTO audit (actor, action, target, request_id, detail)
-         SELECT ${by.actor}, 'key.create', id::text, ${by.requestId},
-                jsonb_build_object('name', name, 'scopes', scopes, 'expires_at', expires_at) FROM created
+         ${auditChanged(sql`created`, by, 'key.create', sql`jsonb_build_object('name', name, 'scopes', scopes, 'expires_at', expires_at)`)}
        )
        SELECT * FROM created`,
     );
@@ -179,10 +177,7 @@ export class ApiKeyStore {
       'revoking an API key',
       sql<KeyColumns>`WITH revoked AS (
          UPDATE api_keys SET revoked_at = now() WHERE id = ${only.id} AND revoked_at IS NULL RETURNING ${COLUMNS}
-       ), audited AS (
-         INSERT INTO audit (actor, action, target, request_id, detail)
-         SELECT ${by.actor}, 'key.revoke', id::text, ${by.requestId}, jsonb_build_object('name', name) FROM revoked
-       )
+       ), audited AS (${auditChanged(sql`revoked`, by, 'key.revoke', sql`jsonb_build_object('name', name)`)})
        SELECT * FROM revoked`,
     );
     if (row) return apiKeyRowOf(row);

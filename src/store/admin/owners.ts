@@ -3,7 +3,7 @@
  * in the statement that finishes the task.
  */
 
-import type { AuditContext } from '../audit.ts';
+import { type AuditContext, auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { onlyRow, param, type Sql, sql } from '../sql.ts';
 import { type StorageColumns, type StorageUsage, storageOf, storageQuery, storedBytes } from '../storage.ts';
@@ -78,10 +78,7 @@ WITH changed AS (
   ON CONFLICT (owner) DO UPDATE SET (weight, dedicated_workers, pending_proofs_max, daily_proofs_max) =
     (SELECT weight, dedicated_workers, pending_proofs_max, daily_proofs_max FROM jsonb_populate_record(owners, ${changes}::jsonb))
   RETURNING *
-), audited AS (
-  INSERT INTO audit (actor, action, target, request_id, detail)
-  VALUES (${by.actor}, 'owner.update', ${owner}, ${by.requestId}, ${changes}::jsonb)
-)
+), audited AS (${auditChanged(sql`(SELECT owner AS id FROM changed) AS target`, by, 'owner.update', sql`${changes}::jsonb`)})
 SELECT * FROM changed`;
 
 /** Reads the finished and unfinished tasks in one snapshot, so that a task that is finishing counts exactly once. */

@@ -6,7 +6,7 @@
  * Gateways run the steps in the background, and `zkraft admin tasks prune` runs them on demand.
  */
 
-import { ZkraftError } from '../../common/index.ts';
+import { type ErrorCode, ZkraftError } from '../../common/index.ts';
 import { advisoryLockKey } from '../advisory-locks.ts';
 import { writeAudit } from '../audit.ts';
 import { ago, cutoffTime, DatabaseClock, databaseTime } from '../clock.ts';
@@ -124,6 +124,7 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
     // The cutoff is fixed, so a later jump of the clock has no effect.
     const before = await cutoffTime(run, retentionMs);
     let done = NOTHING;
+    let code: ErrorCode | undefined;
     try {
       for (let step = await pruneStep(run, before); step !== undefined; step = await pruneStep(run, before)) {
         const { tasks, batches, auditRows } = done;
@@ -131,8 +132,11 @@ export function prune(target: DatabaseOptions, options: PruneOptions): Promise<P
         onProgress?.(done);
         signal.throwIfAborted();
       }
+    } catch (error) {
+      code = ZkraftError.from(error).code;
+      throw error;
     } finally {
-      await writeAudit(run, { actor, requestId }, 'task.prune', 'all', { before, ...done });
+      await writeAudit(run, { actor, requestId }, 'task.prune', 'all', { before, ...done, code });
     }
     return { ...done, before };
   });

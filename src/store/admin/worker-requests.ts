@@ -15,7 +15,7 @@ import {
   type WorkerPool,
   ZkraftError,
 } from '../../common/index.ts';
-import { type AuditContext, writeAudit } from '../audit.ts';
+import { type AuditContext, withOutcome, writeAudit } from '../audit.ts';
 import type { Database } from '../database.ts';
 import type { Listener } from '../listener.ts';
 import { raw, sql } from '../sql.ts';
@@ -129,8 +129,8 @@ export class WorkerRequestStore {
   }
 
   /**
-   * Sends a request to the leader and returns its result. `audit` is recorded when the request is stored, whatever its
-   * outcome. Rejects with the leader's error; with `no_leader` or `overloaded` if the request had no effect; and with
+   * Sends a request to the leader and returns its result. `audit` is recorded with the request, and its outcome
+   * afterwards. Rejects with the leader's error; with `no_leader` or `overloaded` if the request had no effect; and with
    * `outcome_unknown` if a leader may have claimed the request but no response arrived.
    */
   async send<Action extends WorkerAction>(
@@ -138,19 +138,21 @@ export class WorkerRequestStore {
     args: WorkerArguments<Action>,
     audit?: AuditContext & { readonly target: string; readonly detail?: object },
   ): Promise<WorkerResult<Action>> {
-    const id = await this.#database.transaction('storing a worker request', async (run) => {
+    const { id, attempt } = await this.#database.transaction('storing a worker request', async (run) => {
       const [inserted] = await run(insertRequest(action, args));
       if (inserted === undefined) {
         throw new ZkraftError('overloaded', `${REQUESTS_MAX} worker requests are waiting for the leader`, {
           remedy: 'retry later',
         });
       }
-      if (audit !== undefined) await writeAudit(run, audit, `worker.${action}`, audit.target, audit.detail);
-      return inserted.id;
+      const attempt = audit && (await writeAudit(run, audit, `worker.${action}`, audit.target, audit.detail));
+      return { id: inserted.id, attempt };
     });
-    const response = await this.#awaitResponse(id);
-    if ('error' in response) throw ZkraftError.fromJSON(response.error);
-    return response.result as WorkerResult<Action>;
+    const result = this.#awaitResponse(id).then((response) => {
+      if ('error' in response) throw ZkraftError.fromJSON(response.error);
+      return response.result as WorkerResult<Action>;
+    });
+    return await (attempt ? withOutcome(this.#database.runner('recording an outcome'), attempt, result) : result);
   }
 
   async #awaitResponse(id: string): Promise<WorkerResponse> {

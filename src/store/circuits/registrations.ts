@@ -16,6 +16,7 @@ import { isUuid } from '../tasks/rows.ts';
 import { needsRepair } from './blobs/damage.ts';
 import {
   audit,
+  auditRejections,
   type CircuitName,
   type CircuitQuota,
   createCircuit,
@@ -134,7 +135,8 @@ WITH old AS (
 ), expired AS (
   UPDATE circuit_registrations SET status = 'failed', error_code = 'validation_failed', error_message = ${message},
     ${FINISH_REGISTRATION}
-  WHERE id IN (SELECT id FROM old WHERE NOT is_finished)
+  WHERE id IN (SELECT id FROM old WHERE NOT is_finished) RETURNING *
+), audited AS (${auditRejections(sql`expired`, 'validation_failed')}
 ), deleted AS (
   DELETE FROM circuit_registrations WHERE id IN (SELECT id FROM old WHERE is_finished)
 )
@@ -311,14 +313,15 @@ export class RegistrationStore {
     });
   }
 
-  fail({ id, leaseId, request, by }: RegistrationLease, { code, message }: NonNullable<Registration['error']>) {
-    return this.#database.transaction('recording a failed registration', async (run) => {
-      const [row] = await run(sql`
+  async fail({ id, leaseId }: RegistrationLease, { code, message }: NonNullable<Registration['error']>): Promise<void> {
+    await this.#database.query(
+      'recording a failed registration',
+      sql`WITH failed AS (
         UPDATE circuit_registrations
         SET status = 'failed', error_code = ${code}, error_message = ${storableText(message, 4_096)}, ${FINISH_REGISTRATION}
-        WHERE id = ${id} AND lease_id = ${leaseId} RETURNING id`);
-      if (row) await audit(run, request.circuit, 'reject', by, { registration_id: id, code });
-    });
+        WHERE id = ${id} AND lease_id = ${leaseId} RETURNING *
+      ) ${auditRejections(sql`failed`, code)}`,
+    );
   }
 
   /**

@@ -308,7 +308,8 @@ export class CircuitStore implements CircuitRegistry {
       run(sql<DigestColumn>`
         WITH cancelled AS (
           UPDATE circuit_registrations SET status = 'cancelled', ${FINISH_REGISTRATION} WHERE ${isRemoved} AND finished_at IS NULL
-        )
+          RETURNING *
+        ), audited AS (${auditRejections(sql`cancelled`, 'cancelled')})
         UPDATE circuit_versions SET retired_at = now(), is_default = false
         WHERE ${isRemoved} AND retired_at IS NULL RETURNING digest`),
     );
@@ -458,3 +459,10 @@ const versionOf = (row: VersionColumns): CircuitVersion => ({
   isSuspended: row.suspended_reason !== null,
   ...(row.suspended_reason !== null && { suspendedReason: row.suspended_reason }),
 });
+
+/** Builds the statement that records `code` as the outcome of each registration in `ended`, a query of the same WITH clause. */
+export const auditRejections = (ended: Sql, code: string): Sql => sql`
+  INSERT INTO audit (actor, action, target, request_id, detail)
+  SELECT actor, 'circuit.reject', concat_ws('/', nullif(owner, ''), circuit_id), request_id,
+    jsonb_strip_nulls(jsonb_build_object('registration_id', id, 'code', ${code}::text, 'key_id', key_id))
+  FROM ${ended}`;

@@ -48,6 +48,7 @@ export type WebhookEndpoint = Pick<WebhookRow, 'url' | 'headers' | 'allowPlainte
 export interface WebhookCaller {
   readonly owner: string;
   readonly requestId: string;
+  readonly keyId?: string | undefined;
 }
 
 export const DELIVERY_STATUSES = ['pending', 'succeeded', 'failed'] as const;
@@ -182,7 +183,7 @@ export class WebhookStore {
    * owner already has `webhooksMax` webhooks, or with the error of `plaintextRefusalOf`.
    */
   async create(
-    { owner, requestId }: WebhookCaller,
+    { owner, requestId, keyId }: WebhookCaller,
     settings: WebhookSettings,
     {
       webhooksMax,
@@ -211,7 +212,7 @@ export class WebhookStore {
         const message = `you have ${rows.length} webhooks, and the limit is ${webhooksMax}`;
         throw new ZkraftError('storage_quota_exceeded', message, { remedy: 'delete one first' });
       }
-      await writeAudit(run, { actor: owner, requestId }, 'webhook.create', id);
+      await writeAudit(run, { actor: owner, requestId, keyId }, 'webhook.create', id);
       return await save(run, key, owner, { ...settings, id, previousSecret: undefined }, keyHash, requestHash);
     });
   }
@@ -238,7 +239,7 @@ export class WebhookStore {
    * also ends `allowPlaintext`. Rejects with the error of `plaintextRefusalOf`, unless the change leaves the endpoint as it is
    * and does not enable the webhook.
    */
-  async update({ owner, requestId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
+  async update({ owner, requestId, keyId }: WebhookCaller, id: string, changes: Partial<WebhookSettings>) {
     const key = await this.#confirmedKey();
     return await this.#database.transaction('updating a webhook', async (run) => {
       const current = webhookOf(key, found(await run(lockWebhook(owner, id)), id));
@@ -258,16 +259,16 @@ export class WebhookStore {
       if (next.secret !== current.secret) {
         next.previousSecret = { secret: current.secret, expiresAtMs: Date.now() + PREVIOUS_SECRET_MS };
       }
-      await writeAudit(run, { actor: owner, requestId }, 'webhook.update', current.id);
+      await writeAudit(run, { actor: owner, requestId, keyId }, 'webhook.update', current.id);
       return await save(run, key, owner, next);
     });
   }
 
-  async remove({ owner, requestId }: WebhookCaller, id: string): Promise<void> {
+  async remove({ owner, requestId, keyId }: WebhookCaller, id: string): Promise<void> {
     await this.#database.transaction('deleting a webhook', async (run) => {
       const rows = await run(sql<{ id: string }>`
         DELETE FROM webhooks WHERE owner = ${owner} AND id = ${id} RETURNING id`);
-      await writeAudit(run, { actor: owner, requestId }, 'webhook.delete', found(rows, id).id);
+      await writeAudit(run, { actor: owner, requestId, keyId }, 'webhook.delete', found(rows, id).id);
     });
   }
 

@@ -13,6 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fromHex, ZkraftError } from '../../common/index.ts';
 import type { TaskPayload } from '../../tasks/index.ts';
 import { bytesArray, plainArray, textArray, unnest } from '../arrays.ts';
+import { auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import type { DataKey, Keyring } from '../encryption.ts';
 import { ReadBatcher } from '../read-batcher.ts';
@@ -399,18 +400,20 @@ export class BatchStore {
   }
 
   /** Requests cancellation of all unfinished items. */
-  cancelBatch(owner: string, id: string, requestId: string): Promise<BatchCancelOutcome | undefined> {
-    return this.requestCancel({ id, owner, by: owner, requestId });
+  cancelBatch(owner: string, id: string, requestId: string, keyId?: string): Promise<BatchCancelOutcome | undefined> {
+    return this.requestCancel({ id, owner, by: owner, requestId, keyId });
   }
 
-  async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
+  async requestCancel({ id, owner, by, requestId, keyId }: ControlRequest): Promise<BatchCancelOutcome | undefined> {
     const before = await this.findBatch(owner, id);
     if (before === undefined) return undefined;
     if (before.completedAt !== undefined) return { batch: before, outcome: 'finished' };
     const run = this.#database.runner('requesting cancellation of a batch');
     const [requested] = await run(sql`
-      UPDATE batches SET cancel_requested_at = now()
-      WHERE id = ${id} AND cancel_requested_at IS NULL AND status = 'open' RETURNING id`);
+      WITH requested AS (
+        UPDATE batches SET cancel_requested_at = now()
+        WHERE id = ${id} AND cancel_requested_at IS NULL AND status = 'open' RETURNING id
+      ) ${auditChanged(sql`requested`, { actor: by, requestId, keyId }, 'task.cancel')} RETURNING id`);
     const isUnmarked = sql`batch_id = ${id} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')`;
     // Mark the items even if cancellation was already requested, because that request may have been interrupted.
     for (let retries = 0; ; retries += 1) {

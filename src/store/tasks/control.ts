@@ -5,6 +5,7 @@
  * the cancellation to the Raft log before the task finishes.
  */
 import { ZkraftError } from '../../common/index.ts';
+import { auditChanged } from '../audit.ts';
 import type { Database } from '../database.ts';
 import { param, raw, type Sql, sql } from '../sql.ts';
 import { tasksOfPage } from './lists.ts';
@@ -74,6 +75,8 @@ export interface ControlRequest {
   /** The name recorded as the requester. */
   readonly by: string;
   readonly requestId: string;
+  /** ID of the caller's API key, for the audit log. */
+  readonly keyId?: string | undefined;
 }
 
 export class TaskControl {
@@ -83,7 +86,7 @@ export class TaskControl {
     this.#database = database;
   }
 
-  async requestCancel({ id, owner, by, requestId }: ControlRequest): Promise<CancelOutcome | undefined> {
+  async requestCancel({ id, owner, by, requestId, keyId }: ControlRequest): Promise<CancelOutcome | undefined> {
     if (!isUuid(id)) return undefined;
     const isTask = sql`id = ${param(id)} AND ${isOwnedBy(owner)}`;
     const cancel = sql<TaskColumns & { requested: boolean }>`
@@ -91,7 +94,7 @@ export class TaskControl {
         UPDATE tasks SET cancel_requested_at = now(), cancel_requested_by = ${by}, cancel_request_id = ${requestId}
         WHERE ${isTask} AND cancel_requested_at IS NULL AND status IN ('pending', 'assigned', 'in_progress')
         RETURNING ${TASK_COLUMNS}
-      )
+      ), audited AS (${auditChanged(sql`requested`, { actor: by, requestId, keyId }, 'task.cancel')})
       SELECT true AS requested, ${TASK_COLUMNS} FROM requested
       UNION ALL
       SELECT false AS requested, ${TASK_COLUMNS} FROM tasks WHERE ${isTask} AND NOT EXISTS (SELECT FROM requested)`;
@@ -111,18 +114,15 @@ export class TaskControl {
   /** Deletes a finished task or batch. The schema also deletes its items, inputs, events and idempotency keys. */
   async deleteFinished(owner: string, id: string, requestId: string, keyId?: string): Promise<boolean> {
     if (!isUuid(id)) return false;
-    const actor = param(owner);
-    const isTarget = sql`id = ${param(id)} AND owner = ${actor}`;
+    const isTarget = sql`id = ${param(id)} AND owner = ${param(owner)}`;
     const deletion = sql`
       WITH task AS (
         DELETE FROM tasks WHERE ${isTarget} AND batch_id IS NULL AND status IN ('completed', 'failed', 'cancelled')
         RETURNING id
       ), batch AS (
         DELETE FROM batches WHERE ${isTarget} AND status <> 'open' RETURNING id
-      )
-      INSERT INTO audit (actor, action, target, request_id, detail)
-      SELECT ${actor}, 'task.delete', id::text, ${requestId}, jsonb_strip_nulls(jsonb_build_object('key_id', ${keyId}::text))
-      FROM (SELECT id FROM task UNION ALL SELECT id FROM batch) AS deleted
+      ), deleted AS (SELECT id FROM task UNION ALL SELECT id FROM batch)
+      ${auditChanged(sql`deleted`, { actor: owner, requestId, keyId }, 'task.delete')}
       RETURNING target`;
     return (await this.#database.query('deleting a task', deletion)).length > 0;
   }

@@ -12,6 +12,7 @@ import { type FailureHistory, failureRuleOf, type StagesMs } from '../../tasks/i
 import { countOutcomes, type MonitoringStore, type StatusStore } from '../admin/monitoring.ts';
 import type { WorkerRequestQueue } from '../admin/worker-requests.ts';
 import { bytesArray, plainArray, textArray, timeArray, unnest } from '../arrays.ts';
+import { type AuditContext, auditChanged } from '../audit.ts';
 import { suspectFilesOfTasks } from '../circuits/blobs/damage.ts';
 import type { CircuitStore, ScheduledVersion } from '../circuits/versions.ts';
 import { databaseTime } from '../clock.ts';
@@ -224,8 +225,11 @@ SELECT requests.* FROM asking CROSS JOIN LATERAL (
 /** The cluster ID of a restored database that the next leader of any cluster takes over. */
 export const NO_CLUSTER = 'none';
 
-const RELEASE = sql<{ has_leader: boolean }>`
-WITH released AS (UPDATE cluster SET cluster_id = ${NO_CLUSTER}, generation = generation + 1, cursor = 0 WHERE NOT ${HAS_LEADER})
+const release = (by: AuditContext) => sql<{ has_leader: boolean }>`
+WITH released AS (
+  UPDATE cluster SET cluster_id = ${NO_CLUSTER}, generation = generation + 1, cursor = 0 WHERE NOT ${HAS_LEADER}
+  RETURNING 'database'::text AS id
+), audited AS (${auditChanged(sql`released`, by, 'cluster.release')})
 SELECT ${HAS_LEADER} AS has_leader`;
 
 /**
@@ -575,8 +579,8 @@ export class PgSchedulingStore {
   }
 
   /** Lets the next cluster that connects claim the database. Rejects with `already_running` while a leader uses it. */
-  async releaseCluster(): Promise<void> {
-    const [row] = await this.#database.query('releasing the database', RELEASE);
+  async releaseCluster(by: AuditContext): Promise<void> {
+    const [row] = await this.#database.query('releasing the database', release(by));
     if (!row?.has_leader) return;
     throw new ZkraftError('already_running', 'a leader is using the database, so its cluster is not lost', {
       remedy: 'stop all coordinators, wait 10 s and try again',

@@ -247,8 +247,8 @@ export class TaskStore {
   }
 
   /** Records a cancellation request for the leader to process. Returns undefined if the owner has no such task. */
-  requestCancel(owner: string, id: string, requestId: string): Promise<CancelOutcome | undefined> {
-    return this.#control.requestCancel({ id, owner, by: owner, requestId });
+  requestCancel(owner: string, id: string, requestId: string, keyId?: string): Promise<CancelOutcome | undefined> {
+    return this.#control.requestCancel({ id, owner, by: owner, requestId, keyId });
   }
 
   /**

@@ -3,6 +3,7 @@ import type { Store } from '../../../store/index.ts';
 import { defineCommand } from '../../framework/command.ts';
 import { checkOut } from '../../framework/inputs.ts';
 import { stringOption, usageError } from '../../framework/options.ts';
+import { auditIdentity } from '../../framework/process-info.ts';
 import { type Terminal, table } from '../../framework/terminal.ts';
 import { databaseFlags, withStore } from './database.ts';
 
@@ -73,7 +74,7 @@ async function status(store: Store, terminal: Terminal): Promise<number> {
 }
 
 async function rotate(store: Store, terminal: Terminal, signal: AbortSignal): Promise<number> {
-  const rewrapped = await store.encryption.rotate(signal);
+  const rewrapped = await store.encryption.rotate(auditIdentity(), signal);
   const [first] = await store.encryption.status();
   terminal.result({ success: true, key_id: first?.id, rewrapped }, [
     `The database now requires only the master key with ID ${first?.id} (data keys rewrapped: ${rewrapped}).`,

@@ -1,6 +1,7 @@
 /** `zkraft admin`: the commands that administer a network. */
 
 import { parentCommand } from '../../framework/command.ts';
+import { audit } from './audit.ts';
 import { backup } from './backup.ts';
 import { certs } from './certs.ts';
 import { encryption } from './encryption.ts';
@@ -15,6 +16,6 @@ import { workers } from './workers.ts';
 export const admin = parentCommand(
   'admin',
   'Administer keys, owners, workers, coordinators and backups',
-  [keys, owners, workers, tasks, raft, migrate, encryption, certs, backup, restore],
+  [keys, owners, workers, tasks, audit, raft, migrate, encryption, certs, backup, restore],
   ['$0 admin keys create --owner acme', 'Create an API key'],
 );

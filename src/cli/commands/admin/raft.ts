@@ -12,6 +12,7 @@ import {
   stringOption,
   usageError,
 } from '../../framework/options.ts';
+import { auditIdentity } from '../../framework/process-info.ts';
 import { table } from '../../framework/terminal.ts';
 import { clusterControl, directSettings, dirFlag, findLocalNetwork } from '../../shared/network/network.ts';
 import { databaseFlags, withStore } from './database.ts';
@@ -317,7 +318,7 @@ const release = defineCommand(
       const remedy = 'if all Raft directories are permanently lost, add --force-new-cluster';
       throw usageError('this command gives the database to any cluster', 'force-new-cluster', remedy);
     }
-    await withStore(argv, terminal, (store) => store.scheduling.releaseCluster());
+    await withStore(argv, terminal, (store) => store.scheduling.releaseCluster(auditIdentity()));
     terminal.result({ success: true }, [
       'the first cluster that connects takes over the database; start the coordinators with empty Raft directories',
     ]);

@@ -26,7 +26,9 @@ export async function drainAndWait(
   try {
     while (!deadline.signal.aborted) {
       try {
-        worker = await (worker ? client.getWorker(id, call) : client.drainWorker(id, call));
+        // The first read also keeps a wrong or abbreviated ID, and the attempts without a leader, out of the audit log.
+        const found = await client.getWorker(id, call);
+        worker = worker ? found : await client.drainWorker(id, call);
         outage = undefined;
       } catch (thrown) {
         if (deadline.signal.aborted) break;

@@ -50,6 +50,10 @@ export async function withWorkerId<T>(given: string, context: Context, act: (id:
   }
 }
 
+/** Returns the whole ID of a worker. A change uses it, so that the audit log gets no attempt with an abbreviation. */
+export const wholeWorkerId = (given: string, context: Context): Promise<string> =>
+  withWorkerId(given, context, async (id) => (await context.client.getWorker(id)).worker_id);
+
 const abbreviates = (prefix: string, id: string): boolean => prefix.startsWith(GENERATED_ID.exec(id)?.[1] ?? id);
 
 const listOf = (ids: readonly string[]): string =>

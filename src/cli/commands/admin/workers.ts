@@ -23,7 +23,7 @@ import { type GatewayContext, gatewayCommand, gatewayFlags, integerFlag } from '
 import { fleetNoteLines } from '../../shared/network/status-view.ts';
 import { conditionLines, factLines, noteLines } from '../../shared/network/worker-view.ts';
 import { drainAndWait } from './worker-drain.ts';
-import { listWorkers, withWorkerId } from './worker-ids.ts';
+import { listWorkers, wholeWorkerId, withWorkerId } from './worker-ids.ts';
 
 /** Time limit of the request that withdraws an invitation, which is also sent after Ctrl-C. */
 const CLEANUP_MS_MAX = 10_000;
@@ -168,7 +168,7 @@ const revoke = gatewayCommand(
       .example('$0 admin workers revoke gpu-1-5be0c41d9a27', 'Disconnect the worker and invalidate its certificate'),
   async (argv, context) => {
     const { client, terminal } = context;
-    const revoked = await withWorkerId(argv.id, context, (id) => client.revokeWorker(id));
+    const revoked = await client.revokeWorker(await wholeWorkerId(argv.id, context));
     const cancelled = revoked.cancelled_invitation_id;
     const invitationNote = cancelled === null ? '' : `, and its invitation ${cancelled} is cancelled`;
     terminal.result(revoked, [
@@ -235,16 +235,20 @@ const noteOf = ({ state, unschedulable_reason: reason }: ClusterWorker): string 
 const endText = ({ liveness, ended_at: at, tasks_retried: tasks }: ClusterWorker): string =>
   at === null ? '' : `${liveness === 'dead' ? 'lost' : 'stopped'} at ${at}, ${plural(tasks ?? 0, 'task')} retried`;
 
-/** Defines a command that prints one worker after calling the client's `method`. */
-const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, describe: string, example: string) =>
+/** Defines a command that prints the worker that `call` returns. */
+const workerCommand = (
+  name: string,
+  call: (given: string, context: GatewayContext) => Promise<WorkerDetails>,
+  describe: string,
+  example: string,
+) =>
   gatewayCommand(
     `${name} <id>`,
     describe,
     (yargs) => withId(yargs).example(`$0 admin workers ${name} worker-1`, example),
     async (argv, context) => {
-      const { client, terminal } = context;
-      const worker = await withWorkerId(argv.id, context, (id) => client[method](id));
-      terminal.result({ success: true, worker }, linesOf(worker));
+      const worker = await call(argv.id, context);
+      context.terminal.result({ success: true, worker }, linesOf(worker));
     },
   );
 
@@ -253,9 +257,8 @@ const workerCommand = (name: string, method: `${'get' | 'release'}Worker`, descr
  * intended worker in service.
  */
 async function idToBlock(given: string, context: GatewayContext): Promise<string> {
-  const { client } = context;
   try {
-    return (await withWorkerId(given, context, (id) => client.getWorker(id))).worker_id;
+    return await wholeWorkerId(given, context);
   } catch (thrown) {
     const { code, message } = ZkraftError.from(thrown);
     if (code !== 'worker_not_found' || given.includes('...')) throw thrown;
@@ -293,7 +296,7 @@ function linesOf(worker: WorkerDetails): string[] {
 
 const show = workerCommand(
   'show',
-  'getWorker',
+  (given, context) => withWorkerId(given, context, (id) => context.client.getWorker(id)),
   "Show a worker's state, totals, speed, memory and tasks",
   'See what worker-1 is proving',
 );
@@ -323,7 +326,7 @@ const drain = gatewayCommand(
       return;
     }
     if (timeout !== undefined) throw usageError('--timeout needs --wait', 'timeout');
-    const worker = await withWorkerId(given, context, (id) => client.drainWorker(id));
+    const worker = await client.drainWorker(await wholeWorkerId(given, context));
     terminal.result({ success: true, worker }, linesOf(worker));
   },
 );
@@ -342,7 +345,7 @@ const quarantine = gatewayCommand(
 );
 const release = workerCommand(
   'release',
-  'releaseWorker',
+  async (given, context) => await context.client.releaseWorker(await wholeWorkerId(given, context)),
   'Return a drained, ejected or quarantined worker to service',
   'Allow worker-1 to receive tasks again',
 );
