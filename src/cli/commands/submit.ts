@@ -137,7 +137,7 @@ export const submit = gatewayCommand(
 
 /** Submits the Merkle tasks of `--leaf`, `--row`, `--index`, `--indices`, `--key` or `--path`, and returns the exit code. */
 async function submitMerkle(argv: Args, context: GatewayContext, collector: ProofCollector): Promise<number> {
-  const { client, signal } = context;
+  const { client } = context;
   const common = { ...sharedFields(argv), fresh: argv.fresh, external_hash: argv['external-hash'] };
   const root = rootOf(argv);
   if (argv.indices !== undefined) {
@@ -145,7 +145,7 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
     const selected = await sourceOf(argv, context);
     const source = argv['skip-removed'] ? await pinned(selected, context) : selected;
     async function submitBatch(leafIndices: number[]): Promise<SubmittedTask> {
-      return await client.submitMerkleBatch({ ...common, ...source, leaf_indices: leafIndices }, { signal });
+      return await client.submitMerkleBatch({ ...common, ...source, leaf_indices: leafIndices });
     }
     let proved = indices;
     const batch = await submitBatch(indices).catch((thrown: unknown) => {
@@ -181,7 +181,7 @@ async function submitMerkle(argv: Args, context: GatewayContext, collector: Proo
   }
   const submitted = [];
   for (const request of requests)
-    submitted.push(collector.track(await client.submitMerkleTask({ ...common, ...request }, { signal })));
+    submitted.push(collector.track(await client.submitMerkleTask({ ...common, ...request })));
   return await collector.collectTasks(submitted, requested);
 }
 
@@ -251,9 +251,9 @@ function versionOf(argv: Args) {
 }
 
 /** Returns a source that has the same leaves in several requests, even if its tree changes or its tag moves. */
-async function pinned(source: TreeSource, { client, signal }: GatewayContext): Promise<TreeSource> {
+async function pinned(source: TreeSource, { client }: GatewayContext): Promise<TreeSource> {
   if (source.tree_id === undefined || (source.version ?? source.root) !== undefined) return source;
-  const { tree_id: treeId, version } = await client.getTree(source.tree_id, { tag: source.tree_tag, signal });
+  const { tree_id: treeId, version } = await client.getTree(source.tree_id, { tag: source.tree_tag });
   return { tree_id: treeId, version };
 }
 
@@ -353,7 +353,7 @@ async function submitJob(
 
 /** Submits `--input`, `--inputs`, `--wtns` or `--template` and returns the exit code. The SDK and the gateway validate them. */
 async function submitInputs(circuitId: string, argv: Args, context: GatewayContext, collector: ProofCollector) {
-  const { client, signal } = context;
+  const { client } = context;
   const read = async <T>(flag: 'input' | 'inputs' | 'expected-public-signals') => {
     const path = argv[flag];
     return (path === undefined ? undefined : await readJson(path, flag)) as T;
@@ -381,7 +381,7 @@ async function submitInputs(circuitId: string, argv: Args, context: GatewayConte
   }
   const inputs = await read<CircuitInput[]>('inputs');
   const expected = await read<ExpectedSignals[] | undefined>('expected-public-signals');
-  const batch = await client.submitProof({ ...common, inputs, expected_public_signals: expected }, { signal });
+  const batch = await client.submitProof({ ...common, inputs, expected_public_signals: expected });
   const requested = inputs.map((_, i) => ({ expected: expected?.[i] }));
   return await collector.collectBatch(batch, requested);
 }

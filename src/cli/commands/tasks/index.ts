@@ -38,15 +38,15 @@ const ls = gatewayCommand(
       .options(PAGE_OPTIONS)
       .example('$0 tasks ls --status unfinished', 'Show the progress of your batches')
       .example('$0 tasks ls --metadata order=17', 'Find the tasks of one order'),
-  async ({ status, count, limit, cursor, ...flags }, { client, terminal, signal }) => {
+  async ({ status, count, limit, cursor, ...flags }, { client, terminal }) => {
     terminal.note("Showing the tasks of this API key's owner. For all owners, an operator runs zkraft admin tasks ls.");
     if (count) {
-      const result = await client.submissionCounts({ circuit_id: flags.circuit, signal });
+      const result = await client.submissionCounts({ circuit_id: flags.circuit });
       const rows = Object.entries(result.counts).map(([name, n]) => [name, `${n}${n < result.count_max ? '' : '+'}`]);
       return terminal.result(result, table(['STATUS', 'COUNT'], rows));
     }
     const filter = { status, ...filtersOf(flags) };
-    const page = await client.submissions({ ...filter, limit, cursor, signal });
+    const page = await client.submissions({ ...filter, limit, cursor });
     const rows = page.submissions.map(({ progress, ...task }) => [
       task.task_id,
       task.resubmitted_as?.length ? `${task.status}, resubmitted` : task.status,
@@ -66,9 +66,9 @@ const show = gatewayCommand(
   'show <id>',
   'Show a task and its history, or the progress of a batch',
   (yargs) => taskArgument(yargs).example('$0 tasks show 75c72011 --json', 'Print the task, its proof and its events'),
-  async ({ id }, { client, terminal, signal }) => {
-    const task = await client.getTask(await client.resolveTaskId(id, { signal }), { signal });
-    const history = task.size === undefined ? await client.taskHistory(task.task_id, { signal }) : undefined;
+  async ({ id }, { client, terminal }) => {
+    const task = await client.getTask(await client.resolveTaskId(id));
+    const history = task.size === undefined ? await client.taskHistory(task.task_id) : undefined;
     terminal.result(
       { ...task, events: history?.events, resubmitted_as: history?.resubmitted_as },
       taskLines(task, history),
@@ -80,8 +80,8 @@ const cancel = gatewayCommand(
   'cancel <id>',
   'Cancel a task, or the unfinished items of a batch',
   (yargs) => taskArgument(yargs).example('$0 tasks cancel 75c72011', 'Cancel the task, even if it is being proved'),
-  async ({ id }, { client, terminal, signal }) => {
-    const result = await client.cancelTask(await client.resolveTaskId(id, { signal }), { signal });
+  async ({ id }, { client, terminal }) => {
+    const result = await client.cancelTask(await client.resolveTaskId(id));
     terminal.result(result, [`${result.task_id}  ${result.message}`]);
   },
 );
@@ -90,8 +90,8 @@ const resubmit = gatewayCommand(
   'resubmit <id>',
   'Submit a failed or cancelled task again, as a new task',
   (yargs) => taskArgument(yargs).example('$0 tasks resubmit 75c72011', 'Print the ID of the new task'),
-  async ({ id }, { client, terminal, signal }) => {
-    const result = await client.resubmitTask(await client.resolveTaskId(id, { signal }), { signal });
+  async ({ id }, { client, terminal }) => {
+    const result = await client.resubmitTask(await client.resolveTaskId(id));
     terminal.result(result, [`${result.task_id}  ${result.status}${result.created ? '' : ' (already resubmitted)'}`]);
   },
 );
@@ -100,9 +100,9 @@ const rm = gatewayCommand(
   'rm <id>',
   'Erase a finished task or batch',
   (yargs) => taskArgument(yargs).example('$0 tasks rm 75c72011', "Erase the task's private input and proof"),
-  async ({ id }, { client, terminal, signal }) => {
-    const taskId = await client.resolveTaskId(id, { signal });
-    await client.deleteTask(taskId, { signal });
+  async ({ id }, { client, terminal }) => {
+    const taskId = await client.resolveTaskId(id);
+    await client.deleteTask(taskId);
     terminal.result({ success: true, task_id: taskId }, [`Deleted task ${taskId}.`]);
   },
 );
@@ -116,14 +116,13 @@ const watch = gatewayCommand(
       .option('types', stringOption('Comma-separated event types, such as task.failed,batch.completed [default: all]'))
       .option('count', stringOption('Exit after this many events [default: run until interrupted]'))
       .example('$0 tasks watch --json', 'Print one line of JSON for each event'),
-  async (argv, { client, terminal, signal }) => {
+  async (argv, { client, terminal }) => {
     let remaining = integerFlag(argv, 'count') ?? Number.POSITIVE_INFINITY;
     if (remaining === 0) return;
     let hasOpened = false;
     const stream = client.events({
       after: argv.after,
       types: eventTypesOf(argv.types),
-      signal,
       onOpen: (position) => {
         hasOpened = true;
         terminal.note(`Waiting for events after ${position}.`);
