@@ -1,7 +1,17 @@
 /** Request and response schemas of GET /api/v1/audit. */
 
 import { AUDIT_CURSOR, AUDIT_OUTCOMES } from '../store/index.ts';
-import { closed, nextCursor, nullable, pageCursor, pageLimit, successResponse, text, time, timeFilter } from './common.ts';
+import {
+  closed,
+  nextCursor,
+  nullable,
+  pageCursor,
+  pageLimit,
+  successResponse,
+  text,
+  time,
+  timeFilter,
+} from './common.ts';
 import { Type } from './typebox.ts';
 
 export const listQuery = Type.Object(

@@ -16,10 +16,10 @@ export interface AuditQuery {
   action?: string;
   /** The name of an actor. */
   actor?: string;
-  /** TIME. */
-  created_after?: string;
-  /** TIME. */
-  created_before?: string;
+  /** The earliest time, as a UTC date or a time such as 2026-03-01T14:00Z. */
+  created_after?: string | Date;
+  /** The end of that time range, which is not part of it. */
+  created_before?: string | Date;
 }
 
 /** A page of entries, newest first. */

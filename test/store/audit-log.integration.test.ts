@@ -162,7 +162,10 @@ describe('the audit log', () => {
       [{}, 'true'],
       [{ action: 'task' }, `action LIKE 'task.%'`],
       [{ action: 'task.delete', actor: 'o1' }, `action = 'task.delete' AND actor = 'o1'`],
-      [{ createdAfter: new Date(3_000), createdBefore: new Date(6_000) }, 'at >= to_timestamp(3) AND at < to_timestamp(6)'],
+      [
+        { createdAfter: new Date(3_000), createdBefore: new Date(6_000) },
+        'at >= to_timestamp(3) AND at < to_timestamp(6)',
+      ],
     ] as const) {
       const ids: string[] = [];
       let cursor: string | undefined;

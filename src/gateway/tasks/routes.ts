@@ -38,16 +38,7 @@ import {
   parseProveRequest,
 } from './prove-request.ts';
 import { requestHash } from './request-hash.ts';
-import {
-  failureOf,
-  hasPaths,
-  linkOf,
-  type Reader,
-  resultOf,
-  statementOf,
-  taskNotFound,
-  treeOf,
-} from './response.ts';
+import { failureOf, hasPaths, linkOf, type Reader, resultOf, statementOf, taskNotFound, treeOf } from './response.ts';
 import { awaitOutcome, readStatus, type StatusDependencies, type WaitingRequest } from './status.ts';
 import { submit, type TaskRequest } from './submission.ts';
 import { TRANSITION_ERRORS, type Transitions } from './transitions.ts';

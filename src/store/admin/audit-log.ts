@@ -72,7 +72,9 @@ function selectEntries(reader: string | undefined, filter: AuditFilter): Sql<Ent
   const [action, actor, rows] = [param(filter.action), param(filter.actor), param(filter.limit + 1)];
   const [cursorMs = Number.POSITIVE_INFINITY, cursorId] = filter.cursor?.split('-') ?? [];
   const isCursorEarlier = Number(cursorMs) < (filter.createdBefore?.getTime() ?? Number.POSITIVE_INFINITY);
-  const [endAt, endId] = isCursorEarlier ? [new Date(Number(cursorMs)), cursorId] : [filter.createdBefore ?? 'infinity', 0];
+  const [endAt, endId] = isCursorEarlier
+    ? [new Date(Number(cursorMs)), cursorId]
+    : [filter.createdBefore ?? 'infinity', 0];
   const newestOfStream = sql`
     SELECT * FROM audit WHERE ${AUDIENCE} = stream.audience AND action = stream.action
       AND at >= ${param(filter.createdAfter ?? '-infinity')} AND (at, id) < (${param(endAt)}::timestamptz, ${param(endId)}::bigint)

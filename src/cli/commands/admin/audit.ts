@@ -1,11 +1,10 @@
 /** `zkraft admin audit`: reads the audit log through the gateway, or all of it from the database. */
 import type { AuditEntry } from '../../../client/index.ts';
 import { defineCommand } from '../../framework/command.ts';
-import { PAGE_OPTIONS, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
+import { PAGE_OPTIONS, parseTimeFlag, settingsFlags, stringOption, usageError } from '../../framework/options.ts';
 import { table } from '../../framework/terminal.ts';
 import { connectUnlessDirect, gatewayFlags } from '../../shared/network/gateway-calls.ts';
 import { withStore } from './database.ts';
-import { parseSince } from './requeue.ts';
 
 const LIMIT_MAX = 100;
 
@@ -16,21 +15,30 @@ export const audit = defineCommand(
     gatewayFlags(settingsFlags(yargs, ['database']))
       .option('action', stringOption('Filter by an action (worker.drain) or a subject (worker)'))
       .option('actor', stringOption('Filter by actor'))
-      .option('since', stringOption('TIME'))
-      .option('until', stringOption('TIME'))
+      .option('since', stringOption('Only entries since a time (2026-03-01T14:00Z) or within an age (2h)'))
+      .option('until', stringOption('Only entries before a time or an age'))
       .options(PAGE_OPTIONS)
       .example('$0 admin audit --action key --since 7d', 'See who created or revoked keys')
       .example('$0 admin audit --config settings.yaml', "Read the database, which also shows other owners' entries"),
   async (argv, { terminal, signal }) => {
     const { action, actor, limit, cursor } = argv;
-    const [since, until] = [argv.since, argv.until].map((time) => (time === undefined ? undefined : parseSince(time)));
+    const since = argv.since === undefined ? undefined : parseTimeFlag(argv.since, 'since');
+    const until = argv.until === undefined ? undefined : parseTimeFlag(argv.until, 'until');
+    if (since && until && since > until) throw usageError('--until is before --since', 'until');
     const client = await connectUnlessDirect(argv, signal);
     const range = { created_after: since, created_before: until };
     const page = client
       ? await client.auditLog({ action, actor, limit, cursor, ...range })
       : await withStore(argv, terminal, async (store) => {
           await checkPage(limit, cursor);
-          return await store.audit.list(undefined, { action, actor, limit, cursor, createdAfter: since, createdBefore: until });
+          return await store.audit.list(undefined, {
+            action,
+            actor,
+            limit,
+            cursor,
+            createdAfter: since,
+            createdBefore: until,
+          });
         });
     const { entries, next_cursor } = page;
     if (client) terminal.note("Showing administrative entries and your own. For other owners' entries, add --config.");
