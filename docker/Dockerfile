@@ -45,6 +45,8 @@ RUN groupadd --gid 10001 zkraft \
   && install --directory --owner 10001 --group 10001 --mode 0750 /var/lib/zkp/raft /var/lib/zkp/data
 WORKDIR /opt/zkraft
 COPY --from=packages /packages/node_modules node_modules
+# The optional peers that export spans. They depend on no package outside this directory.
+COPY --from=build /build/node_modules/@opentelemetry node_modules/@opentelemetry
 COPY --from=build /build/dist dist
 COPY circuits circuits
 COPY proto proto

@@ -71,6 +71,12 @@ x-coordinator-settings: &coordinator-settings
   COORDINATOR_RAFT_CERT_FILE: /run/secrets/raft.crt
   COORDINATOR_RAFT_KEY_FILE: /run/secrets/raft.key
   COORDINATOR_RAFT_CA_FILE: /run/secrets/raft-ca.crt
+  # The collector that receives the spans of sampled tasks, if any.
+  OTEL_EXPORTER_OTLP_ENDPOINT: '${OTEL_EXPORTER_OTLP_ENDPOINT:-}'
+  OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: '${OTEL_EXPORTER_OTLP_TRACES_ENDPOINT:-}'
+  OTEL_EXPORTER_OTLP_HEADERS: '${OTEL_EXPORTER_OTLP_HEADERS:-}'
+  OTEL_SERVICE_NAME: '${OTEL_SERVICE_NAME:-}'
+  OTEL_RESOURCE_ATTRIBUTES: '${OTEL_RESOURCE_ATTRIBUTES:-}'
   # Docker can pass its proxy variables to every container, where workers and the Raft commands would use them.
   no_proxy: &coordinator-hosts coordinator-1,coordinator-2,coordinator-3
 

@@ -71,8 +71,8 @@ const PACKAGES = {
     manifest: {
       description: 'A Groth16 prover and verifier for circom circuits, with Merkle trees and trusted setup ceremonies.',
       dependencies: dependencies('piscina'),
-      peerDependencies: zkraft.peerDependencies,
-      peerDependenciesMeta: zkraft.peerDependenciesMeta,
+      peerDependencies: { webgpu: zkraft.peerDependencies.webgpu },
+      peerDependenciesMeta: { webgpu: { optional: true } },
     },
   },
   snarkjs: {

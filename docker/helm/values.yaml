@@ -54,6 +54,8 @@ coordinator:
   nodeSelector: {}
   tolerations: []
   settings: {}
+  # Further environment variables, such as OTEL_EXPORTER_OTLP_ENDPOINT. Each has a name, and a value or valueFrom.
+  extraEnv: []
   # A Service for each coordinator, through which workers outside the cluster join.
   external:
     enabled: false

@@ -11,6 +11,7 @@ import type { RunningService } from './lifecycle.ts';
 import { fitConnections, type ServiceFiles } from './open-files.ts';
 import { configureRaftNode, type RaftNodeLocation } from './raft.ts';
 import { readCertificates, readKeyPair, readTlsIdentity } from './tls.ts';
+import { startSpanExport } from './tracing.ts';
 
 /** Validity of a joined worker's certificate. Workers renew after a third of it, so they can be offline for 60 days. */
 const WORKER_CERTIFICATE_MS = 90 * 86_400_000;
@@ -45,6 +46,9 @@ export async function launchCoordinator(
     fatalError = error;
     setImmediate(() => reject(fatalError ?? error));
   };
+  const logger = dependencies.logger.child({ service: 'coordinator' });
+  const spans = await startSpanExport(logger);
+  dependencies.store.scheduling.onTraced = spans?.add;
   const coordinator = await startCoordinator({
     ...config.settings,
     connectionsMax,
@@ -56,8 +60,11 @@ export async function launchCoordinator(
     workerCa: workerCaOf(config),
     certificates: CERTIFICATE_SETTINGS.flatMap((setting) => expiriesOf(setting, readCertificates(config, setting))),
     onFatal: fail,
-    logger: dependencies.logger.child({ service: 'coordinator' }),
-  }).catch((error: unknown) => Promise.reject(fatalError ?? error));
+    logger,
+  }).catch(async (error: unknown) => {
+    await spans?.close();
+    throw fatalError ?? error;
+  });
   const { grpcPort, httpPort } = coordinator;
   return {
     name: 'coordinator',
@@ -66,7 +73,7 @@ export async function launchCoordinator(
       http: `http://${config.get('metrics.host')}:${httpPort}`,
     },
     done,
-    close: () => coordinator.close(),
+    close: () => coordinator.close().finally(() => spans?.close()),
   };
 }
 

@@ -127,6 +127,7 @@ export type { ListQuery } from './tasks/search.ts';
 export type { Metadata, NewBatch, NewBatchItem, NewTask, Submission, TreeReference } from './tasks/submission-types.ts';
 export type { RequeueSelection } from './tasks/successors.ts';
 export type { SubmittedTask, TaskStore } from './tasks/tasks.ts';
+export type { TracedTask } from './tasks/traced.ts';
 export type { BlockingSession } from './tasks/trial-submission.ts';
 export { capacityKey } from './tasks/waiting-reasons.ts';
 export { TREE_WRITERS_MAX, type TreeStore } from './trees/index.ts';

@@ -93,7 +93,7 @@ export interface Store {
   /** Operations on the tasks of any owner. */
   readonly control: TaskControl;
   readonly successors: TaskSuccessors;
-  readonly scheduling: SchedulingStore & Pick<PgSchedulingStore, 'releaseCluster'>;
+  readonly scheduling: SchedulingStore & Pick<PgSchedulingStore, 'releaseCluster' | 'onTraced'>;
   readonly artifacts: NetworkArtifacts;
   readonly trees: TreeStore;
   readonly keys: ApiKeyStore;

@@ -188,6 +188,14 @@ describe('the Helm chart', { skip: WITHOUT_HELM }, () => {
     assert.deepEqual(extraOf(full, 'worker-gpu'), [{ name: 'VK_LOADER_DRIVERS_DISABLE', value: 'lvp_*' }]);
   });
 
+  it("the coordinators' extraEnv reaches only them", async () => {
+    const variable = { name: 'OTEL_EXPORTER_OTLP_ENDPOINT', value: 'http://collector:4318' };
+    const manifests = await render(...FULL, `--set-json=coordinator.extraEnv=${JSON.stringify([variable])}`);
+    const variableOf = (pod: string) =>
+      named(podsOf(manifests), pod).container.env?.find(({ name }) => name === variable.name);
+    assert.deepEqual(['coordinator', 'gateway'].map(variableOf), [variable, undefined]);
+  });
+
   it('a pool that selects native kernels runs only on amd64 nodes, and the other pools are unchanged', () => {
     const of = (name: string) => [configOf(name)['zkp.kernel'], named(podsOf(full), name).spec.nodeSelector];
     assert.deepEqual(of('worker-cpu'), ['native', { 'example.com/pool': 'compute', 'kubernetes.io/arch': 'amd64' }]);

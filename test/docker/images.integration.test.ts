@@ -95,6 +95,16 @@ for (const target of TARGETS) {
   });
 }
 
+it('the images have the OpenTelemetry peers, with all that those depend on', () => {
+  const scope = 'node_modules/@opentelemetry';
+  assert.ok(imageOf('coordinator').copies.some(({ sources }) => sources.includes(`/build/${scope}`)));
+  const { packages } = JSON.parse(readFileSync(join(PACKAGE_ROOT, 'package-lock.json'), 'utf8'));
+  const needed = Object.keys(packages)
+    .filter((path) => path.startsWith(scope))
+    .flatMap((path) => Object.keys(packages[path].dependencies ?? {}));
+  assert.deepEqual(new Set(needed.map((name) => name.split('/')[0])), new Set(['@opentelemetry']));
+});
+
 it('the images omit the embedded database', () => {
   const read = (name: string): string => readFileSync(join(PACKAGE_ROOT, name), 'utf8');
   assert.equal(JSON.parse(read('package-lock.json')).packages['node_modules/@electric-sql/pglite'].optional, true);

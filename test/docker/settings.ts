@@ -29,6 +29,7 @@ const isSecret = (key: SettingKey): boolean => (SETTINGS[key] as Setting).secret
 export function environmentProblems(env: Readonly<Record<string, string>>): string[] {
   return Object.keys(env).flatMap((name) => {
     if ([...NODE_VARIABLES, ...GPU_DRIVER_VARIABLES, 'no_proxy'].includes(name)) return [];
+    if (name.startsWith('OTEL_')) return [];
     const key = BY_NAME.get(name);
     if (key !== undefined) return isSecret(key) ? [`${name} contains a secret; use ${name}_FILE`] : [];
     const secret = name.endsWith('_FILE') ? BY_NAME.get(name.slice(0, -'_FILE'.length)) : undefined;

@@ -123,6 +123,12 @@ spec:
               "worker.token_file" "/etc/zkraft/keys/worker-token"
               "metrics.host" "0.0.0.0" }}
             {{- include "zkraft.env" (dict "root" . "fixed" $fixed "own" $values.settings "path" "coordinator.settings") | indent 12 }}
+            {{- range $values.extraEnv }}
+            {{- if hasPrefix "ZKRAFT_" .name }}
+            {{- fail (printf "coordinator.extraEnv has the setting %s; move it to coordinator.settings" .name) }}
+            {{- end }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - { name: grpc, containerPort: 9090 }
             - { name: http, containerPort: 8090 }

@@ -30,6 +30,7 @@ import {
   type TaskStatus,
   traceOf,
 } from './rows.ts';
+import { TRACED_JSON, type TracedJson, type TracedTask, tracedTaskOf } from './traced.ts';
 import { HAS_LEADER, HAS_REPORTED_FAULT, hasDedicatedWorkers } from './waiting-reasons.ts';
 
 /** A position in a priority level: the ready tasks of one owner and priority, ordered by `created_at` and then `id`. */
@@ -248,13 +249,16 @@ WHERE application_name = ${PROJECTION_CONNECTION} AND pid <> pg_backend_pid()
  * - `decided` holds the new rows, and `written` stores those that pass their task's fence.
  * - `statistics` and `counted` add the written outcomes to the statistics and to the owners' usage.
  * - `recorded` appends to the tasks' histories.
+ *
+ * With `isTraced`, the statement returns the sampled tasks that it has finished.
  */
 const project = (
   from: ClusterRow,
   cursor: number,
   rows: readonly TaskProjection[],
   events: readonly TaskEvent[],
-) => sql`
+  isTraced: boolean,
+) => sql<{ traced: TracedJson[] | null }>`
 WITH moved AS (
   UPDATE cluster SET cursor = ${cursor}
   WHERE cluster_id = ${from.clusterId} AND generation = ${from.generation} AND cursor = ${from.cursor} RETURNING generation
@@ -274,7 +278,8 @@ WITH moved AS (
   WHERE tasks.id = decided.id
     AND (tasks.fence_generation, tasks.fence_index) < (moved.generation, decided.fence_index)
     AND tasks.status NOT IN ('completed', 'failed', 'cancelled')
-  RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms
+  RETURNING tasks.id, tasks.owner, tasks.status, tasks.created_at, tasks.completed_at, decided.proving_ms,
+    ${isTraced ? TRACED_JSON : sql`NULL::json`} AS traced
 ), statistics AS (${countOutcomes(sql`written`)}
 ), counted AS (
   -- The fence admits each change only once, so a repeated write counts nothing.
@@ -297,7 +302,7 @@ WITH moved AS (
     OR EXISTS (SELECT FROM tasks WHERE tasks.id = events.task_id FOR KEY SHARE SKIP LOCKED)
   ON CONFLICT DO NOTHING
 )
-SELECT generation FROM moved`;
+SELECT (SELECT json_agg(traced) FROM written WHERE traced IS NOT NULL) AS traced FROM moved`;
 
 export interface SchedulingParts {
   readonly database: Database;
@@ -317,6 +322,8 @@ export interface SchedulingParts {
 export class PgSchedulingStore {
   readonly leaderStatus: StatusStore;
   readonly workerRequests: WorkerRequestQueue;
+  /** Receives the sampled tasks that `project` has finished. Each arrives at most once: not at all if the response is lost. */
+  onTraced: ((tasks: readonly TracedTask[]) => void) | undefined;
   readonly #database: Database;
   readonly #projection: Database;
   readonly #queue: Database;
@@ -535,9 +542,15 @@ export class PgSchedulingStore {
     const withoutFiles = events.filter(({ code }) => failureRuleOf(code ?? '').checksFiles).map(({ taskId }) => taskId);
     if (withoutFiles.length > 0)
       await this.#projection.query('reporting damaged files', suspectFilesOfTasks(withoutFiles));
-    const write = project({ ...cluster, cursor: expectedCursor }, cursor, newestPerTask(rows), events);
-    const moved = await this.#projection.query('writing task changes', write, 'project');
-    if (moved.length > 0) return true;
+    const isTraced = this.onTraced !== undefined;
+    const write = project({ ...cluster, cursor: expectedCursor }, cursor, newestPerTask(rows), events, isTraced);
+    const [moved] = await this.#projection.query(
+      'writing task changes',
+      write,
+      isTraced ? 'project_traced' : 'project',
+    );
+    if (moved?.traced) this.onTraced?.(moved.traced.map(tracedTaskOf));
+    if (moved !== undefined) return true;
     const found = await this.#cluster();
     if (found?.clusterId !== cluster.clusterId || found.generation !== cluster.generation) {
       throw foreignCluster(found, cluster.clusterId, cluster.generation);
@@ -612,7 +625,7 @@ export async function readCluster(run: Run): Promise<ClusterRow | undefined> {
 }
 
 /** The members of `PgSchedulingStore` that a coordinator uses, so that tests can substitute a store that injects faults. */
-export type SchedulingStore = Omit<PgSchedulingStore, 'releaseCluster'>;
+export type SchedulingStore = Omit<PgSchedulingStore, 'releaseCluster' | 'onTraced'>;
 
 function checkLimit(limit: number): void {
   if (Number.isSafeInteger(limit) && limit >= 1 && limit <= PAGE_ROWS_MAX) return;
