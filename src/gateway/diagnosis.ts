@@ -65,6 +65,8 @@ const UNREPORTED_MS = 20_000;
 /** A new coordinator joins without a vote. The leader gets this long to make it a voter before the diagnosis warns. */
 const PROMOTION_MS = 20_000;
 const NAMES_MAX = 5;
+/** Number of lost attempts without a proof from which a registered circuit is named as a possible cause. */
+const SUSPICIOUS_LOSSES = 3;
 /** Time for which a gateway's exit is shown. The gateway that replaces it can have another name. */
 const GATEWAY_EXIT_MS = 600_000;
 
@@ -567,7 +569,10 @@ function progressProblems(symptoms: Symptoms): Problem[] {
   }
   if (network) return [{ ...attemptProblem(network), severity: 'error', summary: 'All recent attempts have failed' }];
   const problems: Problem[] = [];
-  const [worst, ...others] = circuits.toSorted((a, b) => b.failures - a.failures);
+  const lost = circuits.find(isLostWithWorker);
+  if (lost)
+    problems.push({ ...attemptProblem(lost), severity: 'warning', summary: 'A worker was lost during an attempt' });
+  const [worst, ...others] = circuits.filter((one) => !isLostWithWorker(one)).sort((a, b) => b.failures - a.failures);
   if (worst) {
     const problem = attemptProblem(worst);
     const more = others.length > 0 ? ` Also failing: ${listOf(others.map((one) => circuitText(one.circuit)))}.` : '';
@@ -607,6 +612,15 @@ function progressProblems(symptoms: Symptoms): Problem[] {
     });
   }
   return problems;
+}
+
+/**
+ * Returns whether the last attempt ended because its worker fell silent, and nothing points to the circuit. A registered
+ * circuit can crash its workers, so it is suspected if that keeps happening.
+ */
+function isLostWithWorker({ code, failures, circuit }: FailedAttempts): boolean {
+  if (code === 'delivery_failed') return true;
+  return code === 'lease_expired' && (circuit.owner === '' || failures < SUSPICIOUS_LOSSES);
 }
 
 function attemptProblem({ failures, code, circuit, task_id, worker_id }: FailedAttempts) {

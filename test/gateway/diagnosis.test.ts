@@ -79,6 +79,7 @@ const damaged = (fields: Partial<HealthFacts['damagedFiles'][number]>) => ({
 });
 const DELAYED = { task_id: 't', worker_id: 'w0', ms: 61_000 };
 const ATTEMPTS = { failures: 5, code: 'disk_full', circuit: AGE, task_id: 't', worker_id: 'w0' };
+const LOST = { ...ATTEMPTS, failures: 1, code: 'lease_expired' };
 const unserved = { capacity: [], workers: [] };
 const due = new Date(DAY_MS).toISOString();
 
@@ -217,6 +218,13 @@ const CASES: readonly (readonly [expected: string, text: RegExp, Changes])[] = [
     showing({ failing_network: ATTEMPTS, failing_circuits: [ATTEMPTS] }),
   ],
   ['warning attempts_failing', /age of the owner acme/, showing({ failing_circuits: [ATTEMPTS] })],
+  ['warning attempts_failing', /^A worker was lost(?!.*cause can be)/, showing({ failing_circuits: [LOST] })],
+  ['warning attempts_failing', /^A circuit's.*cause can be/, showing({ failing_circuits: [{ ...LOST, failures: 3 }] })],
+  [
+    'warning attempts_failing',
+    /^A worker was lost/,
+    showing({ failing_circuits: [{ ...LOST, failures: 3, circuit: { id: 'merkle-8', owner: '' } }] }),
+  ],
   ['warning network_saturated', /faster than the leader verifies/, showing({ saturated: 'verification' })],
   ['warning tasks_unschedulable', /the 3 MiB/, showing({ unschedulable: [{ circuit: AGE, needed_bytes: 3e6 }] })],
   [
