@@ -511,7 +511,7 @@ export const tasksResponse = successResponse(
     next_cursor: Type.Optional(
       Type.String({
         description:
-          'cursor for the next page, which may be empty; with filters or results, it can also follow a page that is not full',
+          'cursor for the next page; with filters or results, this page may not be full, and the next may be empty',
       }),
     ),
   },

@@ -871,10 +871,7 @@ export interface SubmissionsQuery {
 export interface SubmissionPage {
   success: true;
   submissions: readonly Submission[];
-  /**
-   * Cursor for the next page, which may be empty; with filters or results, it can also follow a page that is
-   * not full.
-   */
+  /** Cursor for the next page; with filters or results, this page may not be full, and the next may be empty. */
   next_cursor?: string;
   /** X-Request-ID, as in the logs. */
   request_id: string;
@@ -1792,10 +1789,7 @@ export interface TaskSummary {
 export interface TaskPage {
   success: true;
   tasks: readonly ListedTask[];
-  /**
-   * Cursor for the next page, which may be empty; with filters or results, it can also follow a page that is
-   * not full.
-   */
+  /** Cursor for the next page; with filters or results, this page may not be full, and the next may be empty. */
   next_cursor?: string;
   /** X-Request-ID, as in the logs. */
   request_id: string;

@@ -128,11 +128,18 @@ test("a filter combines with the other filters and with paging, and finds only t
   const [items = []] = await pagesOf(client, 'tasks', { batch_id: batch });
   const metadata = { shop: 'a' };
   for (const [list, query, pages] of [
-    ['tasks', { metadata, limit: 2 }, [[last, items[1]], [items[0], first], []]],
+    [
+      'tasks',
+      { metadata, limit: 2 },
+      [
+        [last, items[1]],
+        [items[0], first],
+      ],
+    ],
     ['tasks', { metadata, status: 'failed' }, [[first]]],
     ['tasks', { metadata, batch_id: batch }, [items]],
     ['tasks', { metadata: { shop: 'b' }, batch_id: batch }, [[]]],
-    ['submissions', { metadata, limit: 1 }, [[last], [batch], [first], []]],
+    ['submissions', { metadata, limit: 1 }, [[last], [batch], [first]]],
     ['submissions', { metadata, status: 'unfinished' }, [[last, batch]]],
     ['submissions', { metadata, circuit_id: 'other' }, [[]]],
     ['submissions', { metadata: { order: '2', shop: 'a' } }, [[batch]]],

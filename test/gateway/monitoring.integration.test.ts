@@ -168,6 +168,12 @@ test('submissions show a batch as one entry, can be filtered and paged, and are 
     items.map(({ position }) => position),
     [0, 1, 2],
   );
+  const fullPages = [
+    cat.tasks({ batch_id: batch.id, limit: 3 }),
+    cat.tasks({ limit: 4 }),
+    cat.submissions({ limit: 2 }),
+  ];
+  for (const last of await Promise.all(fullPages)) assert.equal(last.next_cursor, undefined);
   await project([failed(items[0]?.task_id ?? '', 1), completed(items[1]?.task_id ?? '', 1), completed(single, 1)]);
   const { task_id: taskId, status, progress, code, leaf_index: leafIndex, batch_id: batchId } = await entry();
   assert.deepEqual(

@@ -54,8 +54,13 @@ export function addWorkerRoutes(api: HttpServer, leader: WorkerRequestStore): vo
     async (request) => {
       const limit = Number(request.query.limit);
       const { cursor: after = '', ended } = request.query;
-      const workers = await leader.send('list', { after, limit, ...(ended && { hasEnded: ended === 'true' }) });
-      const last = workers[limit - 1];
+      const found = await leader.send('list', {
+        after,
+        limit: limit + 1,
+        ...(ended && { hasEnded: ended === 'true' }),
+      });
+      const workers = found.slice(0, limit);
+      const last = found.length > limit && workers.at(-1);
       return successBody(request, { workers, ...(last && { next_cursor: last.worker_id }) });
     },
   );

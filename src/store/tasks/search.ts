@@ -67,8 +67,24 @@ export function matches(owner: string, query: ListQuery, metadataColumn = sql`me
   return joinSql(conditions, ' AND ');
 }
 
+/** Reads a page and one more entry, so that a list which ends with a full page has no `next`. */
+export async function lookAhead<Row extends ListPosition>(
+  query: ListQuery,
+  read: (query: ListQuery) => Promise<ListPage<Row>>,
+): Promise<ListPage<Row>> {
+  const { limit } = query;
+  const page = await read({ ...query, limit: limit + 1 });
+  return page.rows.length > limit ? { rows: page.rows.slice(0, limit), next: page.rows[limit - 1] } : page;
+}
+
 /** Reads a page of a list. If the search has stopped at its limit, the page has `next` although it is not full. */
-export async function readPage<Row>(run: Run, list: List<Row>, query: ListQuery): Promise<ListPage<Row>> {
+export const readPage = <Row extends ListPosition>(
+  run: Run,
+  list: List<Row>,
+  query: ListQuery,
+): Promise<ListPage<Row>> => lookAhead(query, (longer) => search(run, list, longer));
+
+async function search<Row>(run: Run, list: List<Row>, query: ListQuery): Promise<ListPage<Row>> {
   const { isOldestFirst, limit, treeId, metadata } = query;
   let after = startOf(query);
   const needsSearch = (treeId ?? metadata) !== undefined || usesVersionIndex(list, query);

@@ -46,7 +46,7 @@ import {
   taskRowOf,
   withSuccessors,
 } from './rows.ts';
-import { type ListPage, type ListQuery, matches, readPage } from './search.ts';
+import { type ListPage, type ListQuery, lookAhead, matches, readPage } from './search.ts';
 import type { NewTask } from './submission-types.ts';
 import type { ResubmitOptions, ResubmitOutcome, TaskSuccessors } from './successors.ts';
 import type { TerminalWaiters } from './terminal-waiters.ts';
@@ -199,7 +199,7 @@ export class TaskStore {
       bytesLeft -= found.at(-1)?.page_bytes ?? 0;
       return { rows, next: rows.length === page.limit || bytesLeft <= 0 ? rows.at(-1) : undefined };
     };
-    if (query.batchId !== undefined) return read(query);
+    if (query.batchId !== undefined) return lookAhead(query, read);
     const entries = (page: PageQuery) =>
       sql`SELECT id, created_at FROM ${tasksOfPage({ ...page, owner, status: query.status })}`;
     return readPage(run, { name: 'tasks', owner, entries, read }, query);
