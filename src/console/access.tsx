@@ -9,20 +9,38 @@ import { type FormEvent, type ReactNode, useEffect, useState } from 'react';
 import { createClient, type Identity, ZkraftError } from '../client/index.ts';
 import { AccessContext, LATE_MS, POLL_MS, reportPreparing } from './api.ts';
 import { Brand, ErrorNotice, Loading, Notice } from './components.tsx';
-import { Field } from './forms.tsx';
+import { Field, takeFields } from './forms.tsx';
 import { HealthBanner, useHealth } from './health.tsx';
 import { load, store } from './storage.ts';
 
 const REQUEST_TIMEOUT_MS = 15_000;
 
-/**
- * Asks the gateway to report after a second that it is generating keys. The client omits this header in a web page,
- * because another origin would have to allow it.
- */
-function fetchPromptly(url: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+/** The statuses that the client understands whoever sends them. */
+const PROXY_STATUSES = [413, 429, 502, 503, 504];
+
+/** Returns whether a proxy has answered in place of the gateway, with a status that does not say so. */
+async function isMisleading(response: Response): Promise<boolean> {
+  if (response.ok) return response.headers.get('content-type')?.startsWith('text/html') === true;
+  if (PROXY_STATUSES.includes(response.status)) return false;
+  const body = await response
+    .clone()
+    .json()
+    .catch(() => undefined);
+  return typeof body?.code !== 'string';
+}
+
+/** Sends the requests of the console's client. */
+async function fetchFromGateway(url: RequestInfo | URL, init?: RequestInit): Promise<Response> {
   const headers = new Headers(init?.headers);
+  // Ask the gateway to report after a second that it is generating keys. The client omits this header in a web page,
+  // because another origin would have to allow it.
   headers.set('prefer', 'wait=1');
-  return fetch(url, { ...init, headers });
+  const response = await fetch(url, { ...init, headers });
+  if (!(await isMisleading(response))) return response;
+  // The client would suspect a wrong URL and give up. This URL has served the page, so the cause is an outage.
+  const answer = response.type === 'opaqueredirect' ? 'a redirect' : `HTTP ${response.status}`;
+  const error = `a proxy answered with ${answer} in place of the gateway`;
+  return Response.json({ code: 'gateway_unavailable', error }, { status: 502 });
 }
 
 export function AccessProvider({ needsKey, children }: { needsKey: boolean; children: ReactNode }) {
@@ -57,7 +75,7 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
         url: location.href,
         timeoutMs: REQUEST_TIMEOUT_MS,
         ...(apiKey && { apiKey }),
-        fetch: fetchPromptly,
+        fetch: fetchFromGateway,
         onPreparing: reportPreparing,
       }),
       queries: new QueryClient({
@@ -98,10 +116,15 @@ function Connection(props: { apiKey: string | undefined; onEnd(isRejected: boole
   );
 }
 
+/** Matches a key, alone or as it appears in a request's header. */
+const PASTED_KEY = /^\s*(?:authorization:\s*)?(?:bearer\s+)?([!-~]+)\s*$/i;
+
 function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: string): void }) {
+  const [isMalformed, setMalformed] = useState(false);
   function submit(event: FormEvent<HTMLFormElement>): void {
-    event.preventDefault();
-    onKey(String(new FormData(event.currentTarget).get('key')).trim());
+    const key = PASTED_KEY.exec(takeFields(event)('key') ?? '')?.[1];
+    if (key === undefined) setMalformed(true);
+    else onKey(key);
   }
   const [client] = useState(() => createClient({ url: location.href }));
   return (
@@ -112,7 +135,12 @@ function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: strin
         <Brand />
         <form className="card form" onSubmit={submit}>
           <h1>Sign in</h1>
-          {wasRejected && (
+          {isMalformed && (
+            <Notice tone="bad" title="This is not an API key">
+              A key is one word of ASCII characters. Paste it without the text around it.
+            </Notice>
+          )}
+          {wasRejected && !isMalformed && (
             <Notice tone="bad" title="The gateway rejected the API key">
               The key is mistyped, has expired or was revoked.
             </Notice>
@@ -122,7 +150,7 @@ function SignIn({ wasRejected, onKey }: { wasRejected: boolean; onKey(key: strin
             name="key"
             type="password"
             required
-            pattern="\s*[!-~]+\s*"
+            autoFocus
             hint="The key stays in this browser tab until you sign out or close the tab."
           />
           <button type="submit" className="button primary">

@@ -27,7 +27,10 @@ export const SLOW_POLL_MS = 10_000;
 export const LATE_MS = 5_000;
 
 export interface Reading<T> {
+  /** Undefined also after an error that is no outage, as when the subject has been deleted. */
   readonly data: T | undefined;
+  /** The data that was read last, from which a page can still take its title. */
+  readonly lastData: T | undefined;
   readonly error: ZkraftError | undefined;
   /** The time at which `data` was read, if it may be out of date. */
   readonly staleSince: string | undefined;
@@ -52,8 +55,9 @@ export function useReading<T>(
     queryFn: ({ signal }) => read(client, { signal, retriesMax: 0 }),
     placeholderData: keepPreviousData,
     refetchInterval({ state }) {
-      if (state.error) return ZkraftError.from(state.error).retryable && POLL_MS;
-      return intervalOf(state.data);
+      if (!state.error) return intervalOf(state.data);
+      // Other errors can end too: a worker returns, or a tree is created again under its name.
+      return ZkraftError.from(state.error).retryable ? POLL_MS : intervalOf(state.data) && SLOW_POLL_MS;
     },
   });
   // A query without data clears its error during each retry. Keep the error, so that the view does not flicker.
@@ -67,8 +71,9 @@ export function useReading<T>(
   const isLate = Date.now() - readAtMs.current > (intervalOf(query.data) || Number.POSITIVE_INFINITY) + LATE_MS;
   const isStale = query.data !== undefined && (isLate || lastError.current !== undefined || health?.healthy === false);
   const staleSince = isStale ? new Date(readAtMs.current).toISOString() : undefined;
-  const { data, isPlaceholderData: isPrevious } = query;
-  return { data, error: lastError.current, staleSince, isPrevious, retry: () => void query.refetch() };
+  const { data: lastData, isPlaceholderData: isPrevious } = query;
+  const data = lastError.current?.retryable === false ? undefined : lastData;
+  return { data, lastData, error: lastError.current, staleSince, isPrevious, retry: () => void query.refetch() };
 }
 
 /** Whether the enclosing `Loaded` shows data that may be out of date. */
@@ -82,6 +87,29 @@ export function useIsLive(): boolean {
 }
 
 export const useCircuits = () => useReading(['circuits'], (client, call) => client.circuits(call), SLOW_POLL_MS);
+
+/**
+ * Returns the names of the trees by ID, and those of `wanted` that have been deleted. The list of trees has at most ten
+ * pages. It is read until it has shown the `wanted` trees, and again only if they change.
+ */
+export function useTreeNames(wanted: readonly string[] | 'all') {
+  async function read(client: Client, call: CallOptions) {
+    const names: Record<string, string | null> = {};
+    const unlisted = new Set(wanted === 'all' ? [] : wanted);
+    let cursor: string | undefined;
+    while (wanted === 'all' || unlisted.size > 0) {
+      const page = await client.trees({ limit: 100, cursor, ...call });
+      for (const { tree_id: treeId, name } of page.trees) {
+        names[treeId] = name;
+        unlisted.delete(treeId);
+      }
+      cursor = page.next_cursor;
+      if (cursor === undefined) break;
+    }
+    return { names, deleted: [...unlisted] };
+  }
+  return useReading(['tree names', wanted], read, false).data;
+}
 
 export interface ActionProgress {
   readonly text: string;

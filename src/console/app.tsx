@@ -5,7 +5,7 @@ import { useAccess } from './api.ts';
 import { Brand, Card, Empty, ErrorBoundary, Page } from './components.tsx';
 import { HealthBanner, toneOf } from './health.tsx';
 import { Icon } from './icons.tsx';
-import { usePath, useQueryString } from './location.ts';
+import { usePath, useQueryMemory, useQueryString } from './location.ts';
 import { ThemeButton } from './theme.tsx';
 import { CircuitView } from './views/circuit.tsx';
 import { CircuitsView } from './views/circuits.tsx';
@@ -28,6 +28,7 @@ const SECTIONS = [
 export function App() {
   const { identity, health, signOut } = useAccess();
   const [path] = usePath();
+  useQueryMemory();
   const main = useRef<HTMLElement>(null);
   const shownPath = useRef(path);
   // Behave like a page load: start reading and tabbing at the top of the new view.

@@ -15,7 +15,7 @@ import { type Reading, StaleContext, useReading } from './api.ts';
 import { titleOf } from './errors.ts';
 import { abbreviate, formatCount, formatTime, labelOf, shortId } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
-import { taskPath } from './location.ts';
+import { asLastShown, taskPath, useViewQuery } from './location.ts';
 
 export type Tone = 'good' | 'busy' | 'queued' | 'warning' | 'bad' | 'neutral';
 
@@ -44,7 +44,7 @@ export const Page = ({ title, parent, badge, actions, children }: PageProps) => 
     <div className="page-header">
       <div className="page-title">
         {parent && (
-          <Link href={parent.path} className="parent">
+          <Link href={asLastShown(parent.path)} className="parent">
             {parent.label}
           </Link>
         )}
@@ -106,7 +106,8 @@ export interface Column<Row> {
   readonly cell: (row: Row) => ReactNode;
   /**
    * `number` aligns the column to the right, `wide` gives it half of the table, and `name` breaks long words. On a
-   * narrow screen, `minor` hides it, and `wide` and `sentence` give it a whole line without a label.
+   * narrow screen, `minor` hides it, and `wide` and `sentence` give it a whole line without a label. With `below`, a
+   * `wide` column gets that line on a medium screen too.
    */
   readonly className?: string;
 }
@@ -124,7 +125,8 @@ export function Table<Row>({ rows, keyOf, columns, empty }: TableProps<Row>) {
   if (empty && rows.length === 0) return empty;
   return (
     <div className="table">
-      <table>
+      {/* The template applies only while the column that is `below` has a line of its own. */}
+      <table style={{ gridTemplateColumns: `repeat(${columns.length - 1}, auto)` }}>
         <thead>
           <tr>
             {columns.map(({ title, className }) => (
@@ -158,9 +160,11 @@ interface PagedProps<T> {
   children(page: T, isFirst: boolean): ReactNode;
 }
 
-/** Reads and renders one page of a list, followed by the buttons that change the page. */
+/** Reads and renders one page of a list, followed by the buttons that change the page. The URL has the cursors that led to it. */
 export function Paged<T extends { next_cursor?: string }>({ readKey, read, pollMs, children }: PagedProps<T>) {
-  const [cursors, setCursors] = useState<readonly string[]>([]);
+  const [query, change] = useViewQuery();
+  const cursors = query.getAll('cursor');
+  const setCursors = (cursor: readonly string[]): void => change({ cursor });
   const cursor = cursors.at(-1);
   const reading = useReading([...readKey, cursor], (client, call) => read(client, { cursor, ...call }), pollMs);
   const pager = (next: string | undefined) =>
@@ -261,6 +265,13 @@ export const TaskLink = ({ task_id: taskId, position }: { task_id: string; posit
   <Link href={taskPath(taskId)} title={taskId}>
     {position === undefined ? <code>{shortId(taskId)}</code> : `Item ${position}`}
   </Link>
+);
+
+/** A name that is cut off if its column is too narrow. */
+export const Clipped = ({ text }: { text: string }) => (
+  <span className="clipped" title={text}>
+    {text}
+  </span>
 );
 
 /** A bar that shows `parts` as shares of `total`. */
@@ -393,7 +404,7 @@ export const Stale = ({ since, children }: { since: string; children?: ReactNode
 export function Loaded<T>({ reading, children }: { reading: Reading<T>; children(data: T): ReactNode }) {
   const { data, error, staleSince, retry } = reading;
   const isInsideStale = useContext(StaleContext);
-  if (data !== undefined && (error === undefined || error.retryable)) {
+  if (data !== undefined) {
     return (
       <StaleContext value={isInsideStale || staleSince !== undefined}>
         {staleSince && !isInsideStale && (

@@ -1,6 +1,6 @@
 /** Rewords the errors whose text is written for the command line or the HTTP API, so that they name what the console offers. */
 import { type ErrorCode, ZkraftError } from '../client/index.ts';
-import { labelOf } from './format.ts';
+import { inLocalTime, labelOf } from './format.ts';
 
 /** The `field` of an error that is a question to the user. */
 export const QUESTION = 'question';
@@ -24,6 +24,8 @@ const REMEDIES: Partial<Record<ErrorCode | `${ErrorCode} ${string}`, string>> = 
 /** The console's words for the API fields that messages mention. */
 const TERMS = {
   row_length: 'row length',
+  created_after: '"Submitted since"',
+  created_before: '"Submitted before"',
   resulting_root: 'the "Resulting root"',
   expected_version: 'the expected version',
   expected_root: 'the expected root',
@@ -33,7 +35,8 @@ const FIELDS = new RegExp(`\\b(${Object.keys(TERMS).join('|')})\\b`, 'g');
 /** A remedy with a flag cannot be followed here. It is omitted if `REMEDIES` has no replacement. */
 const FLAG = /(^|\s|\()--[a-z]/;
 
-const inTerms = (text: string): string => text.replaceAll(FIELDS, (field) => TERMS[field as keyof typeof TERMS]);
+const inTerms = (text: string): string =>
+  inLocalTime(text).replaceAll(FIELDS, (field) => TERMS[field as keyof typeof TERMS]);
 
 export function titleOf({ code, field }: ZkraftError): string {
   if (field === QUESTION) return 'Confirmation needed';

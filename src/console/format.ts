@@ -19,8 +19,14 @@ export function formatTime(at: string): string {
   const date = new Date(at);
   const time = date.toLocaleTimeString('en-GB');
   if (date.toDateString() === new Date().toDateString()) return time;
-  return `${date.toLocaleDateString('en-GB', { dateStyle: 'medium' })}, ${time}`;
+  // A narrow column may break the text only between the date and the time.
+  return `${date.toLocaleDateString('en-GB', { dateStyle: 'medium' }).replaceAll(' ', '\u00a0')}, ${time}`;
 }
+
+const TIMESTAMP = /\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
+
+/** Converts the UTC timestamps in a message of the gateway, which does not know the browser's time zone. */
+export const inLocalTime = (message: string): string => message.replaceAll(TIMESTAMP, formatTime);
 
 /** Shortens a long field element or digest to its first `kept` and last 6 characters. */
 export const abbreviate = (text: string, kept = 8): string =>

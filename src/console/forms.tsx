@@ -5,13 +5,14 @@ import {
   type FormEvent,
   type ReactNode,
   useContext,
+  useEffect,
   useId,
   useLayoutEffect,
   useRef,
   useState,
 } from 'react';
 import type { ZkraftError } from '../client/index.ts';
-import { type Action, type ActionContext, useAction } from './api.ts';
+import { type Action, type ActionContext, useAccess, useAction, useIsLive } from './api.ts';
 import { Bar, Button, ErrorNotice, Focused, Lines, Notice } from './components.tsx';
 import { formatBytes } from './format.ts';
 import { Icon, type IconName } from './icons.tsx';
@@ -59,17 +60,41 @@ function Labelled(props: LabelProps & { name?: string | undefined; children(attr
 /** Attributes that keep private input out of the browser's form history and spell checker. */
 const PRIVATE = { autoComplete: 'off', spellCheck: false } as const;
 
-export const Field = ({ label, hint, ...input }: LabelProps & ComponentProps<'input'>) => (
-  <Labelled {...{ label, hint }} name={input.name}>
-    {(attributes) => <input {...PRIVATE} {...attributes} {...input} />}
-  </Labelled>
-);
+const DraftContext = createContext<Map<string, string> | undefined>(undefined);
 
-export const TextArea = ({ label, hint, ...input }: LabelProps & ComponentProps<'textarea'>) => (
-  <Labelled {...{ label, hint }} name={input.name}>
-    {(attributes) => <textarea {...PRIVATE} {...attributes} {...input} />}
-  </Labelled>
-);
+/** Keeps the texts of the controls in it by their labels, so that a control which a choice hides returns with its text. */
+export function Drafts({ children }: { children: ReactNode }) {
+  const [drafts] = useState(() => new Map<string, string>());
+  return <DraftContext value={drafts}>{children}</DraftContext>;
+}
+
+/** Returns the attributes that save and restore the text of a control, unless its parent holds the `value`. */
+function useDraft(label: string, { value, defaultValue }: Pick<ComponentProps<'input'>, 'value' | 'defaultValue'>) {
+  const drafts = useContext(DraftContext);
+  if (drafts === undefined || value !== undefined) return undefined;
+  return {
+    defaultValue: drafts.get(label) ?? defaultValue,
+    onInput: ({ currentTarget }: { currentTarget: { value: string } }) => void drafts.set(label, currentTarget.value),
+  };
+}
+
+export function Field({ label, hint, ...input }: LabelProps & ComponentProps<'input'>) {
+  const draft = useDraft(label, input);
+  return (
+    <Labelled {...{ label, hint }} name={input.name}>
+      {(attributes) => <input {...PRIVATE} {...attributes} {...input} {...draft} />}
+    </Labelled>
+  );
+}
+
+export function TextArea({ label, hint, ...input }: LabelProps & ComponentProps<'textarea'>) {
+  const draft = useDraft(label, input);
+  return (
+    <Labelled {...{ label, hint }} name={input.name}>
+      {(attributes) => <textarea {...PRIVATE} {...attributes} {...input} {...draft} />}
+    </Labelled>
+  );
+}
 
 interface SelectProps extends LabelProps {
   name?: string;
@@ -103,43 +128,60 @@ export function Checkbox(props: { label: string; isChecked: boolean; onChange(is
   );
 }
 
+interface FileDropProps {
+  prompt: string;
+  hint: string;
+  file?: File | undefined;
+  /** Gets undefined if the user removes the file. */
+  onFile(file: File | undefined): void;
+}
+
 /** An area that takes one file, by drag and drop or from the file chooser. */
-export function FileDrop(props: { prompt: string; hint: string; file?: File | undefined; onFile(file: File): void }) {
+export function FileDrop(props: FileDropProps) {
   const { prompt, hint, file } = props;
   const [isOver, setOver] = useState(false);
   const invalid = useContext(FormError);
-  function onFile(chosen: File): void {
+  const input = useRef<HTMLInputElement>(null);
+  function onFile(chosen: File | undefined): void {
     invalid?.dismiss();
     props.onFile(chosen);
   }
+  function remove(): void {
+    onFile(undefined);
+    input.current?.focus();
+  }
   return (
-    <label
-      className={isOver ? 'drop over' : 'drop'}
-      onDragOver={(event) => {
-        event.preventDefault();
-        setOver(true);
-      }}
-      onDragLeave={() => setOver(false)}
-      onDrop={(event) => {
-        event.preventDefault();
-        setOver(false);
-        const [dropped] = event.dataTransfer.files;
-        if (dropped && !event.currentTarget.control?.matches(':disabled')) onFile(dropped);
-      }}
-    >
-      <Icon name="upload" />
-      <strong>{file ? `${file.name} (${formatBytes(file.size)})` : prompt}</strong>
-      <small>{hint}</small>
-      <input
-        type="file"
-        className="visually-hidden"
-        onChange={({ target }) => {
-          if (target.files?.[0]) onFile(target.files[0]);
-          // Let the user choose the same file again after correcting it.
-          target.value = '';
+    <div className="file">
+      <label
+        className={isOver ? 'drop over' : 'drop'}
+        onDragOver={(event) => {
+          event.preventDefault();
+          setOver(true);
         }}
-      />
-    </label>
+        onDragLeave={() => setOver(false)}
+        onDrop={(event) => {
+          event.preventDefault();
+          setOver(false);
+          const [dropped] = event.dataTransfer.files;
+          if (dropped && !event.currentTarget.control?.matches(':disabled')) onFile(dropped);
+        }}
+      >
+        <Icon name="upload" />
+        <strong>{file ? `${file.name} (${formatBytes(file.size)})` : prompt}</strong>
+        <small>{hint}</small>
+        <input
+          ref={input}
+          type="file"
+          className="visually-hidden"
+          onChange={({ target }) => {
+            if (target.files?.[0]) onFile(target.files[0]);
+            // Let the user choose the same file again after correcting it.
+            target.value = '';
+          }}
+        />
+      </label>
+      {file && <CloseButton label="Remove the file" onClick={remove} />}
+    </div>
   );
 }
 
@@ -190,7 +232,9 @@ export function Form({ submitLabel, isDestructive, isWaiting, onSubmit, footer, 
   return (
     <form className="form" onSubmit={submit}>
       <fieldset className="form" disabled={progress !== undefined}>
-        <FormError value={error && { error, name, dismiss }}>{children}</FormError>
+        <FormError value={error && { error, name, dismiss }}>
+          <Drafts>{children}</Drafts>
+        </FormError>
       </fieldset>
       {progress && (
         <div className="field">
@@ -254,18 +298,27 @@ export function ActionButton(props: { action: Action; icon?: IconName; isPrimary
   );
 }
 
-/** Shows the error of an action that has no form of its own. */
-export const ErrorToast = ({
-  error,
-  onClose,
-}: Pick<ComponentProps<typeof ErrorNotice>, 'error'> & { onClose(): void }) => (
-  <div className="toast">
-    <ErrorNotice error={error} action={<CloseButton onClick={onClose} />} />
-  </div>
-);
+/** Time for which the error of an outage stays after its end, so that it can be read. */
+const TOAST_MS = 5_000;
 
-const CloseButton = ({ onClick }: { onClick(): void }) => (
-  <button type="button" className="icon-button" aria-label="Close" onClick={onClick}>
+/** Shows the error of an action that has no form of its own. The error of an outage ends with that outage. */
+export function ErrorToast({ error, onClose }: { error: ZkraftError; onClose(): void }) {
+  const { health } = useAccess();
+  const isOver = useIsLive() && health?.healthy === true && error.retryable && error.row.http !== 429;
+  // biome-ignore lint/correctness/useExhaustiveDependencies: a new `onClose` must not restart the timer.
+  useEffect(() => {
+    const timer = isOver ? setTimeout(onClose, TOAST_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [isOver, error]);
+  return (
+    <div className="toast">
+      <ErrorNotice error={error} action={<CloseButton onClick={onClose} />} />
+    </div>
+  );
+}
+
+const CloseButton = ({ label = 'Close', onClick }: { label?: string; onClick(): void }) => (
+  <button type="button" className="icon-button" aria-label={label} onClick={onClick}>
     <Icon name="close" />
   </button>
 );

@@ -2,6 +2,7 @@
 import { useEffect, useState } from 'react';
 import type { Client, GatewayHealth } from '../client/index.ts';
 import type { Tone } from './components.tsx';
+import { inLocalTime } from './format.ts';
 
 /** With the gateway's 6 s for a silent leader, or the SDK's 6 s for a silent gateway, a problem shows within 10 s. */
 const HEALTH_POLL_MS = 2_000;
@@ -56,7 +57,7 @@ export function HealthBanner({ health }: { health: GatewayHealth | undefined }) 
       <span className="dot" />
       <span>
         <strong>{verdictOf(health)}</strong>
-        {problems.map(({ severity, summary }) => severity === problems[0]?.severity && ` ${summary}.`)}
+        {problems.map(({ severity, summary }) => severity === problems[0]?.severity && ` ${inLocalTime(summary)}.`)}
       </span>
     </>
   );
@@ -69,8 +70,8 @@ export function HealthBanner({ health }: { health: GatewayHealth | undefined }) 
           <summary>{headline}</summary>
           {problems.map(({ summary, detail, remedy, command }) => (
             <p key={summary}>
-              {problems.length > 1 && <strong>{summary}. </strong>}
-              {detail} {remedy}
+              {problems.length > 1 && <strong>{inLocalTime(summary)}. </strong>}
+              {detail && inLocalTime(detail)} {inLocalTime(remedy)}
               {command && <code>{command}</code>}
             </p>
           ))}

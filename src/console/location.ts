@@ -2,7 +2,7 @@
  * Keeps the console's path and query in the URL fragment, as in `/#/tasks?status=failed`. The gateway then needs only
  * one route, and the fragment stays out of access logs. wouter's own hash hook puts the query outside the fragment.
  */
-import { useSyncExternalStore } from 'react';
+import { useEffect, useSyncExternalStore } from 'react';
 
 function subscribe(onChange: () => void): () => void {
   addEventListener('hashchange', onChange);
@@ -44,6 +44,52 @@ export function navigate(to: string): void {
 export const usePath = (): [string, typeof navigate] => [useFragment()[0] || '/', navigate];
 export const useQueryString = (): string => useFragment()[1] ?? '';
 
+/** Values for the parameters of a query. An empty string or list removes its parameter. */
+type QueryValues = Readonly<Record<string, string | readonly string[]>>;
+
+function withQuery(path: string, values: QueryValues, base = ''): string {
+  const query = new URLSearchParams(base);
+  for (const [name, value] of Object.entries(values)) {
+    query.delete(name);
+    for (const one of [value].flat()) if (one !== '') query.append(name, one);
+  }
+  return query.size === 0 ? path : `${path}?${query}`;
+}
+
+/**
+ * Returns the view's query, and a function that changes some of its parameters. A change returns a list to its first
+ * page, unless it sets `cursor`. With `replaces`, it adds no step to the browser's history.
+ */
+export function useViewQuery(): [URLSearchParams, (values: QueryValues, options?: { replaces: boolean }) => void] {
+  const [path] = usePath();
+  const query = useQueryString();
+  function change(values: QueryValues, options?: { replaces: boolean }): void {
+    const to = withQuery(path, { cursor: [], ...values }, query);
+    if (options?.replaces) location.replace(`#${to}`);
+    else navigate(to);
+  }
+  return [new URLSearchParams(query), change];
+}
+
+/** The query with which each path was last shown, unless it was empty. */
+const lastQueries = new Map<string, string>();
+
+/** Records the queries for `asLastShown`, and forgets them when the calling component is removed. */
+export function useQueryMemory(): void {
+  const [path] = usePath();
+  const query = useQueryString();
+  useEffect(() => {
+    if (query === '') lastQueries.delete(path);
+    else lastQueries.set(path, query);
+  }, [path, query]);
+  useEffect(() => () => lastQueries.clear(), []);
+}
+
+/** Adds to `path` the filters and the page with which the user left it. */
+export const asLastShown = (path: string): string => withQuery(path, {}, lastQueries.get(path));
+
+export const tasksPath = (filter: Partial<Record<'metadata' | 'circuit' | 'version' | 'tree', string>>): string =>
+  withQuery('/tasks', filter);
 export const taskPath = (taskId: string): string => `/tasks/${encodeURIComponent(taskId)}`;
 export const workerPath = (workerId: string): string => `/workers/${encodeURIComponent(workerId)}`;
 export const treePath = (treeId: string): string => `/trees/${encodeURIComponent(treeId)}`;

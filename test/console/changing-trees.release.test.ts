@@ -1,14 +1,12 @@
 /** Drives the console through the life of a list that changes: tags, unfinished imports, removed members and downloads. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { type Client, createClient } from '../../src/client/index.ts';
-import { launchBrowser, skipWithoutBrowser } from '../support/chromium.ts';
+import { skipWithoutBrowser } from '../support/chromium.ts';
 import { succeeded, zkraft } from '../support/cli.ts';
-import { DEPTH, RELAXED_TIMEOUTS, withNetwork } from '../support/network/network.ts';
+import { DEPTH } from '../support/network/network.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { Tab } from './tab.ts';
-
-type Step = (tab: Tab, client: Client) => Promise<void>;
+import { runSteps, type Step } from './steps.ts';
+import type { Tab } from './tab.ts';
 
 /** The console sends a small file in appends of this many leaves. */
 const APPEND_LEAVES = 2_048;
@@ -288,32 +286,4 @@ const STEPS: Record<string, Step> = {
   'an interrupted addition is abandoned after a question, or resumed without an index': abandonAndResume,
 };
 
-it('the console manages a list that changes', { skip: skipWithoutBrowser }, async (t) => {
-  const options = {
-    report: (line: string) => t.diagnostic(line),
-    coordinators: { ...RELAXED_TIMEOUTS, 'logging-level': 'info' },
-    workers: { 'zkp-backend': 'wasm' },
-  };
-  await withNetwork(options, async ({ gatewayUrl: url }) => {
-    const browser = await launchBrowser();
-    try {
-      const tab = await Tab.open(browser, url);
-      for (const [title, step] of Object.entries(STEPS)) {
-        let hasPassed = false;
-        await t.test(title, async () => {
-          await step(tab, createClient({ url }));
-          // The browser logs each refused request.
-          assert.deepEqual(
-            tab.errors.filter((text) => !text.startsWith('Failed to load resource')),
-            [],
-          );
-          hasPassed = true;
-        });
-        assert.ok(hasPassed, `a step failed; the page shows:\n${await tab.page.locator('body').innerText()}`);
-      }
-    } finally {
-      await browser.close();
-    }
-    return {};
-  });
-});
+it('the console manages a list that changes', { skip: skipWithoutBrowser }, (t) => runSteps(t, STEPS));

@@ -28,11 +28,16 @@ const CUT_TEXTS = `[...document.querySelectorAll('input[placeholder], .figures d
   return context.measureText(text).width > element.clientWidth - reserved + 1 ? [text] : [];
 })`;
 
-export const VIEWPORTS = { desktop: { width: 1360, height: 800 }, phone: { width: 375, height: 740 } };
+export const VIEWPORTS = {
+  desktop: { width: 1360, height: 800 },
+  laptop: { width: 1024, height: 768 },
+  phone: { width: 375, height: 740 },
+};
 type Display = readonly [keyof typeof VIEWPORTS, 'light' | 'dark'];
 const ALL_DISPLAYS: readonly Display[] = [
   ['phone', 'dark'],
   ['phone', 'light'],
+  ['laptop', 'light'],
   ['desktop', 'dark'],
   ['desktop', 'light'],
 ];
@@ -45,6 +50,14 @@ const SAMPLED_DISPLAYS: Readonly<Record<string, Display[]>> = {
   selection: [['phone', 'dark']],
   'ended-workers': [['phone', 'dark']],
   overview: [['phone', 'light']],
+  timings: [
+    ['phone', 'dark'],
+    ['laptop', 'light'],
+  ],
+  'long-rows': [
+    ['phone', 'light'],
+    ['laptop', 'dark'],
+  ],
 };
 export const HANG_TIMEOUT_MS = scaled(120_000, 600_000);
 
@@ -63,8 +76,8 @@ export class Tab {
     page.on('load', () => this.loads++);
   }
 
-  static async open(browser: Browser, url: string): Promise<Tab> {
-    const tab = new Tab(await browser.newPage({ viewport: VIEWPORTS.desktop, reducedMotion: 'reduce' }));
+  static async open(browser: Browser, url: string, timezoneId?: string): Promise<Tab> {
+    const tab = new Tab(await browser.newPage({ viewport: VIEWPORTS.desktop, reducedMotion: 'reduce', timezoneId }));
     await tab.page.goto(url);
     return tab;
   }

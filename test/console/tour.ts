@@ -363,7 +363,7 @@ const listManyEnds: Step = async (tab, { client }) => {
   await tab.see('20 of 1,000');
   assert.deepEqual(await ids('Current workers'), WORKERS);
   assert.deepEqual((await ids('Ended workers')).slice(0, 2), ['spot-999', 'spot-998']);
-  await tab.see(/^Lost at .* 1970, .*, 16 tasks retried$/, workerRow(tab, 'spot-999', 'Ended workers'));
+  await tab.see(/^Lost at .*\s1970, .*, 16 tasks retried$/, workerRow(tab, 'spot-999', 'Ended workers'));
   await tab.card('Health').getByText(note.summary).click();
   await tab.see(note.remedy, tab.card('Health').and(page.locator('.good')));
   await tab.inspect('ended-workers');
@@ -511,7 +511,7 @@ const useKeyboard: Step = async (tab) => {
   await keyboard.press('Tab');
   await keyboard.press('Enter');
   await tab.card('Root history').waitFor();
-  for (const name of ['Trees', 'Delete tree', 'Add leaves']) {
+  for (const name of ['Trees', 'View tasks', 'Delete tree', 'Add leaves']) {
     await keyboard.press('Tab');
     assert.equal(await tab.focused(), name);
   }
@@ -1029,7 +1029,10 @@ const signIn: Step = async (tab, { network }) => {
   await tab.see('The gateway rejected the API key');
   await tab.inspect('sign-in');
 
-  await enter(operator);
+  assert.equal(await tab.page.evaluate('document.activeElement.name'), 'key');
+  await enter(`my key is ${operator}`);
+  await tab.see('This is not an API key');
+  await enter(`Bearer ${operator}`);
   await tab.follow('Workers');
   await tab.card('Current workers').waitFor();
   // The browser has logged the requests that failed during the outage and for lack of a key.
@@ -1051,7 +1054,7 @@ const signIn: Step = async (tab, { network }) => {
   await tab.card('Get started').waitFor();
   assert.equal(await tab.card('Coordinators').count(), 0);
   await tab.follow('Tasks');
-  await tab.see('This page covers only the tasks of the owner reader');
+  await tab.see('It covers only the tasks of the owner reader');
   await tab.follow('Trees');
   await tab.see('No trees yet');
   assert.equal(await tab.page.getByRole('button', { name: 'New tree' }).count(), 0);

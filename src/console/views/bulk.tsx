@@ -19,7 +19,7 @@ export interface BulkRequest {
 const NOTES = {
   Cancel: 'Work that has not finished will stop. Finished proofs are kept.',
   Resubmit:
-    'Each failed or cancelled task or batch item becomes a new task with the same input, and its batch reopens. Tasks with an input fault are skipped.',
+    'Each failed or cancelled task or batch item becomes a new task with the same input and circuit version, and its batch reopens. Tasks with an input fault are skipped.',
 };
 
 /** The outcomes, in the order in which the dialog lists them. */

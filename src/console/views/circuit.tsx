@@ -1,5 +1,5 @@
 /** The page of one circuit version: its size, setup, cost and files, and the submission of an input. */
-import { Link, useSearchParams } from 'wouter';
+import { Link } from 'wouter';
 import type { Circuit, CircuitFileName } from '../../client/index.ts';
 import { UNRECOGNIZED_PTAU, UNRECOGNIZED_PTAU_RISK } from '../../common/core/index.ts';
 import { type Action, type ActionContext, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
@@ -7,7 +7,7 @@ import { Badge, Card, Facts, Loaded, Notice, Page, Status, Table, Time, Value } 
 import { saveFile } from '../files.ts';
 import { formatBytes, formatCount, formatMs, labelOf, shortId } from '../format.ts';
 import { ActionButton, DialogButton, Field, type FieldValue, Form, TextArea } from '../forms.tsx';
-import { circuitPath, taskPath } from '../location.ts';
+import { circuitPath, taskPath, tasksPath, useViewQuery } from '../location.ts';
 import { ExternalHashField } from './batch-form.tsx';
 import { Setup } from './circuits.tsx';
 import { declarationOf, InputForm, WitnessForm } from './input-form.tsx';
@@ -20,7 +20,7 @@ const SETUP_CHECKS: Readonly<Record<string, string>> = {
 };
 
 export function CircuitView({ circuitId }: { circuitId: string }) {
-  const version = useSearchParams()[0].get('version') ?? undefined;
+  const version = useViewQuery()[0].get('version') ?? undefined;
   const reading = useReading(
     ['circuit', circuitId, version],
     (client, call) => client.getCircuit(circuitId, version, call),
@@ -37,6 +37,7 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
       <Loaded reading={reading}>
         {(circuit) => (
           <>
+            <OtherVersion {...circuit} />
             {circuit.status === 'suspended' && (
               <Notice tone="bad" title="This version is suspended">
                 {circuit.suspended_reason}
@@ -68,6 +69,17 @@ export function CircuitView({ circuitId }: { circuitId: string }) {
         )}
       </Loaded>
     </Page>
+  );
+}
+
+/** Warns that a version is not the default, and leads to the one that is. */
+function OtherVersion({ circuit_id: circuitId, circuit_version: version, versions }: Circuit) {
+  const usual = versions.find(({ is_default: isDefault }) => isDefault)?.circuit_version;
+  if (usual === undefined || usual === version) return null;
+  return (
+    <Notice tone="warning" title={`Version ${shortId(version)} is not the default`}>
+      Tasks that name no version use <Link href={circuitPath(circuitId)}>version {shortId(usual)}</Link>.
+    </Notice>
   );
 }
 
@@ -183,6 +195,15 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
         },
         { title: 'Status', cell: ({ status }) => <Status status={status} /> },
         { title: 'Added', className: 'number minor', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+        {
+          title: 'Tasks',
+          className: 'number control',
+          cell: ({ circuit_version: version }) => (
+            <Link href={tasksPath({ circuit: circuitId, version })} aria-label={`Tasks of version ${shortId(version)}`}>
+              View
+            </Link>
+          ),
+        },
       ]}
     />
   </Card>
@@ -190,36 +211,44 @@ const Versions = ({ circuit_id: circuitId, versions }: Circuit) => (
 
 function CircuitActions(circuit: Circuit) {
   const { circuit_id: circuitId, circuit_type: circuitType, status, files } = circuit;
+  // A page that names no version stands for the whole circuit.
+  const version = useViewQuery()[0].has('version') ? circuit.circuit_version : '';
   // The other built-in circuits take their inputs from stored trees.
   const takesInput = circuitType === 'merkle' || !circuit.built_in;
   const canSubmit = useAccess().can('submit') && status === 'ready' && takesInput;
+  const RegisteredForm = files.wasm ? InputForm : WitnessForm;
+  const SubmissionForm = circuitType === 'merkle' ? MerkleForm : RegisteredForm;
   return (
     <>
-      <Link href={`/tasks?${new URLSearchParams({ circuit: circuitId })}`} className="button">
+      <Link href={tasksPath({ circuit: circuitId, version })} className="button">
         View tasks
       </Link>
       {canSubmit && (
         <DialogButton title={files.wasm ? 'Submit an input' : 'Submit a witness'} isPrimary>
-          {() =>
-            circuitType === 'merkle' ? (
-              <MerkleForm {...circuit} />
-            ) : files.wasm ? (
-              <InputForm key={circuit.circuit_version} {...circuit} />
-            ) : (
-              <WitnessForm {...circuit} />
-            )
-          }
+          {() => (
+            <div className="stack">
+              <p className="muted">
+                For {circuitId}, version <code>{shortId(circuit.circuit_version)}</code>
+                {circuit.is_default && ' (the default)'}
+              </p>
+              <OtherVersion {...circuit} />
+              <SubmissionForm {...circuit} />
+            </div>
+          )}
         </DialogButton>
       )}
     </>
   );
 }
 
+/** Splits lines, values with commas or a JSON list. `JSON.parse` would round a large number. */
+const splitList = (text: string): string[] =>
+  (text.replace(/^\[(.*)\]$/s, '$1').match(/[^\s,]+/g) ?? []).map((value) => value.replace(/^"(.*)"$/, '$1'));
+
 function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
   async function submit({ client, signal }: ActionContext, field: FieldValue) {
-    const leaves = (field('leaves') ?? '').split(/[\s,]+/);
     const request = {
-      leaves,
+      leaves: splitList(field('leaves') ?? ''),
       depth,
       circuit_version: circuitVersion,
       leaf_index: Number(field('leaf_index')),
@@ -235,7 +264,7 @@ function MerkleForm({ depth, circuit_version: circuitVersion }: Circuit) {
         rows={5}
         required
         defaultValue={'1\n2'}
-        hint="One leaf per line. For more than 1,000 leaves, create a tree."
+        hint="One leaf per line, or a JSON list. For more than 1,000 leaves, create a tree."
       />
       <Field label="Leaf index" name="leaf_index" type="number" min={0} required defaultValue={0} />
       <ExternalHashField />

@@ -40,6 +40,7 @@ export function CircuitsView() {
                 columns={[
                   {
                     title: 'Circuit',
+                    className: 'name',
                     cell: ({ circuit_id: circuitId }) => <Link href={circuitPath(circuitId)}>{circuitId}</Link>,
                   },
                   { title: 'Status', cell: ({ status }) => <Status status={status} /> },

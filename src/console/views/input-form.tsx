@@ -43,12 +43,15 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
   const isListable =
     inputs.every(({ name }) => name) && inputs.reduce((sum, { length }) => sum + length, 0) <= VALUES_MAX;
   const signals = isListable ? inputs : [];
-  const [format, setFormat] = useState(signals.length > 0 ? 'fields' : 'json');
-  const [texts, setTexts] = useState(() => signals.map((signal) => zeros(sizesOf(signal))));
+  const [chosenFormat, setFormat] = useState('fields');
+  const format = signals.length > 0 ? chosenFormat : 'json';
+  // By name, because another version of the circuit can become the default while the form is open.
+  const [texts, setTexts] = useState<ReadonlyMap<Signal['name'], string>>(new Map());
+  const textOf = (signal: Signal): string => texts.get(signal.name) ?? zeros(sizesOf(signal));
   const [file, setFile] = useState<File>();
   // Values are strings, because a JSON number cannot hold a field element.
-  const entries = signals.map((signal, i) => {
-    const values = texts[i]?.match(VALUE) ?? [];
+  const entries = signals.map((signal) => {
+    const values = textOf(signal).match(VALUE) ?? [];
     return [signal.name, sizesOf(signal).length === 0 && values.length === 1 ? values[0] : values] as const;
   });
 
@@ -65,7 +68,7 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
     return taskPath((await client.submitProof(request, { signal })).task_id);
   }
 
-  const fields = signals.map((signal, i) => {
+  const fields = signals.map((signal) => {
     const isArray = sizesOf(signal).length > 0;
     const Control = isArray ? TextArea : Field;
     return (
@@ -75,8 +78,10 @@ export function InputForm({ circuit_id: circuitId, circuit_version: circuitVersi
         hint={`${signal.public ? 'Public' : 'Private'}${isArray ? `, ${plural(signal.length, 'value')}` : ''}`}
         name={`input.${signal.name}`}
         required
-        value={texts[i]}
-        onChange={({ target }: { target: { value: string } }) => setTexts(texts.with(i, target.value))}
+        value={textOf(signal)}
+        onChange={({ target }: { target: { value: string } }) =>
+          setTexts(new Map(texts).set(signal.name, target.value))
+        }
       />
     );
   });

@@ -1,10 +1,10 @@
 /** The Overview page: throughput, latency and queue length, and for administrators the coordinators. */
-import { useState } from 'react';
 import type { Statistics, StatisticsOptions } from '../../client/index.ts';
 import { POLL_MS, useAccess, useIsLive, useReading } from '../api.ts';
 import { Figures, Loaded, Page } from '../components.tsx';
 import { formatCount, formatMs } from '../format.ts';
 import { Select } from '../forms.tsx';
+import { useViewQuery } from '../location.ts';
 import { TimeChart } from './chart.tsx';
 import { Cluster, Members } from './cluster.tsx';
 import { FirstRun } from './first-run.tsx';
@@ -19,8 +19,9 @@ const OWNERS = { all: 'All owners', own: 'My tasks' };
 
 export function OverviewView() {
   const { identity } = useAccess();
-  const [period, setPeriod] = useState('15m');
-  const [owners, setOwners] = useState(identity.is_admin ? 'all' : 'own');
+  const [query, change] = useViewQuery();
+  const period = Object.keys(WINDOWS).find((name) => name === query.get('period')) ?? '15m';
+  const owners = identity.is_admin && query.get('owners') !== 'own' ? 'all' : 'own';
   const options = { window: period as StatisticsOptions['window'], network: owners === 'all' };
   const statistics = useReading(
     ['statistics', options],
@@ -40,16 +41,23 @@ export function OverviewView() {
   const actions = (
     <div className="filters">
       {identity.is_admin && identity.authentication === 'keys' && (
-        <Select label="Owner" value={owners} options={OWNERS} onChange={setOwners} />
+        <Select label="Owner" value={owners} options={OWNERS} onChange={(owners) => change({ owners })} />
       )}
-      {!isFirstRun.data && <Select label="Period" value={period} options={WINDOWS} onChange={setPeriod} />}
+      {!isFirstRun.data && (
+        <Select label="Period" value={period} options={WINDOWS} onChange={(period) => change({ period })} />
+      )}
     </div>
   );
   return (
     <Page title="Overview" actions={actions}>
-      {options.network && identity.authentication === 'keys' && isFirstRun.data === false && (
+      {isFirstRun.data === false && (
         <p className="muted">
-          These figures cover all owners. To find the tasks of another owner, run <code>zkraft admin tasks ls</code>.
+          These figures count proofs, so each item of a batch counts.{' '}
+          {options.network && identity.authentication === 'keys' && (
+            <>
+              They cover all owners. To find the tasks of another owner, run <code>zkraft admin tasks ls</code>.
+            </>
+          )}
         </p>
       )}
       <Loaded reading={statistics}>
@@ -71,8 +79,8 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
     <>
       <Figures
         figures={{
-          Completed: formatCount(total.completed),
-          Failed: formatCount(total.failed),
+          'Completed proofs': formatCount(total.completed),
+          'Failed proofs': formatCount(total.failed),
           ...Object.fromEntries(latencies),
           'Pending now': queue ? formatCount(queue.pending) : 'Unknown',
           'Assigned now': queue ? formatCount(queue.running) : 'Unknown',
@@ -81,7 +89,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
       <div className="charts">
         <TimeChart
           title="Throughput"
-          note="tasks per second"
+          note="proofs per second"
           type="bar"
           times={times}
           quantity="rate"
@@ -104,7 +112,7 @@ function Charts({ total, points, step_seconds: stepSeconds, queue: sample }: Sta
         />
         <TimeChart
           title="Queue"
-          note="tasks"
+          note="proofs"
           type="line"
           times={times}
           quantity="count"

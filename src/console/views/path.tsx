@@ -9,7 +9,7 @@ import { type Access, type Action, useAccess, useReading } from '../api.ts';
 import { Button, Card, Empty, Facts, Loaded, Notice, Value } from '../components.tsx';
 import { formatJson, saveFile } from '../files.ts';
 import { abbreviate, contentsOf, plural } from '../format.ts';
-import { ActionButton, Field, Select, takeFields } from '../forms.tsx';
+import { ActionButton, Drafts, Field, Select, takeFields } from '../forms.tsx';
 import { taskPath } from '../location.ts';
 import { formatPositions, type Removal, RemovalDialog, rowHint } from './members.tsx';
 import { type SelectedVersion, selectedVersion, VersionFields } from './version-fields.tsx';
@@ -84,7 +84,7 @@ function Lookup({ tree }: { tree: Tree }) {
     show({ target, ...selectedVersion(field) });
   }
   return (
-    <>
+    <Drafts>
       {/* An edit removes the answer, so that it cannot be mistaken for the answer about another leaf or key. */}
       <form className="form" onSubmit={choose} onChange={() => show(undefined)}>
         {!isSparse && (
@@ -127,7 +127,7 @@ function Lookup({ tree }: { tree: Tree }) {
           The member was at {formatPositions(removal.removed_indices)}.
         </Notice>
       )}
-    </>
+    </Drafts>
   );
 }
 

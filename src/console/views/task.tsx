@@ -9,11 +9,12 @@ import type {
   TaskSummary,
   TransitionLink,
 } from '../../client/index.ts';
-import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useAccess, useReading } from '../api.ts';
+import { FAST_POLL_MS, POLL_MS, SLOW_POLL_MS, useAccess, useCircuits, useReading } from '../api.ts';
 import {
   Bar,
   Button,
   Card,
+  Clipped,
   Empty,
   Facts,
   Loaded,
@@ -28,12 +29,22 @@ import {
   type Tone,
   Value,
 } from '../components.tsx';
-import { formatCount, formatDecimal, formatElapsed, formatMs, labelOf, plural, shortId } from '../format.ts';
+import {
+  formatCount,
+  formatDecimal,
+  formatElapsed,
+  formatMs,
+  inLocalTime,
+  labelOf,
+  plural,
+  shortId,
+} from '../format.ts';
 import { ActionButton, DialogButton, Form } from '../forms.tsx';
-import { circuitPath, taskPath } from '../location.ts';
+import { circuitPath, taskPath, tasksPath, useViewQuery } from '../location.ts';
 import { BulkDialog } from './bulk.tsx';
 import { BatchProofs, Proof, SignalValues, Statement } from './proof.tsx';
 import { isFinished, isResubmittable, TASK_COLUMNS, useTreeLinks } from './tasks.tsx';
+import { Timings } from './timings.tsx';
 
 const STATUSES = ['pending', 'assigned', 'in_progress', 'completed', 'failed', 'cancelled'] as const;
 
@@ -43,15 +54,15 @@ export function TaskView({ taskId }: { taskId: string }) {
     (client, call) => client.getTask<TaskOrBatch>(taskId, call),
     (task) => (task && isFinished(task) ? SLOW_POLL_MS : FAST_POLL_MS),
   );
-  const { data } = reading;
+  const { data, lastData: named } = reading;
   // The ID of an item starts like that of its batch, so name an item by its position.
-  const heading = data?.batch_id
+  const heading = named?.batch_id
     ? {
-        title: `Item ${data.position}${data.leaf_index === undefined ? '' : ` (leaf ${data.leaf_index})`}`,
-        parent: { label: `Batch ${shortId(data.batch_id)}`, path: taskPath(data.batch_id) },
+        title: `Item ${named.position}${named.leaf_index === undefined ? '' : ` (leaf ${named.leaf_index})`}`,
+        parent: { label: `Batch ${shortId(named.batch_id)}`, path: taskPath(named.batch_id) },
       }
     : {
-        title: `${data?.size === undefined ? 'Task' : 'Batch'} ${shortId(taskId)}`,
+        title: `${named?.size === undefined ? 'Task' : 'Batch'} ${shortId(taskId)}`,
         parent: { label: 'Tasks', path: '/tasks' },
       };
   return (
@@ -70,7 +81,9 @@ export function TaskView({ taskId }: { taskId: string }) {
         {(task) => (
           <>
             <TaskNotice {...task} />
+            {isResubmittable(task.status, task.counts) && <ReplacedVersion {...task} />}
             {task.proof && <Statement {...task} />}
+            {task.timings_ms && <Timings {...task.timings_ms} />}
             {task.counts && <BatchProgress task={task} />}
             <div className={task.counts ? 'stack' : 'columns'}>
               <Card title="Details">
@@ -116,9 +129,9 @@ function TaskActions(task: TaskOrBatch) {
     );
   if (status === 'completed' || size !== undefined || !can('submit')) return null;
   if (task.fault === 'input') {
-    // A resubmission has the same input, so it would fail again.
+    // A resubmission has the same input, so it would fail again. A new input is for the default version.
     return (
-      <Link href={circuitPath(task.circuit_id, task.circuit_version)} className="button">
+      <Link href={circuitPath(task.circuit_id)} className="button">
         Submit another input
       </Link>
     );
@@ -139,8 +152,8 @@ function TaskNotice(task: TaskOrBatch) {
     const title = `${labelOf(code ?? status)}${fault ? ` (${fault} fault)` : ''}`;
     return (
       <Notice tone="bad" title={title}>
-        {error}
-        {fault === 'input' && <p>Correct the input and submit it as a new task.</p>}
+        {error && inLocalTime(error)}
+        {fault === 'input' && <span className="line">Correct the input and submit it as a new task.</span>}
       </Notice>
     );
   }
@@ -149,9 +162,21 @@ function TaskNotice(task: TaskOrBatch) {
   return (
     waitingReason && (
       <Notice tone="neutral" title="Waiting">
-        {waitingReason}
+        {inLocalTime(waitingReason)}
       </Notice>
     )
+  );
+}
+
+/** Says so if the task's version of the circuit is not the default. */
+function ReplacedVersion({ circuit_id: circuitId, circuit_version: version, fault }: TaskOrBatch) {
+  const usual = useCircuits().data?.find((circuit) => circuit.circuit_id === circuitId && circuit.is_default);
+  if (usual === undefined || usual.circuit_version === version) return null;
+  return (
+    <Notice tone="neutral" title={`The default version of ${circuitId} is ${shortId(usual.circuit_version)}`}>
+      This task has version {shortId(version)}.{' '}
+      {fault === 'input' ? 'Another input goes to the default version.' : 'A resubmission keeps that version.'}
+    </Notice>
   );
 }
 
@@ -184,14 +209,20 @@ function TaskFacts(task: TaskOrBatch) {
           task.metadata &&
           Object.entries(task.metadata).map(([key, value]) => (
             <div key={key}>
-              <Link href={`/tasks?${new URLSearchParams({ metadata: `${key}=${value}` })}`}>{`${key}=${value}`}</Link>
+              <Link href={tasksPath({ metadata: `${key}=${value}` })}>{`${key}=${value}`}</Link>
             </div>
           )),
         'Resubmitted from': task.resubmitted_from && <TaskLink task_id={task.resubmitted_from} />,
         Worker: task.worker_id,
         Submitted: <Time at={task.created_at} />,
-        'Time in queue': task.attempt > 1 ? undefined : formatElapsed(task.created_at, task.started_at),
+        'Time in queue':
+          task.attempt > 1 || task.timings_ms ? undefined : formatElapsed(task.created_at, task.started_at),
         Duration: formatElapsed(task.created_at, task.completed_at),
+        'Proving seconds': task.proving_seconds?.toLocaleString('en'),
+        'Request ID': task.submission_request_id ? (
+          <Value value={task.submission_request_id} label="request ID" />
+        ) : undefined,
+        'Trace ID': task.trace_id && <Value value={task.trace_id} label="trace ID" />,
       }}
     />
   );
@@ -226,7 +257,7 @@ function Timeline(task: TaskOrBatch) {
                   <div>
                     <b>{label && attempt > 0 ? `Attempt ${attempt} ${label}` : labelOf(kind)}</b>{' '}
                     {workerId && <span className="muted">on {workerId}</span>}
-                    {error && <p className={kind === 'failed' ? 'error-text' : 'muted'}>{error}</p>}
+                    {error && <p className={kind === 'failed' ? 'error-text' : 'muted'}>{inLocalTime(error)}</p>}
                   </div>
                   <time className="muted" dateTime={at} title={at}>
                     {kind === 'submitted' ? '' : `+${formatElapsed(createdAt, at)}`}
@@ -274,7 +305,8 @@ function BatchProgress({ task }: { task: Batch }) {
 }
 
 function BatchItems(task: Batch) {
-  const [status, setStatus] = useState('');
+  const [query, change] = useViewQuery();
+  const status = STATUSES.find((name) => name === query.get('status'));
   const [isResubmitting, setResubmitting] = useState(false);
   const title = 'Resubmit unsuccessful items';
   const actions = useAccess().can('submit') && isResubmittable(task.status, task.counts) && (
@@ -290,8 +322,13 @@ function BatchItems(task: Batch) {
           onClose={() => setResubmitting(false)}
         />
       )}
-      <StatusTabs statuses={STATUSES} counts={task.counts} value={status} onChange={setStatus} />
-      <ItemPages key={status} batch={task} status={(status || undefined) as TaskStatus | undefined} />
+      <StatusTabs
+        statuses={STATUSES}
+        counts={task.counts}
+        value={status ?? ''}
+        onChange={(status) => change({ status })}
+      />
+      <ItemPages key={status} batch={task} status={status} />
     </Card>
   );
 }
@@ -314,7 +351,7 @@ function ItemPages({ batch, status }: { batch: Batch; status: TaskStatus | undef
             { title: 'Item', cell: (item) => <TaskLink {...item} /> },
             ...(tasks.some((item) => item.leaf_index !== undefined) ? [LEAF_COLUMN] : []),
             TASK_COLUMNS.status,
-            { title: 'Worker', cell: ({ worker_id: workerId }) => workerId },
+            { title: 'Worker', cell: ({ worker_id: workerId }) => workerId && <Clipped text={workerId} /> },
             { title: 'Attempts', className: 'minor', cell: ({ attempt }) => attempt },
             ...(tasks.some(({ status }) => status === 'failed') ? [TASK_COLUMNS.details] : []),
             TASK_COLUMNS.duration,

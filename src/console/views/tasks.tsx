@@ -1,12 +1,13 @@
 /** The Tasks page: a live list of the owner's single tasks and batches. */
 import { type ReactNode, useState } from 'react';
-import { Link, useSearchParams } from 'wouter';
-import type { Metadata, Submission, SubmissionsQuery, TaskSummary, UsedTree } from '../../client/index.ts';
-import { POLL_MS, useAccess, useAction, useCircuits, useReading } from '../api.ts';
+import { Link } from 'wouter';
+import type { Submission, TaskSummary, UsedTree } from '../../client/index.ts';
+import { POLL_MS, useAccess, useReading, useTreeNames } from '../api.ts';
 import {
   Bar,
   Button,
   Card,
+  Clipped,
   type Column,
   Empty,
   Page,
@@ -17,10 +18,10 @@ import {
   TaskLink,
   Time,
 } from '../components.tsx';
-import { abbreviate, formatCount, formatElapsed, plural, shortId } from '../format.ts';
-import { ErrorToast, Field, Select } from '../forms.tsx';
-import { navigate, taskPath, treePath } from '../location.ts';
+import { abbreviate, formatCount, formatElapsed, inLocalTime, plural, shortId } from '../format.ts';
+import { treePath, useViewQuery } from '../location.ts';
 import { BulkDialog, type BulkRequest } from './bulk.tsx';
+import { filterOf, isFiltered, Search, type TaskFilter, TaskFilters } from './task-filters.tsx';
 
 const STATUSES = ['unfinished', 'completed', 'failed', 'cancelled'] as const;
 
@@ -34,7 +35,7 @@ export const isResubmittable = (status: string, items?: { failed: number; cancel
 /** The columns that this list shares with the list of a batch's items. */
 export const TASK_COLUMNS = {
   status: { title: 'Status', cell: ({ status }) => <Status status={status} /> },
-  details: { title: 'Details', className: 'wide', cell: detailsOf },
+  details: { title: 'Details', className: 'wide below', cell: detailsOf },
   duration: {
     title: 'Duration',
     className: 'number minor',
@@ -47,37 +48,16 @@ type TreeFields = Pick<TaskSummary, 'tree_id' | 'version' | 'trees'>;
 const treesOf = ({ tree_id: treeId, version = 0, trees = [] }: TreeFields): readonly UsedTree[] =>
   treeId ? [{ tree_id: treeId, version }] : trees;
 
-/**
- * Returns a function that names the stored trees of one of `tasks`. The names come from the list of trees, which has at
- * most ten pages, and is read again only when the tasks use other trees.
- */
+/** Returns a function that names the stored trees of one of `tasks`. */
 export function useTreeLinks(tasks: readonly TreeFields[]): (task: TreeFields) => ReactNode {
-  const ids = [...new Set(tasks.flatMap(treesOf).map((tree) => tree.tree_id))].sort();
-  const { data } = useReading(
-    ['tree names', ids],
-    async (client, call) => {
-      const names: Record<string, string | null> = {};
-      const unlisted = new Set(ids);
-      let cursor: string | undefined;
-      while (unlisted.size > 0) {
-        const page = await client.trees({ limit: 100, cursor, ...call });
-        for (const { tree_id: treeId, name } of page.trees) {
-          names[treeId] = name;
-          unlisted.delete(treeId);
-        }
-        cursor = page.next_cursor;
-        if (cursor === undefined) break;
-      }
-      return { names, deleted: [...unlisted] };
-    },
-    false,
-  );
+  const data = useTreeNames([...new Set(tasks.flatMap(treesOf).map((tree) => tree.tree_id))].sort());
   function linkOf({ tree_id: treeId, version }: UsedTree) {
     const id = <code title={treeId}>{shortId(treeId)}</code>;
+    const name = data?.names[treeId];
     const isDeleted = data?.deleted.includes(treeId);
     return (
       <div key={`${treeId} ${version}`}>
-        {isDeleted ? id : <Link href={treePath(treeId)}>{data?.names[treeId] ?? id}</Link>}{' '}
+        {isDeleted ? id : <Link href={treePath(treeId)}>{name ? <Clipped text={name} /> : id}</Link>}{' '}
         <span className="muted">
           v{version}
           {isDeleted && ', deleted'}
@@ -88,116 +68,85 @@ export function useTreeLinks(tasks: readonly TreeFields[]): (task: TreeFields) =
   return (task) => (treesOf(task).length > 0 ? treesOf(task).map(linkOf) : undefined);
 }
 
-/** Returns the progress of a batch, the error and successor of a task, or else the metadata. */
+/** Returns the progress of a batch, or the error and successor of a task, followed by the metadata. */
 function detailsOf({ progress, error, status, metadata, resubmitted_as: successors }: Submission) {
   const successor = successors?.at(-1);
-  const failure = status === 'failed' && <span className="error-text">{error}</span>;
-  if (successor)
-    return (
-      <>
-        {failure} Resubmitted as <TaskLink task_id={successor} />
-      </>
-    );
-  if (progress === undefined) {
-    if (failure) return failure;
-    const pairs = Object.entries(metadata ?? {}).map((pair) => pair.join('='));
-    return metadata && <span className="muted">{pairs.join(', ')}</span>;
-  }
-  const { size, completed, failed, cancelled } = progress;
+  const failure = status === 'failed' && !progress && error && inLocalTime(error);
+  const pairs = Object.entries(metadata ?? {})
+    .map((pair) => pair.join('='))
+    .join(', ');
+  if (!(progress || failure || successor || pairs)) return undefined;
   return (
-    <span className="gauge">
-      <Bar label="Finished proofs" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
-      {formatCount(completed)} / {formatCount(size)}
-      {failed > 0 && `, ${formatCount(failed)} failed`}
-    </span>
+    <>
+      {progress && <Gauge {...progress} />}
+      {failure && (
+        <div className="error-text excerpt" title={failure}>
+          {failure}
+        </div>
+      )}
+      {successor && (
+        <div>
+          Resubmitted as <TaskLink task_id={successor} />
+        </div>
+      )}
+      {pairs && (
+        <div className="muted excerpt" title={pairs}>
+          {pairs}
+        </div>
+      )}
+    </>
   );
 }
 
+const Gauge = ({ size, completed, failed, cancelled }: NonNullable<Submission['progress']>) => (
+  <span className="gauge">
+    <Bar label="Finished proofs" total={size} parts={{ good: completed, bad: failed, neutral: cancelled }} />
+    {formatCount(completed)} / {formatCount(size)}
+    {failed > 0 && `, ${formatCount(failed)} failed`}
+  </span>
+);
+
 export function TasksView() {
   const { identity } = useAccess();
-  const [query] = useSearchParams();
-  const status = query.get('status') ?? '';
-  const circuit = query.get('circuit') ?? '';
-  const metadata = query.get('metadata') ?? '';
-  const circuitIds = [circuit, ...(useCircuits().data ?? []).map(({ circuit_id: circuitId }) => circuitId)];
-  const circuits = { ...Object.fromEntries(['', ...circuitIds].map((id) => [id, id])), '': 'All' };
+  const [query, change] = useViewQuery();
+  const filter = filterOf(query);
+  const { status, circuit_id: circuitId, ...uncounted } = filter;
+  // The gateway counts only by circuit.
+  const isCounted = !isFiltered(uncounted);
   const { data, staleSince } = useReading(
-    ['counts', circuit],
-    (client, call) => client.submissionCounts({ circuit_id: circuit || undefined, ...call }),
-    POLL_MS,
+    ['counts', circuitId, isCounted],
+    (client, call) => client.submissionCounts({ circuit_id: circuitId, ...call }),
+    isCounted && POLL_MS,
   );
-  // The gateway does not count the matches of a metadata filter.
-  const counts = metadata || staleSince ? undefined : data;
-  function filter(change: object): void {
-    const chosen = Object.entries({ status, circuit, metadata, ...change }).filter(([, value]) => value !== '');
-    navigate(`/tasks?${new URLSearchParams(chosen)}`);
-  }
-  const actions = (
-    <div className="filters">
-      <Search key={metadata} metadata={metadata} onMetadata={(metadata) => filter({ metadata })} />
-      <Select label="Circuit" value={circuit} options={circuits} onChange={(circuit) => filter({ circuit })} />
-    </div>
-  );
+  const counts = isCounted && !staleSince ? data : undefined;
   return (
-    <Page title="Tasks" actions={actions}>
-      {identity.authentication === 'keys' && (
-        <p className="muted">
-          This page covers only the tasks of the owner {identity.owner}. For all owners, an operator runs{' '}
-          <code>zkraft admin tasks ls</code>.
-        </p>
-      )}
+    <Page title="Tasks" actions={<Search />}>
+      <p className="muted">
+        This page lists and counts submissions, so a batch counts once.{' '}
+        {identity.authentication === 'keys' && (
+          <>
+            It covers only the tasks of the owner {identity.owner}. For all owners, an operator runs{' '}
+            <code>zkraft admin tasks ls</code>.
+          </>
+        )}
+      </p>
+      <TaskFilters />
       <Card>
         <StatusTabs
           statuses={STATUSES}
           counts={counts?.counts}
           countMax={counts?.count_max}
-          value={status}
-          onChange={(status) => filter({ status })}
+          value={status ?? ''}
+          onChange={(status) => change({ status })}
         />
-        <Submissions
-          key={String(query)}
-          status={(status || undefined) as SubmissionsQuery['status']}
-          circuit_id={circuit || undefined}
-          metadata={metadata ? pairOf(metadata) : undefined}
-        />
+        <Submissions key={JSON.stringify(filter)} filter={filter} />
       </Card>
     </Page>
   );
 }
 
-function pairOf(text: string): Metadata {
-  const [key = '', ...value] = text.split('=');
-  return { [key.trim()]: value.join('=') };
-}
-
-/** Filters the list by KEY=VALUE, or opens the task whose ID starts with the text. */
-function Search({ metadata, onMetadata }: { metadata: string; onMetadata(pair: string): void }) {
-  const { run, dismiss, error } = useAction();
-  function search(text: string): void {
-    dismiss();
-    if (text === '' || text.includes('=')) onMetadata(text);
-    else void run(async ({ client, signal }) => taskPath(await client.resolveTaskId(text.trim(), { signal })));
-  }
-  return (
-    <>
-      <Field
-        label="Search"
-        type="search"
-        size={28}
-        placeholder="Task ID or KEY=VALUE"
-        title="The start of a task ID, or KEY=VALUE of the metadata"
-        defaultValue={metadata}
-        onChange={({ target }) => target.value === '' && search('')}
-        onKeyDown={({ key, currentTarget }) => key === 'Enter' && search(currentTarget.value)}
-      />
-      {error && <ErrorToast error={error} onClose={dismiss} />}
-    </>
-  );
-}
-
-function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'metadata'>) {
+function Submissions({ filter }: { filter: TaskFilter }) {
   const { can } = useAccess();
-  const isFiltered = (filter.status ?? filter.circuit_id ?? filter.metadata) !== undefined;
   // The selection keeps its rows, because new tasks and the pager move them off the page.
   const [selected, setSelected] = useState<readonly Submission[]>([]);
   const [request, setRequest] = useState<BulkRequest>();
@@ -212,7 +161,14 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
     return mayChange && <input type="checkbox" aria-label={label} checked={isChecked} onChange={toggle} />;
   }
 
-  function toolbar(rows: readonly Submission[]) {
+  const header = (rows: readonly Submission[]) => (
+    <div className="selection check muted">
+      {checkbox('Select the page', rows, [])}
+      {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks to cancel or resubmit'}
+    </div>
+  );
+
+  function buttons(rows: readonly Submission[]) {
     const latest = selected.map((old) => rows.find((row) => row.task_id === old.task_id) ?? old);
     function button(verb: BulkRequest['verb'], applies: (row: Submission) => boolean) {
       const targets = latest.filter(applies).map((row) => ({ ...row, isBatch: row.progress !== undefined }));
@@ -221,17 +177,15 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
       const title = `${verb} ${counts.filter((count) => !count.startsWith('0')).join(' and ')}`;
       return targets.length > 0 && <Button onClick={() => setRequest({ verb, title, targets })}>{title}</Button>;
     }
+    const cancel = can('cancel') && button('Cancel', (row) => !isFinished(row));
+    const resubmit = can('submit') && button('Resubmit', (row) => isResubmittable(row.status, row.progress));
     return (
-      <div className="actions selection">
-        <span className="check muted">
-          {checkbox('Select the page', rows, [])}
-          {selected.length > 0 ? `${formatCount(selected.length)} selected` : 'Select tasks to cancel or resubmit'}
-        </span>
-        <div className="actions">
-          {can('cancel') && button('Cancel', (row) => !isFinished(row))}
-          {can('submit') && button('Resubmit', (row) => isResubmittable(row.status, row.progress))}
+      (cancel || resubmit) && (
+        <div className="actions bulk">
+          {cancel}
+          {resubmit}
         </div>
-      </div>
+      )
     );
   }
 
@@ -248,10 +202,10 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
       >
         {({ submissions, next_cursor: nextCursor }, isFirst) => (
           <>
-            {mayChange && submissions.length > 0 && toolbar(submissions)}
+            {mayChange && submissions.length > 0 && header(submissions)}
             <SubmissionTable
               empty={
-                isFirst && !isFiltered ? (
+                isFirst && !isFiltered(filter) ? (
                   <Empty icon="tasks" title="No tasks yet">
                     Prove leaves of a <Link href="/trees">tree</Link>, submit an input to a{' '}
                     <Link href="/circuits">circuit</Link>, or use the <a href="docs">HTTP API</a>.
@@ -263,6 +217,7 @@ function Submissions(filter: Pick<SubmissionsQuery, 'status' | 'circuit_id' | 'm
               rows={submissions}
               checkboxOf={(row) => checkbox(`Select ${row.task_id}`, [row])}
             />
+            {buttons(submissions)}
           </>
         )}
       </Paged>
@@ -296,9 +251,9 @@ function SubmissionTable(props: {
           ),
         },
         TASK_COLUMNS.status,
-        { title: 'Circuit', cell: ({ circuit_id: circuitId }) => circuitId },
+        { title: 'Circuit', cell: ({ circuit_id: circuitId }) => <Clipped text={circuitId} /> },
         { title: 'Tree', cell: (row) => treeLinks(row) ?? rootOf(row) },
-        { title: 'Submitted', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
+        { title: 'Submitted', className: 'moment', cell: ({ created_at: createdAt }) => <Time at={createdAt} /> },
         TASK_COLUMNS.details,
         TASK_COLUMNS.duration,
       ]}

@@ -5,7 +5,7 @@ import { type Action, POLL_MS, useAccess, useReading } from '../api.ts';
 import { Badge, Card, Facts, Loaded, Notice, Page, Paged, Table, Time, Value } from '../components.tsx';
 import { contentsOf, formatBytes, formatCount, formatSize, labelOf, plural, shortId, treeName } from '../format.ts';
 import { DialogButton, Form } from '../forms.tsx';
-import { taskPath } from '../location.ts';
+import { taskPath, tasksPath } from '../location.ts';
 import { BatchForm } from './batch-form.tsx';
 import { setHashedColumns } from './members.tsx';
 import { canProve, PathCard } from './path.tsx';
@@ -17,10 +17,10 @@ const VERSIONS_PER_PAGE = 10;
 export function TreeView({ treeId }: { treeId: string }) {
   const reading = useReading(['tree', treeId], (client, call) => client.getTree(treeId, call), POLL_MS);
   // The page of a deleted tree keeps its name, but offers no actions.
-  const current = reading.error?.retryable === false ? undefined : reading.data;
+  const current = reading.data;
   return (
     <Page
-      title={reading.data?.name ?? `Tree ${shortId(treeId)}`}
+      title={reading.lastData?.name ?? `Tree ${shortId(treeId)}`}
       parent={{ label: 'Trees', path: '/trees' }}
       badge={current?.sync_base !== undefined && <Badge tone="warning">Unfinished import</Badge>}
       actions={current && <TreeActions tree={current} />}
@@ -90,6 +90,9 @@ function TreeActions({ tree }: { tree: Tree }) {
   };
   return (
     <>
+      <Link href={tasksPath({ tree: treeId })} className="button">
+        View tasks
+      </Link>
       {can('trees') && (
         <>
           <DialogButton title="Delete tree">

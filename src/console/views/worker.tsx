@@ -3,7 +3,7 @@ import type { WorkerDetails } from '../../client/index.ts';
 import { describeBackend, describeFigures, describeNotes } from '../../common/worker-facts.ts';
 import { POLL_MS, useIsLive, useReading } from '../api.ts';
 import { Card, Commands, Facts, Figures, Loaded, Notice, Page, Status, Table, Time } from '../components.tsx';
-import { formatCount, formatDecimal, formatMs, plural } from '../format.ts';
+import { formatCount, formatDecimal, formatMs, inLocalTime, plural } from '../format.ts';
 import { describeEnd, WorkerAction } from './workers.tsx';
 
 const TASKS_SHOWN = 25;
@@ -39,8 +39,8 @@ function Advice(worker: WorkerDetails) {
   return (
     title && (
       <>
-        <Notice tone={remedy === null || state === 'drained' ? 'neutral' : 'warning'} title={title}>
-          {sentences.join(' ')}
+        <Notice tone={remedy === null || state === 'drained' ? 'neutral' : 'warning'} title={inLocalTime(title)}>
+          {inLocalTime(sentences.join(' '))}
         </Notice>
         {command && <Commands lines={[command]} />}
       </>
@@ -50,7 +50,7 @@ function Advice(worker: WorkerDetails) {
 
 const Notes = ({ notes }: WorkerDetails) =>
   describeNotes(notes).map(({ reason, remedy }) => (
-    <Notice key={reason} tone="neutral" title={reason}>
+    <Notice key={reason} tone="neutral" title={inLocalTime(reason)}>
       {remedy}
     </Notice>
   ));

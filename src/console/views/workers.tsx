@@ -1,13 +1,12 @@
 /** The Workers page: the present workers, and the records of those that have ended. Only administrators see it. */
-import { useState } from 'react';
 import { Link } from 'wouter';
 import type { ClusterStatus, ClusterWorker } from '../../client/index.ts';
 import { backendNote, describeBackend, describeNotes } from '../../common/worker-facts.ts';
 import { SLOW_POLL_MS, useAccess } from '../api.ts';
 import { Bar, Button, Card, type Column, Empty, Page, Paged, Status, Table } from '../components.tsx';
-import { formatCount, formatMs, formatTime, labelOf, plural } from '../format.ts';
+import { formatCount, formatMs, formatTime, inLocalTime, labelOf, plural } from '../format.ts';
 import { ActionButton, Field } from '../forms.tsx';
-import { workerPath } from '../location.ts';
+import { useViewQuery, workerPath } from '../location.ts';
 import { Cluster } from './cluster.tsx';
 
 const WORKERS_SHOWN = 25;
@@ -61,11 +60,17 @@ function CurrentWorkers(status: ClusterStatus) {
   const { is_stale: isStale } = status;
   const workers = status.workers.filter(({ ended_at: endedAt }) => endedAt === null);
   const workerCount = status.worker_count - status.ended_count;
-  const [filter, setFilter] = useState('');
+  const [query, change] = useViewQuery();
+  const filter = query.get('id') ?? '';
   const shown = workers.filter(({ worker_id: workerId }) => workerId.includes(filter.trim())).slice(0, WORKERS_SHOWN);
   const search = (workerCount > WORKERS_SHOWN || filter !== '') && (
     <div className="filters">
-      <Field label="Worker ID" type="search" value={filter} onChange={(event) => setFilter(event.target.value)} />
+      <Field
+        label="Worker ID"
+        type="search"
+        defaultValue={filter}
+        onChange={({ target }) => change({ id: target.value }, { replaces: true })}
+      />
     </div>
   );
   const note = `${shown.length < workerCount ? `${shown.length} of ` : ''}${formatCount(workerCount)}`;
@@ -124,7 +129,8 @@ function CurrentWorkers(status: ClusterStatus) {
 
 /** The status has only the latest records. The others are read from the leader on request, one page at a time. */
 function EndedWorkers({ workers, ended_count: endedCount }: ClusterStatus) {
-  const [showsAll, setShowsAll] = useState(false);
+  const [query, change] = useViewQuery();
+  const showsAll = query.get('ended') === 'all';
   const latest = workers
     .filter(({ ended_at: endedAt }) => endedAt !== null)
     .sort((a, b) => Date.parse(b.ended_at ?? '') - Date.parse(a.ended_at ?? ''));
@@ -133,7 +139,9 @@ function EndedWorkers({ workers, ended_count: endedCount }: ClusterStatus) {
     ? `${formatCount(endedCount)} · in order of ID`
     : `${hasMore ? `${latest.length} of ` : ''}${formatCount(endedCount)} · latest first`;
   const toggle = (hasMore || showsAll) && (
-    <Button onClick={() => setShowsAll(!showsAll)}>{showsAll ? 'Show the latest' : 'Show all'}</Button>
+    <Button onClick={() => change({ ended: showsAll ? '' : 'all' })}>
+      {showsAll ? 'Show the latest' : 'Show all'}
+    </Button>
   );
   return (
     <Card title="Ended workers" note={note} actions={toggle}>
@@ -173,7 +181,7 @@ function WorkerStatus(worker: ClusterWorker) {
   return (
     <>
       <Status status={state} />
-      {note && <small>{note}</small>}
+      {note && <small>{inLocalTime(note)}</small>}
       {describeNotes(worker.notes).map(({ label }) => (
         <small key={label}>{label}</small>
       ))}
