@@ -455,10 +455,12 @@ export interface WriteOptions extends CallOptions {
 export interface SubmitOptions extends WriteOptions {
   /**
    * Time in milliseconds, at most 30 seconds, for which the gateway holds its response until the task has finished. The
-   * result then has `finished`. The client skips the wait if it is busy, or if the API key lacks the `read` scope.
+   * result then has `finished`. It needs the `read` scope. The client skips the wait if it is busy.
    * If `signal` aborts during the wait, the call takes up to 1 second to get the task's ID, and resolves if it does.
    */
   readonly waitMs?: number | undefined;
+  /** @internal See `Request.recoveryMs`. */
+  readonly recoveryMs?: number | undefined;
 }
 
 export interface WaitOptions<T = Task> extends Pick<CallOptions, 'signal'>, TraceOptions {

@@ -1,6 +1,7 @@
 /** Tests `wait` on a submission, over HTTP and through the SDK and the CLI. */
 import assert from 'node:assert/strict';
 import { after, beforeEach, type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/index.ts';
 import { packElements, ZkraftError } from '../../src/common/index.ts';
 import { newApiKey } from '../../src/store/index.ts';
@@ -55,13 +56,13 @@ function assertReceipt({ status, json }: JsonResponse): void {
 }
 
 /** Returns a client, and the requests that it has sent. `alter` can replace the nth response. */
-function recordingClient(options: { url?: string; apiKey?: string } = {}, alter = (r: Response, _n: number) => r) {
+function recordingClient(alter = (r: Response, _n: number) => r) {
   const sent: string[] = [];
   const send: typeof fetch = async (input, init) => {
     const n = sent.push(`${init?.method}${String(input).includes('wait=') ? ' wait' : ''}`);
     return alter(await fetch(input, init), n);
   };
-  return { sent, client: createClient({ url, fetch: send, retry: { initialMs: 1 }, ...options }) };
+  return { sent, client: createClient({ url, fetch: send, retry: { initialMs: 1 } }) };
 }
 
 test('the response is the whole task, with 202, and with 200 for a retry that has another wait', async (t) => {
@@ -133,7 +134,7 @@ test('a waiting submission holds no slot and no memory, and is counted even if i
   );
 });
 
-test('without the read scope, wait stores nothing, and the SDK submits without it', async () => {
+test('without the read scope, wait stores nothing, also in prove', async () => {
   const { key, hash } = newApiKey();
   const lookup = fixture.store.keys;
   await lookup.create({ name: 'writer', hash, scopes: ['submit'] }, { actor: 'operator', requestId: 'test' });
@@ -144,10 +145,8 @@ test('without the read scope, wait stores nothing, and the SDK submits without i
       ['prove', { circuit_id: 'c', input: {} }],
     ] as const)
       assertError(await post(`${path}?wait=1s`, body, init, gateway.url), 403, 'forbidden', /scope read/);
+    await assert.rejects(createClient({ url: gateway.url, apiKey: key }).prove(BODY), { code: 'forbidden' });
     assert.equal(await countTasks(), 0);
-    const { client, sent } = recordingClient({ url: gateway.url, apiKey: key });
-    assert.equal((await client.submitMerkleTask(BODY, { waitMs: 1_000 })).created, true);
-    assert.deepEqual(sent, ['POST wait', 'POST']);
   });
 });
 
@@ -162,13 +161,15 @@ test('prove takes one request, and returns what getTask returns', async (t) => {
   assert.deepEqual(task, await client.getTask(id, { requestId: 'r' }));
 });
 
-test('prove does not repeat a task that failed before the response was lost', async (t) => {
+test('prove outlasts a gateway that is lost during its wait, for longer than the usual retries', async (t) => {
   const polled = watchPolls(t);
-  const { client, sent } = recordingClient({}, (response, n) => (n > 1 ? response : new Response('', { status: 502 })));
-  const proving = assert.rejects(client.prove(BODY, { timeoutMs: 20_000 }), { message: /failed/ });
-  await fixture.finish(await polled(), { status: 'failed' });
-  await proving;
-  assert.deepEqual([sent, await fixture.countTasks()], [['POST wait', 'POST', 'GET wait'], 1]);
+  const { client, sent } = recordingClient((response, n) => (n > 8 ? response : new Response('', { status: 502 })));
+  const proving = client.prove({ ...BODY, fresh: true });
+  const id = await polled();
+  await sleep(150);
+  await fixture.finish(id, COMPLETED);
+  assert.equal((await proving).task_id, id);
+  assert.deepEqual([sent.slice(0, 9), await fixture.countTasks()], [['POST wait', ...new Array(8).fill('POST')], 1]);
 });
 
 test('an abort during the wait names the task, and an abort before the request creates none', async (t) => {

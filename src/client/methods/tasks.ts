@@ -6,7 +6,6 @@
  * key, the client generates a key for requests that set `fresh` (which disables deduplication), use a stored tree
  * (which can change between attempts) or use a registered circuit. With several gateways it always does, because a
  * frozen gateway can execute its copy much later, when the task has been cancelled and no longer counts as a duplicate.
- * So it does for a submission that waits, whose task can fail before the response is lost.
  */
 import {
   AbortScope,
@@ -140,14 +139,14 @@ export function createTaskClient(transport: Transport): TaskClient {
     needsKey: boolean,
     options: SubmissionCall = {},
   ): Promise<SubmittedTask> {
-    const outcomeWaitMs = outcomeWaitOf(options);
-    const hasKey = needsKey || outcomeWaitMs !== undefined || options.idempotencyKey !== undefined;
+    const hasKey = needsKey || options.idempotencyKey !== undefined;
     const { status, body } = await transport.send({
       method: 'POST',
       path,
       body: request,
       headers: hasKey ? idempotencyHeader(options) : {},
-      outcomeWaitMs,
+      outcomeWaitMs: outcomeWaitOf(options),
+      recoveryMs: options.recoveryMs,
       hasDeadline: options.hasDeadline,
       ...callOptions(options),
     });
@@ -192,7 +191,7 @@ export function createTaskClient(transport: Transport): TaskClient {
     const outcomeWaitMs = options.onUpdate
       ? undefined
       : () => Math.min(OUTCOME_WAIT_MS, (startMs + timeoutMs - performance.now()) / 2 - 1_000);
-    const call = { ...options, outcomeWaitMs, hasDeadline: true, signal: deadline.signal };
+    const call = { ...options, outcomeWaitMs, recoveryMs: timeoutMs, hasDeadline: true, signal: deadline.signal };
     const submitting = 'circuit_id' in request ? submitProof(request, call) : submitMerkle(request, call);
     const { task_id, finished } = await submitting
       .finally(() => deadline.release())

@@ -56,6 +56,8 @@ const SMALL_BODY_BYTES = 1_000_000;
 const LOSSES_MAX = 3;
 /** Time for which an aborted submission that was waiting for its task asks for the task's ID. */
 const RECEIPT_MS = 1_000;
+/** Time after which a submission that waits has probably been stored. A proxy without a gateway fails sooner. */
+const STORED_MS = 100;
 
 /** Returns the origin of the web page or web worker in which the client runs, if any. */
 const pageOrigin = (): string | undefined => (globalThis as { location?: { origin?: string } }).location?.origin;
@@ -110,10 +112,12 @@ export interface Request extends TraceOptions {
   /** Makes the request a long poll, with this `wait` parameter. It is shortened if other long polls wait for their turn. */
   readonly waitMs?: number | undefined;
   /**
-   * For a submission with an idempotency key, returns how long the gateway may wait for the task. Only the first attempt
+   * For a submission, returns how long the gateway may wait for the task. Only the first attempt
    * waits, and only if that delays no other request.
    */
   readonly outcomeWaitMs?: (() => number) | undefined;
+  /** Time for which a submission is retried, without a limit on the attempts, after it has lost its gateway during that wait. */
+  readonly recoveryMs?: number | undefined;
   readonly retriesMax?: number;
   /** Whether `signal` has the call's own timeout, which then replaces the limit on the wait for a turn. */
   readonly hasDeadline?: boolean | undefined;
@@ -300,18 +304,22 @@ export class Transport {
     const patienceMs = request.hasDeadline ? Number.POSITIVE_INFINITY : (retriesMax + 1) * this.timeoutMs;
     const leftMs = (): number => startMs + patienceMs - performance.now();
     const tried = new Set<URL>();
+    let recoversUntilMs = 0;
     for (let retries = 0, rejections = 0, losses = 0; ; ) {
       const isRetry = retries + rejections > 0;
       const hasTurn = queue.tryEnter() || (await waitForTurn(queue, signal, leftMs(), isRetry));
       if (!hasTurn) throw signal?.aborted ? cancelled(signal) : noTurn(queue, startMs);
       let failure: unknown;
+      const outcomeWaitMs = retries === 0 && !queue.isHalfFull ? (request.outcomeWaitMs?.() ?? 0) : 0;
+      const sentMs = performance.now();
       try {
-        const outcomeWaitMs = retries === 0 && !queue.isHalfFull ? (request.outcomeWaitMs?.() ?? 0) : 0;
         if (outcomeWaitMs > 0) return await this.#submitAndWait(request, outcomeWaitMs, tried);
         const sent = request.waitMs === undefined ? request : asLongPoll(request, request.waitMs * queue.coverage);
         return await (only ? this.#attempt(only, sent, false) : this.#attemptWithFailover(sent, tried));
       } catch (thrown) {
         failure = thrown;
+        const hasLostWait = outcomeWaitMs > 0 && performance.now() - sentMs >= STORED_MS && isUnanswered(thrown);
+        if (hasLostWait) recoversUntilMs = sentMs + (request.recoveryMs ?? 0);
         if (thrown instanceof Failure && thrown.isRateLimit && !signal?.aborted) {
           const { error, afterMs } = thrown;
           if (afterMs > RETRY_AFTER_MS_MAX) throw error;
@@ -338,7 +346,8 @@ export class Transport {
         this.#options.onPreparing?.(failure.error.problem);
         await pause(Math.max(failure.afterMs, this.#retry.initialMs), signal);
       } else {
-        await this.#backOff(failure, retries, retriesMax, request);
+        const isRecovering = performance.now() < recoversUntilMs;
+        await this.#backOff(failure, retries, isRecovering ? Number.POSITIVE_INFINITY : retriesMax, request);
         retries += 1;
       }
     }
@@ -382,8 +391,8 @@ export class Transport {
   }
 
   /**
-   * Attempts a submission as one of the client's long polls. The wait is only a shortcut, so the request is repeated
-   * without it if the gateway refuses the parameter, or if an abort would otherwise leave the task's ID unknown.
+   * Attempts a submission as one of the client's long polls. An abort would leave the task's ID unknown, so the request
+   * is then repeated without the wait.
    */
   async #submitAndWait(request: Request, waitMs: number, tried: Set<URL>): Promise<GatewayResponse> {
     if (!this.#polls.tryEnter()) return await this.#attemptWithFailover(request, tried);
@@ -396,9 +405,7 @@ export class Transport {
       const waiting = asLongPoll({ ...request, timeoutMs: this.timeoutMs + waitMs }, waitMs);
       return await this.#attemptWithFailover(waiting, tried);
     } catch (thrown) {
-      if (!(thrown instanceof Failure)) throw thrown;
-      if (thrown.error.field === 'wait') return await this.#attemptWithFailover(request, new Set());
-      if (!mayBeStored || !request.signal?.aborted) throw thrown;
+      if (!(thrown instanceof Failure) || !mayBeStored || !request.signal?.aborted) throw thrown;
       const limit = new AbortScope(undefined, RECEIPT_MS);
       const asking = this.#attemptWithFailover({ ...request, signal: limit.signal }, new Set());
       return await asking.finally(() => limit.release());
@@ -701,7 +708,7 @@ function refusedByProxy({ origin }: URL, bytes: number, response?: ErrorSource):
 }
 
 export const cancelled = (signal: AbortSignal): ZkraftError =>
-  new ZkraftError('cancelled', 'the gateway request was cancelled by its AbortSignal', { cause: signal.reason });
+  new ZkraftError('cancelled', 'the request to the gateway was cancelled', { cause: signal.reason });
 
 /** Resolves after `ms`; rejects with `cancelled` when `signal` is aborted first. */
 export function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
@@ -765,6 +772,12 @@ export function noResponse({ origin }: URL, cause: unknown, isTimeout: boolean):
 /** Returns whether the connection or tunnel was refused, so that the request cannot have arrived. Browsers do not tell. */
 const wasRefused = ({ cause }: ZkraftError): boolean =>
   systemCodeOf(Object(cause).cause) === 'ECONNREFUSED' || proxyProblemOf(cause) !== undefined;
+
+/** Returns whether a request may have reached a gateway that did not answer it. */
+const isUnanswered = (thrown: unknown): boolean =>
+  thrown instanceof Failure &&
+  ['gateway_unavailable', 'request_timeout'].includes(thrown.error.code) &&
+  !wasRefused(thrown.error);
 
 /** Returns the error of a request that is not idempotent. */
 function notRepeated({ error, isGatewayFault }: Failure): ZkraftError {

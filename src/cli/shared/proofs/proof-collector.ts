@@ -111,7 +111,7 @@ export class ProofCollector {
     const silenceMs = this.#context.terminal.hasBars ? BAR_DELAY_MS : WAITING_CHECK_MS;
     const waitMs = wait ? Math.min(silenceMs, timeoutMs / 2) : 0;
     const startMs = performance.now();
-    const submitted = await submit({ waitMs });
+    const submitted = await submit({ waitMs, recoveryMs: timeoutMs });
     return await this.collectTasks([submitted], [requested], Math.min(waitMs, performance.now() - startMs));
   }
 
