@@ -129,6 +129,7 @@ async function csvRows(tasks: readonly Partial<ListedTask>[]): Promise<Record<st
 test('the CSV keeps every digit, runs no formula, and has the columns of its last task', async () => {
   const kept = ['17', '0', '1.5', '999999999999999', '0xab', 'a,"b";c\nd', 'Zoë', ''];
   const marked = ['=1+1', '+1', '-1', '@A1', ' =1', '007', '1e5', '1.50', '1234567890123456', '1,234,567,890,123,456'];
+  marked.push('$12345678901234567890', '(12345678901234567890)', '12345678901234567890%');
   const rows = await csvRows([
     ...[...kept, ...marked].map((value) => ({ metadata: { status: value }, error: value })),
     { named_public_signals: { small: '999999999999999', 'out[0]': '1000000000000000' }, metadata: { '-1': 'x' } },
@@ -147,6 +148,11 @@ test('the CSV keeps every digit, runs no formula, and has the columns of its las
     ['metadata.-1', 'x'],
     ['metadata.status', ''],
   ]);
+});
+
+test('a formula after a semicolon is marked too, because Excel can split the cell there', async () => {
+  const [row] = await csvRows([{ metadata: { note: 'x;=1+1; @y' } }]);
+  assert.equal(row?.['metadata.note'], "x;'=1+1;' @y");
 });
 
 test('a CSV with more columns than a spreadsheet has is refused', async () => {

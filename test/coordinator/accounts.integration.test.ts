@@ -109,7 +109,7 @@ test("a worker's figures are bounded by its lease, and a worker without figures 
 });
 
 test('the items of a batch have its trace, a resubmission has its own, and a cancelled task has a cost', async (t) => {
-  const { lines, url, client } = await setUp(t);
+  const { lines, sql, url, client } = await setUp(t);
   const id: string = (await submit(url, { ...TREE, leaf_indices: [0, 1] }, TRACED)).json.task_id;
   await client.cancelTask(id);
   await eventually(async () => assert.equal((await client.getTask(id)).proving_seconds, 0));
@@ -117,6 +117,9 @@ test('the items of a batch have its trace, a resubmission has its own, and a can
   const item = await client.getTask(first.task_id);
   assert.deepEqual([item.trace_id, item.proving_seconds, item.timings_ms], [TRACE_ID, 0, undefined]);
   assert.equal(lines.findLast((line) => line.task_id === item.task_id)?.trace_id, TRACE_ID);
+  // An item that finished before the upgrade has no cost, so its batch has no total.
+  await sql(`SET session_replication_role = replica; UPDATE tasks SET proving_ms = NULL WHERE position = 1`);
+  assert.equal((await client.getTask(id)).proving_seconds, undefined);
   const headers = { traceparent: TRACED.traceparent.replace(TRACE_ID, 'ab'.repeat(16)) };
   const response = await fetch(`${url}/api/v1/tasks/${item.task_id}/resubmit`, { method: 'POST', headers });
   const successor = (await response.json()) as { task_id: string };

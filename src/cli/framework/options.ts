@@ -80,9 +80,9 @@ export function parseTimeFlag(text: string, flag: 'since' | 'until'): Date {
   if (/^\d+[a-z]+$/.test(text)) return new Date(Math.max(0, Date.now() - parseDurationMs(text, flag)));
   const time = parseTime(text);
   if (time && (flag === 'until' || time.getTime() <= Date.now())) return time;
-  const kind = flag === 'since' ? 'a past time' : 'a time';
+  if (time) throw usageError(`--since is in the future: ${time.toISOString()}`, flag);
   throw usageError(
-    `--${flag} must be an age such as 2h, a UTC date, or ${kind} with its zone such as 2026-03-01T14:00Z, got "${text}"`,
+    `--${flag} must be an age such as 2h, a UTC date, or a time with its zone such as 2026-03-01T14:00Z, got "${text}"`,
     flag,
   );
 }

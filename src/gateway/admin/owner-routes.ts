@@ -6,6 +6,7 @@ import type { HttpServer } from '../../common/http/index.ts';
 import { ZkraftError } from '../../common/index.ts';
 import type { Settings } from '../../config/index.ts';
 import type { DayRange, OwnerSettings, OwnerStore, OwnerUsage, UsageTotals } from '../../store/index.ts';
+import { actorOf } from '../circuits/routes.ts';
 
 export interface OwnerRouteDependencies
   extends Pick<Settings, 'server.pending_tasks_max' | 'server.daily_proofs_max' | 'server.storage_bytes_max'> {
@@ -101,7 +102,7 @@ export function addOwnerRoutes(api: HttpServer, deps: OwnerRouteDependencies): v
       if (dedicatedWorkers !== undefined) request.requireScope('access');
       if (dedicatedWorkers === undefined || Object.keys(others).length > 0) request.requireScope('admin');
       const changes = { weight, pendingProofsMax, dailyProofsMax, dedicatedWorkers };
-      const settings = await owners.update(owner, changes, { actor: request.owner, requestId: request.id });
+      const settings = await owners.update(owner, changes, actorOf(request));
       request.log.info({ owner, ...settingsJson(settings) }, 'owner settings changed');
       return successBody(request, { owner, ...settingsJson(settings) });
     },

@@ -220,7 +220,8 @@ interface BatchColumns
  */
 const find = (id: string, owner: string | undefined) => sql<BatchColumns>`
 SELECT batches.*, counts.*, first_item.*, failure.*, first_pending.*, first_assigned.*, now() AS read_at,
-  (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL) AS proving_ms
+  (SELECT sum(proving_ms) FROM tasks WHERE batch_id = batches.id AND batches.ended_at IS NOT NULL
+   HAVING every(proving_ms IS NOT NULL)) AS proving_ms
 FROM batches
 CROSS JOIN LATERAL (
   SELECT payload, metadata, traceparent FROM tasks

@@ -25,7 +25,8 @@ export const audit = defineCommand(
     const since = argv.since === undefined ? undefined : parseTimeFlag(argv.since, 'since');
     const until = argv.until === undefined ? undefined : parseTimeFlag(argv.until, 'until');
     if (since && until && since > until) throw usageError('--until is before --since', 'until');
-    const client = await connectUnlessDirect(argv, signal);
+    // The settings of a local network name no database, which `withStore` then finds itself.
+    const client = argv.config === undefined ? await connectUnlessDirect(argv, signal) : undefined;
     const range = { created_after: since, created_before: until };
     const page = client
       ? await client.auditLog({ action, actor, limit, cursor, ...range })

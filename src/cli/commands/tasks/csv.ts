@@ -32,12 +32,14 @@ const signalCell = (value: string): string => (value.length > DIGITS_MAX ? `0x${
 
 /**
  * Puts an apostrophe before text that a spreadsheet would read as a number and show with other digits. The library does
- * the same for a formula, but not if spaces precede it, which a spreadsheet can trim.
+ * the same for a formula, but not if spaces precede it, which a spreadsheet can trim, or a semicolon, at which Excel
+ * starts a new cell in many countries.
  */
 function textCell(text: string): string {
-  const number = /^\s*(\d[\d,]*\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i.exec(text);
-  const isChanged = number !== null && (text.replace(/\D/g, '').length > DIGITS_MAX || String(Number(text)) !== text);
-  return isChanged || /^\s+[-=+@]/.test(text) ? `'${text}` : text;
+  const isRounded = !/\p{L}/u.test(text) && text.replace(/\D/g, '').length > DIGITS_MAX;
+  const isRewritten = /^\s*(\d[\d,]*\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i.test(text) && String(Number(text)) !== text;
+  const mark = isRounded || isRewritten || /^\s+[-=+@]/.test(text) ? "'" : '';
+  return mark + text.replace(/;(?=[\s"]*[-=+@])/g, ";'");
 }
 
 function rowOf(task: ListedTask): Row {

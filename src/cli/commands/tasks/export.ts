@@ -20,6 +20,9 @@ class Totals {
   /** The cost of the exported tasks, and the number of those that have no recorded cost. */
   provingMs = 0;
   withoutCost = 0;
+  /** The circuit of the first exported task, and whether another has a different one. */
+  circuitId: string | undefined;
+  isMixed = false;
 
   /** Counts a task, and returns whether the export includes it. */
   add(task: ListedTask, isCsv: boolean): boolean {
@@ -28,6 +31,8 @@ class Totals {
     const isIncluded = isCsv ? outcome !== 'unfinished' : outcome === 'completed';
     if (!isIncluded) return false;
     this.exported += 1;
+    this.circuitId ??= task.circuit_id;
+    this.isMixed ||= task.circuit_id !== this.circuitId;
     this.provingMs += Math.round((task.proving_seconds ?? 0) * 1_000);
     if (task.proving_seconds === undefined) this.withoutCost += 1;
     return true;
@@ -120,10 +125,15 @@ async function* jsonLinesOf(groups: AsyncIterable<readonly ListedTask[]>): Async
   for await (const tasks of groups) yield tasks.map((task) => `${JSON.stringify(task)}\n`).join('');
 }
 
-function summaryLines({ exported, counts, provingMs, withoutCost }: Totals, isCsv: boolean, file?: string): string[] {
+function summaryLines(totals: Totals, isCsv: boolean, file?: string): string[] {
+  const { exported, counts, provingMs, withoutCost, isMixed } = totals;
   const what = isCsv ? `${plural(exported, 'task')} with ${provingMs / 1_000} s of proving` : plural(exported, 'proof');
   const lines = [`Exported ${what}${file ? ` to ${file}` : ''}.`];
   const { failed, cancelled, unfinished } = counts;
+  if (exported + failed + cancelled + unfinished === 0)
+    lines.push('No task matches. Check the filters, and the API key, whose owner selects the tasks.');
+  if (isMixed && !isCsv)
+    lines.push('The proofs are of several circuits. For zkraft verify, export each with --circuit.');
   if (unfinished > 0) lines.push(`Left out ${plural(unfinished, 'unfinished task')}.`);
   for (const [status, count] of Object.entries(isCsv ? {} : { failed, cancelled })) {
     if (count > 0) lines.push(`Left out ${plural(count, `${status} task`)}, which --format csv includes.`);

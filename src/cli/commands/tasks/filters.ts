@@ -19,7 +19,7 @@ export const filtersOf = (argv: FilterArgs) => ({
   created_after: argv.since === undefined ? undefined : parseTimeFlag(argv.since, 'since'),
   created_before: argv.until === undefined ? undefined : parseTimeFlag(argv.until, 'until'),
   circuit_id: argv.circuit,
-  circuit_version: argv['circuit-version'],
+  circuit_version: argv['circuit-version']?.toLowerCase(),
   tree_id: argv.tree,
   metadata: metadataOf(argv.metadata),
 });

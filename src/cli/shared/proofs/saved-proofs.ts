@@ -60,7 +60,7 @@ const DOWNLOADED_RESULTS = /^results-[0-9a-f]{8}\.jsonl$/;
 /** The start of the JSON Lines of `zkraft tasks export`, whose file can have any name. */
 const EXPORT_START = /^\{"task_id":"[0-9a-f-]{36}","status":"completed",/;
 const EXPORT_ADVICE =
-  'if the file has several circuits or versions, export and verify each circuit with --circuit ID, which tries all its versions';
+  'if the file has several circuits, export and verify each with --circuit ID; for a retired version, export it with --circuit-version and verify it with --vkey';
 /** Files that accompany proofs and hold none. `job.lock` remains of a job that was killed under 1.0.0-rc.3. */
 const COMPANION_FILES = [KEY_FILE, `${PROOF_INFO}.json`, 'public.json', 'job.json', 'job.lock'];
 const isCompanionFile = (name: string): boolean => COMPANION_FILES.includes(name) || isLockEntry(name, 'job.lock');
