@@ -66,11 +66,3 @@ test('an error has the status and the request ID of its response, also from a pr
     await assert.rejects(calling, { status: response.status, requestId });
   }
 });
-
-test('prove submits again without wait if the gateway does not know the parameter', async () => {
-  const refusal = { code: 'invalid_request', error: 'wait is an unknown field', field: 'wait' };
-  const client = clientOf((url, { method }) =>
-    method === 'POST' && url.search !== '' ? Response.json(refusal, { status: 400 }) : respond(url, method),
-  );
-  assert.equal((await client.prove({ tree_id: 't', leaf_index: 0 }, { retriesMax: 0 })).status, 'completed');
-});

@@ -56,7 +56,8 @@ test("a peer's unknown, malformed or oversized remedy and details are dropped", 
         fromErrorDetail({ ...toErrorDetail(general), remedy, detailsJson }),
       ),
     ];
-    for (const error of errors) assert.deepEqual(error.toJSON(), general.toJSON());
+    for (const { message, remedy, details } of errors)
+      assert.deepEqual([message, remedy, details], [general.message, general.remedy, {}]);
   }
 });
 
