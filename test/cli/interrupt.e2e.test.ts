@@ -19,20 +19,23 @@ const COMMANDS = [
 
 for (const line of COMMANDS) {
   test(`SIGINT cancels the request of zkraft ${line}`, { skip: process.platform === 'win32' }, async (t) => {
-    let connections = 0;
+    let requests = 0;
     const server = createServer((socket) => {
-      connections += 1;
-      socket.on('error', () => {}).resume();
+      // After an abort, `fetch` can open another connection, on which it sends nothing.
+      socket.on('error', () => {}).once('data', () => server.emit('request'));
+    });
+    server.on('request', () => {
+      requests += 1;
     });
     t.after(() => server.close());
     const { url, address } = await listen(server);
     const command = start(line.replace('URL', url).replace('ADDRESS', address).split(' '));
     t.after(() => command.child.kill('SIGKILL'));
-    await Promise.race([once(server, 'connection'), command.closed]);
+    await Promise.race([once(server, 'request'), command.closed]);
     command.child.kill('SIGINT');
     const code = await command.closed;
     // A command that ignores the signal also exits with 130 in the end, but without an error message.
     assert.deepEqual([code, /\[(\w+)\]\n$/.exec(command.stderr)?.[1]], [130, 'cancelled'], command.stderr);
-    assert.equal(connections, 1);
+    assert.equal(requests, 1);
   });
 }
