@@ -142,7 +142,8 @@ export class AssignmentIntake {
         accepted.push({ lease, ...checked, requestId, traceId, ...shared });
         // Consecutive tasks of one request share a log line.
         if (requestId === previous?.requestId && traceId === previous.traceId) continue;
-        logger.info({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
+        // The default log has only summaries, except that a trace can be followed into it.
+        logger[traceId ? 'info' : 'debug']({ circuit: circuitId, ...fields, tasks: chunk.length }, 'task accepted');
       } catch (thrown) {
         // A gateway has checked and encoded the task, so a malformed one is not a fault of its owner's input.
         const code = 'invalid_request';
