@@ -44,10 +44,9 @@ async function checkTrees(zk, watch, expected) {
     code: 'tree_full',
   });
 
-  const warnings = [];
-  const rows = new zk.LeafFile('rows.csv', { column: 'address', onWarning: (text) => warnings.push(text) });
-  assert.equal((await zk.MerkleTree.build({ leaves: watch(rows) })).leafCount, 1);
-  assert.match(warnings.join(), /checksum/);
+  const rows = (column) => watch(new zk.LeafFile('rows.csv', { column }));
+  assert.equal((await zk.MerkleTree.build({ leaves: rows('amount') })).leafCount, 1);
+  await assert.rejects(zk.MerkleTree.build({ leaves: rows('address') }), /checksum/);
 
   await assert.rejects(zk.SparseMerkleTree.build({ leaves: [1n] }), { code: 'wrong_tree_kind' });
   const sparse = watch(await watch(zk.SparseMerkleTree).build({ entries: watch(new zk.EntryFile('entries.csv')) }));
