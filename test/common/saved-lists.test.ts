@@ -105,7 +105,7 @@ const forms = fc.record({
 });
 type Form = typeof forms extends fc.Arbitrary<infer T> ? T : never;
 
-/** Returns the text of a file, the options that read it, and the line of its damaged row. */
+/** Returns the text of a file, the options that read it, and its first damaged or ambiguous line. */
 function save(form: Form) {
   const { members, layout, header, delimiter, damage, ends } = form;
   const used = [0, 1].filter((column) => (layout as readonly number[]).includes(column));
@@ -125,7 +125,9 @@ function save(form: Form) {
     if (isDamaged) cells[at] = damage.apply(cells[at] as string);
     return { text: join(cells, isRagged && i % 2 === 0 ? layout.slice(0, -1) : layout), isDamaged };
   });
-  const all = [...lines.map((text) => ({ text, isDamaged: false })), ...rows];
+  // A plain list has no header, because that line could be a damaged member.
+  const isPlain = form.name === 'f.txt' && layout.length === 1 && !form.quotesAll && !isByName;
+  const all = [...lines.map((text) => ({ text, isDamaged: isPlain })), ...rows];
   for (const [at, filler] of form.fillers) {
     const text = filler === 'separators' ? delimiter.repeat(layout.length - 1) : filler;
     all.splice(at % (all.length + 1), 0, { text, isDamaged: false });
@@ -133,7 +135,7 @@ function save(form: Form) {
   let text = '';
   let damagedLine: number | undefined;
   for (const [i, line] of all.entries()) {
-    if (line.isDamaged) damagedLine = text.split(/\r\n|\r|\n/).length;
+    if (line.isDamaged) damagedLine ??= text.split(/\r\n|\r|\n/).length;
     text += line.text + (i < all.length - 1 || form.hasLastEnd ? ends[i % ends.length] : '');
   }
   const selectors = used.map((column) =>
@@ -191,6 +193,7 @@ describe('a saved list', () => {
       ['rank,a\n#1,7\n# a comment, too\n#2,8', { column: 'a' }, header(1), true],
       ['[List]\n# columns: b, a\nb,a\n1,7\n1,8', { column: 'a' }, `${header(3)}, and line 1 as a title`],
       ['#1,7\n#2,8', { column: 2 }, undefined],
+      ['# Team\n# final\n1,7\n1,8', { column: 2 }, undefined],
       ['a;b,7\nc;d,8', { column: 2 }, undefined],
       ['#####\n# Team\n#####\n7\n#VIP\n#9\n8', {}, undefined],
       ['{"members":["7","8"]}', { column: 1 }, undefined],

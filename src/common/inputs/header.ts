@@ -95,7 +95,11 @@ export async function readHead(file: RowFile, options: HeaderOptions, isCsv: boo
 }
 
 /** Returns the cells of a first line such as `# a,b`, which numpy writes. A stored job's digest covers these names. */
-async function namesInComment([first, next]: readonly Candidate[], delimiter: string): Promise<string[] | undefined> {
+async function namesInComment(
+  [first, ...rest]: readonly Candidate[],
+  delimiter: string,
+): Promise<string[] | undefined> {
+  const next = rest.find(({ text }) => !isComment(text.trim(), delimiter));
   if (first === undefined || next === undefined || !isComment(first.text.trim(), delimiter)) return undefined;
   const names = await cellsOf(first, delimiter);
   return names.length === (await cellsOf(next, delimiter)).length && !names.some(isValueLike) ? names : undefined;
