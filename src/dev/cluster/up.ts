@@ -67,6 +67,8 @@ export interface RunningCluster {
 const FORMATION_TIMEOUT_MS = 60_000;
 /** Time for which a worker may drain when the cluster stops. No leader remains to accept a later proof. */
 const WORKER_DRAIN_MS = 5_000;
+/** Time for which the coordinators keep running when the cluster stops, so that the workers can announce their shutdown. */
+const WORKER_HEAD_START_MS = 1_000;
 /** Time between SIGTERM and SIGKILL for one process. */
 const PROCESS_STOP_MS = 40_000;
 const PROCESSES_STOP_MS = PROCESS_STOP_MS + 5_000;
@@ -169,8 +171,14 @@ export async function launchCluster(options: ClusterOptions): Promise<RunningClu
         drainMsMax: planned.kind === 'worker' ? WORKER_DRAIN_MS : undefined,
       });
     });
-    // Stop the processes concurrently, because each worker may first wait for its running tasks to finish.
-    const stopAll = async (): Promise<void> => void (await Promise.all(processes.map((child) => child.stop())));
+    // Do not wait until the workers have stopped, because each may first wait for its running tasks to finish.
+    const stopAll = async (): Promise<void> => {
+      const workers = processes.filter((_, i) => plan[i]?.kind === 'worker');
+      const others = processes.filter((child) => !workers.includes(child));
+      const workersStopped = Promise.all(workers.map((child) => child.stop()));
+      await Promise.race([workersStopped, sleep(WORKER_HEAD_START_MS, undefined, { ref: false })]);
+      await Promise.all([workersStopped, ...others.map((child) => child.stop())]);
+    };
     services.addClosable('processes', stopAll, PROCESSES_STOP_MS);
     signal?.addEventListener('abort', stopAll, { once: true });
     step(0.8, 'starting the coordinators');
